@@ -21,6 +21,9 @@ PATIENCE: Final = 120.0
 SET: Final = Secret("demo/set", ("user", "password", "host", "ca"), ("demo/*",))
 """The marker set: four fields that belong together, in every pod."""
 COMMON: Final = Secret("demo/common", ("value",), ("demo/*",))
+DIALED: Final = 900
+"""Node j dials this port + j, which leads on from its own addresses alone. Nodes tell each other where they have reached
+a third one; a link by such an address would be cut with another pair's."""
 
 
 def own(pod: str) -> Secret:
@@ -55,7 +58,7 @@ class Cluster(DevCluster):
 
     def _node_addresses(self, own_: int) -> dict[str, str]:
         ports = self.ports.nodes
-        peers = (f"{name}={peer(own_, other)}:{ports[other].peer}" for other, name in enumerate(self.names))
+        peers = (f"{name}={peer(own_, other)}:{DIALED + own_}" for other, name in enumerate(self.names))
         return {
             "SAFE_PEERS": ",".join(peers),
             "SAFE_PEER_LISTEN": f"0.0.0.0:{ports[own_].peer}",
@@ -96,13 +99,12 @@ class Cluster(DevCluster):
         super()._start_node(name)
 
     def _apply(self, rules: Iterable[str]) -> None:
-        """And one more for each node: others see its connections come from 127.0.0.1 and tell each other so, and what
-        they dialled there could not be told apart."""
-        hints = [
-            f"-A INPUT -p tcp -d 127.0.0.1 --dport {node.peer} -j REJECT --reject-with tcp-reset"
-            for node in self.ports.nodes
+        links = [
+            f"-A OUTPUT -p tcp -d {peer(one, other)} --dport {DIALED + one} -j DNAT --to-destination :{node.peer}"
+            for one in range(len(self.names))
+            for other, node in enumerate(self.ports.nodes)
         ]
-        text = "\n".join(["*filter", ":INPUT ACCEPT [0:0]", *hints, *rules, "COMMIT", ""])
+        text = "\n".join(["*nat", *links, "COMMIT", "*filter", ":INPUT ACCEPT [0:0]", *rules, "COMMIT", ""])
         subprocess.run([self._filter], input=text, text=True, check=True)
 
     # -- sidecars ----------------------------------------------------------------------------------------------------
