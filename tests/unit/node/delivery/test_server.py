@@ -71,6 +71,8 @@ async def test_two_hundred_sidecars_and_one_encoding(start_site, eventually, mon
     for limit in ("waiting_room.PATIENCE", "acceptor.HANDSHAKE"):  # 200 clients in the loop of the node are slow
         monkeypatch.setattr(f"node.listener.{limit}", 60.0)
     site = await start_site(silent=100)
+    began = site.clock.wall_ms()
+    site.clock.wall_ms = lambda: began  # a frame is dropped when it has lain idle, or the clock was set back
     site.put("shop/db", b"1", grants=("*/*",))
     clients = await asyncio.gather(*(site.join(f"ns{i % 20}/web", pod=f"pod-{i}") for i in range(200)))
     for client in clients:
