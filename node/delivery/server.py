@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
@@ -31,10 +32,15 @@ from sidecar.wire import reasons
 
 log = logging.getLogger(__name__)
 
-DRAIN_AT_ONCE: Final = 128
-DRAIN_RATE: Final = 1500
-"""Sidecars sent away a second. A handshake is about a millisecond of the node that takes them; told all at once, the
-last of some thousands would be without a stream for seconds. Until it is told, each of them is served here."""
+GOAWAY_PAUSE: Final = 0.1
+"""Seconds between two groups of sidecars that are sent away. Until its turn each is served here, while in a crowd at
+another node it would be without a stream for seconds."""
+DRAIN_FEWEST: Final = 5
+"""Sidecars of a group at a planned stop: so many handshakes fit into a pause, whichever curve they choose."""
+DRAIN_GROUPS: Final = 100
+"""Groups at most, larger ones if need be: a third of the 30 s that the pod has to stop."""
+ANEW_AT_ONCE: Final = 150
+"""Sidecars of a group that is to be greeted anew. These gain nothing by waiting here."""
 
 
 def never(token: str, namespace: str, serviceaccount: str) -> bool:
@@ -150,7 +156,8 @@ class DeliveryServer:
         """
         self._draining = reason
         self._acceptor.close()
-        await self._send_away(m.Goaway(reason, self._limits.avoid_ms, others))
+        at_once = max(DRAIN_FEWEST, math.ceil(self._roster.count / DRAIN_GROUPS))
+        await self._send_away(m.Goaway(reason, self._limits.avoid_ms, others), at_once)
         self._empty = asyncio.Event()
         if self._roster.count:
             try:
@@ -163,9 +170,9 @@ class DeliveryServer:
     async def greet_anew(self, reason: str) -> None:
         """Everybody comes back, here or to another node: what WELCOME has said of the store is not true any more."""
         log.info("sending all sidecars away to be greeted anew: %s", reason)
-        await self._send_away(m.Goaway(reason, 0))
+        await self._send_away(m.Goaway(reason, 0), ANEW_AT_ONCE)
 
-    async def _send_away(self, goaway: m.Goaway) -> None:
+    async def _send_away(self, goaway: m.Goaway, at_once: int) -> None:
         """To one after the other. Who has not been greeted yet will be, unless this is a planned stop."""
         for count, connection in enumerate(self._roster.everybody(), 1):
             if connection.greeted:
@@ -173,8 +180,8 @@ class DeliveryServer:
                 connection.say_goodbye(goaway, self._clock.now())
             elif self._draining:
                 self._refusals.unavailable(connection, f"{self._node} is stopping: {self._draining}")
-            if not count % DRAIN_AT_ONCE:
-                await asyncio.sleep(DRAIN_AT_ONCE / DRAIN_RATE)
+            if not count % at_once:
+                await asyncio.sleep(GOAWAY_PAUSE)
 
     async def close(self) -> None:
         """Ends everything at once. After `drain`, or instead of it."""

@@ -321,8 +321,8 @@ async def test_drain_sends_everybody_away_and_takes_nobody(site):
 
 
 async def test_drain_serves_those_it_has_not_sent_away_yet(site, monkeypatch, eventually):
-    monkeypatch.setattr("node.delivery.server.DRAIN_AT_ONCE", 2)
-    monkeypatch.setattr("node.delivery.server.DRAIN_RATE", 4)
+    monkeypatch.setattr("node.delivery.server.DRAIN_FEWEST", 2)
+    monkeypatch.setattr("node.delivery.server.GOAWAY_PAUSE", 0.5)
     clients = [await site.join(pod=f"p{i}") for i in range(6)]
     for client in clients:
         await client.until(lambda client=client: client.full)
@@ -331,6 +331,15 @@ async def test_drain_serves_those_it_has_not_sent_away_yet(site, monkeypatch, ev
     site.put("shop/db", b"late", grants=("shop/web",))
     waiting = [client for client in clients if client.goaway is None]
     await asyncio.gather(*(client.until(lambda client=client: client.held) for client in waiting[2:]))
+    assert await draining == 0 and all(client.goaway for client in clients)
+
+
+async def test_drain_makes_no_crowd_at_the_other_nodes(site, eventually):
+    clients = [await site.join(pod=f"p{i}") for i in range(20)]
+    await eventually(lambda: all(client.full for client in clients))
+    draining = asyncio.create_task(site.server.drain("stop", timeout=20.0))
+    await asyncio.sleep(0)
+    assert sum(bool(each.closing) for each in site.server._roster.everybody()) == 5
     assert await draining == 0 and all(client.goaway for client in clients)
 
 
