@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from node.canaries.report import Report, quarter
-from node.store.canary import MAX_PODS, OVER, WAVES, Canary
+from node.store.canary import OVER, WAVES, Canary
 from node.store.records import Record
 
 LEAST: Final = 5.0
@@ -70,17 +70,14 @@ class Course:
         return _next(canary, reports)
 
     def _nobody(self, canary: Canary, reports: list[Report], now: float) -> Admission | WayBack | None:
-        """Nobody has it yet, or whoever had it is gone: then somebody else tries it."""
-        if self._unseen is None:
-            self._unseen = now
-        if canary.pods and now - self._unseen < GONE:
-            return None
+        """Nobody has it yet, or whoever had it is gone. The value may be why, so nobody else gets it."""
+        if canary.pods:
+            if self._unseen is None:
+                self._unseen = now
+            gone = f"{canary.first}, which tried it, is gone" if canary.wave == 1 else "all pods that tried it are gone"
+            return WayBack(gone) if now - self._unseen >= GONE else None
         if not any(report.pods for report in reports):
             return Admission(OVER)
-        if canary.wave > 1:
-            return Admission(2, bound=quarter(reports))
-        if len(canary.pods) >= MAX_PODS:
-            return WayBack(f"{MAX_PODS} pods that tried it are gone, one after the other")
         chosen = min((report.next for report in reports if report.next), default=None)
         return Admission(1, pod=chosen[2]) if chosen else None
 

@@ -13,7 +13,7 @@ WAVES: Final = 3
 OVER: Final = WAVES + 1
 """The wave after the last: everybody has it and is well."""
 MAX_PODS: Final = 8
-"""Pods that may try it alone, one after the other, because the one before is gone."""
+"""Pods of the first wave that the stored form has room for. The leader lets in one."""
 NUMBERS: Final = 1 << 32
 """How many numbers a pod may have."""
 
@@ -37,6 +37,11 @@ class Canary(NamedTuple):
     third: int = 0
     undone: bool = False
     why: str = ""
+
+    @property
+    def first(self) -> str:
+        """The pod of the first wave as namespace/name, "" until there is one."""
+        return self.pods[0][0] if self.pods else ""
 
     def view(self) -> dict[str, Any]:
         """For people, as JSON."""

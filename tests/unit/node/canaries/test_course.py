@@ -9,7 +9,7 @@ import pytest
 
 from node.canaries.course import GONE, LEAST, PATIENCE, Admission, Course, WayBack
 from node.canaries.report import Report
-from node.store.canary import MAX_PODS, NUMBERS, OVER
+from node.store.canary import NUMBERS, OVER
 
 QUIET = Report(
     index=10, pods=4, numbers=(3, 5, 7, 9), inside=0, waiting=0, late="", unwell="", next=(0, 5, "shop/web-5")
@@ -81,7 +81,7 @@ def test_as_long_as_more_and_more_are_well_it_goes_on(make_record: Any) -> None:
     assert isinstance(course.decide(record, {"b": tried(inside=4, waiting=1)}, 60 * 9 + PATIENCE), WayBack)
 
 
-def test_who_takes_the_place_of_a_pod_that_is_gone(make_record: Any) -> None:
+def test_nobody_takes_the_place_of_a_pod_that_is_gone(make_record: Any) -> None:
     course, record = Course(), make_record(**ONE)
     nobody = {"a": QUIET, "b": OTHER._replace(pods=3, next=(0, 6, "shop/web-6"))}
     assert course.decide(record, {"a": QUIET, "b": tried()}, 0) is None
@@ -89,20 +89,14 @@ def test_who_takes_the_place_of_a_pod_that_is_gone(make_record: Any) -> None:
     assert course.decide(record, {"a": QUIET, "b": tried(waiting=1)}, 2) is None
     assert course.decide(record, nobody, 3) is None
     assert course.decide(record, nobody, 2 + GONE) is None, "it was there meanwhile"
-    assert course.decide(record, nobody, 3 + GONE) == Admission(1, pod="shop/web-5")
+    assert course.decide(record, nobody, 3 + GONE) == WayBack("shop/web-4, which tried it, is gone")
 
 
-def test_pods_that_go_one_after_the_other_are_a_sign(make_record: Any) -> None:
-    course = Course()
-    record = make_record(pods=tuple((f"shop/web-{pod}", 10) for pod in range(MAX_PODS)))
-    assert course.decide(record, {"a": QUIET}, 0) is None
-    assert isinstance(course.decide(record, {"a": QUIET}, GONE), WayBack)
-
-
-def test_a_second_wave_that_is_gone_is_chosen_anew(make_record: Any) -> None:
-    course, record = Course(), make_record(**ONE | {"wave": 2, "second": 10, "bound": 2})
-    assert course.decide(record, {"a": QUIET}, 0) is None
-    assert course.decide(record, {"a": QUIET}, GONE) == Admission(2, bound=6)
+@pytest.mark.parametrize("wave", [{}, {"wave": 2, "second": 10, "bound": 2}, {"wave": 3, "third": 10}])
+def test_a_value_that_leaves_no_pod_has_not_passed(make_record: Any, wave: dict[str, int]) -> None:
+    course, record, heard = Course(), make_record(**ONE | wave), {"a": Report(10, 0, (), 0, 0, "", "", None)}
+    assert course.decide(record, heard, 0) is None
+    assert isinstance(course.decide(record, heard, GONE), WayBack)
 
 
 def test_without_a_pod_it_is_over_at_once(make_record: Any) -> None:
