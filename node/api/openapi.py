@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.api.bodies import MAX_BODY, MAX_INT, MAX_PAGE, MAX_PREFIX
+from node.api.cluster_schemas import CLUSTER_SCHEMAS
 from node.api.schemas import ACCOUNT, FULL_NAME, LABEL, SCHEMAS, VERSION, Json, ref
 from node.store.command_checks import MAX_BATCH
 from sidecar.wire.reasons import STATUS
@@ -437,6 +438,6 @@ DOCUMENT: Final[Json] = {
                 "description": "of a user of the cluster, or a service account's for the audience raftsafe-admin",
             }
         },
-        "schemas": SCHEMAS,
+        "schemas": SCHEMAS | CLUSTER_SCHEMAS,
     },
 }

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from node.api.bodies import KEYS, MAX_INT
+from node.api.bodies import MAX_INT
 from node.store.command_checks import MAX_BATCH, MAX_WHY
 from sidecar.wire import names
 from sidecar.wire.reasons import STATUS
@@ -21,13 +21,13 @@ _BASE64: Final = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AE
 _FIELD: Final = "^[.]?[A-Za-z0-9_-][A-Za-z0-9._-]*$"
 VERSION: Final[Json] = {"type": "integer", "minimum": 1, "maximum": MAX_INT}
 
-_MS: Final[Json] = {
+MS: Final[Json] = {
     "type": "integer",
     "minimum": 0,
     "maximum": MAX_INT,
     "description": "milliseconds since 1970-01-01 UTC",
 }
-_MS_OR_NULL: Final[Json] = {**_MS, "type": ["integer", "null"]}
+MS_OR_NULL: Final[Json] = {**MS, "type": ["integer", "null"]}
 _GRANTS: Final[Json] = {
     "type": "array",
     "items": {
@@ -77,7 +77,6 @@ FULL_NAME: Final[Json] = {
     "pattern": f"^{LABEL}/{ACCOUNT}$",
     "description": "namespace/name",
 }
-_KEY_DATES: Final[Json] = {"id": {"type": "string"}, "made_ms": _MS, "since_ms": _MS}
 SCHEMAS: Final[Json] = {
     "Put": {
         "type": "object",
@@ -100,9 +99,9 @@ SCHEMAS: Final[Json] = {
                 "maximum": MAX_INT,
                 "description": "0: it must not exist yet",
             },
-            "not_before_ms": {**_MS_OR_NULL, "description": "nobody gets it before; without it from now on"},
+            "not_before_ms": {**MS_OR_NULL, "description": "nobody gets it before; without it from now on"},
             "expires_ms": {
-                **_MS_OR_NULL,
+                **MS_OR_NULL,
                 "description": "nobody gets it after; not in the past; without it for ever",
             },
             "keep_window": {
@@ -123,8 +122,8 @@ SCHEMAS: Final[Json] = {
                 "description": "field name -> its new value in base64, or null to remove it",
             },
             "if_version": {**VERSION, "type": ["integer", "null"], "description": "only if this is the version now"},
-            "not_before_ms": {**_MS_OR_NULL, "description": "null: no such bound; without it, it stays"},
-            "expires_ms": {**_MS_OR_NULL, "description": "null: no such bound; without it, it stays"},
+            "not_before_ms": {**MS_OR_NULL, "description": "null: no such bound; without it, it stays"},
+            "expires_ms": {**MS_OR_NULL, "description": "null: no such bound; without it, it stays"},
         },
     },
     "Apply": {
@@ -153,8 +152,8 @@ SCHEMAS: Final[Json] = {
                 "description": "all its fields: name -> what `safe seal` made of the value for this secret and field",
             },
             "grants": {**_GRANTS, "type": ["array", "null"]},
-            "not_before_ms": {**_MS_OR_NULL, "description": "null: no such bound"},
-            "expires_ms": {**_MS_OR_NULL, "description": "null: no such bound"},
+            "not_before_ms": {**MS_OR_NULL, "description": "null: no such bound"},
+            "expires_ms": {**MS_OR_NULL, "description": "null: no such bound"},
             "canary": _CANARY,
         },
     },
@@ -202,7 +201,7 @@ SCHEMAS: Final[Json] = {
         "`wave`: one pod, a quarter, all; `since_ms`: when it began. null: there is none, or all of the last are well.",
         "properties": {
             **{key: {"type": "integer"} for key in ("version", "before", "wave", "waves")},
-            "since_ms": _MS,
+            "since_ms": MS,
             "state": {
                 "enum": ["running", "undone"],
                 "description": "undone: all have gone back; shown until the value is changed",
@@ -237,7 +236,7 @@ SCHEMAS: Final[Json] = {
                 "type": "array",
                 "items": {
                     "type": "object",
-                    "properties": {"version": {"type": "integer"}, "created_ms": _MS, "fields": _SIZES},
+                    "properties": {"version": {"type": "integer"}, "created_ms": MS, "fields": _SIZES},
                 },
             },
         },
@@ -261,10 +260,10 @@ SCHEMAS: Final[Json] = {
         "properties": {
             "name": {"type": "string"},
             "version": {"type": "integer"},
-            "created_ms": _MS,
-            "updated_ms": _MS,
-            "not_before_ms": _MS_OR_NULL,
-            "expires_ms": _MS_OR_NULL,
+            "created_ms": MS,
+            "updated_ms": MS,
+            "not_before_ms": MS_OR_NULL,
+            "expires_ms": MS_OR_NULL,
             "fields": _SIZES,
             "grants": _GRANTS,
             "deleted": {"type": "boolean"},
@@ -282,151 +281,6 @@ SCHEMAS: Final[Json] = {
         "properties": {
             "secrets": {"type": "array", "items": ref("Secret")},
             "next": {"type": ["string", "null"], "description": "`after` of the next page; null on the last"},
-        },
-    },
-    "Size": {
-        "type": "object",
-        "additionalProperties": False,
-        "required": ["size"],
-        "properties": {"size": {"type": "integer", "minimum": 1, "maximum": 9}},
-    },
-    "Sized": {
-        "type": "object",
-        "required": ["size", "index"],
-        "properties": {"size": {"type": "integer"}, "index": {"type": "integer"}},
-    },
-    "Survivor": {
-        "type": "object",
-        "description": "`voters`, and those of them that were `emptied`: their pods have new disks. `lost`: no "
-        "majority of the disks is left. `missing`: entries known to be committed that are not here; "
-        "`unsure`: changes here that may not be committed, and `unsure_names`. `changed_ms`: the newest change here; "
-        "`in_touch_ms`: when this node last had a majority, 0 if not since its start.",
-        "properties": {
-            **{key: {"type": "string"} for key in ("node", "member")},
-            **{key: {"type": "boolean"} for key in ("quorum", "lost")},
-            **{key: {"type": "array", "items": {"type": "string"}} for key in ("voters", "emptied", "unsure_names")},
-            **{key: {"type": "integer"} for key in ("index", "last_term", "missing", "unsure", "secrets")},
-            **{key: {"type": "integer"} for key in ("changed_ms", "in_touch_ms")},
-        },
-    },
-    "Recover": {
-        "type": "object",
-        "additionalProperties": False,
-        "required": ["member", "index"],
-        "description": "`member` and `index` as in Survivor; `gone`: nodes whose disks somebody knows to be lost.",
-        "properties": {
-            "member": {"type": "string"},
-            "index": {"type": "integer", "minimum": 0, "maximum": MAX_INT},
-            "gone": {"type": "array", "items": {"type": "string"}},
-        },
-    },
-    "Recovering": {
-        "type": "object",
-        "required": ["node", "index"],
-        "properties": {"node": {"type": "string"}, "index": {"type": "integer"}},
-    },
-    "KeyChange": {
-        "type": "object",
-        "additionalProperties": False,
-        "required": ["key", "action"],
-        "properties": {"key": {"enum": list(KEYS)}, "action": {"enum": ["rotate", "retire"]}},
-    },
-    "Keys": {
-        "type": "object",
-        "properties": {"node": {"type": "string"}, "keys": {"type": "array", "items": ref("KeyRing")}},
-    },
-    "KeyRing": {
-        "type": "object",
-        "description": "`id`: of the key in use, made at `made_ms` and in use since `since_ms` (0: not known). `next`: "
-        "the one to come. `older`: those that still open. `waits_for`: why the next step is not taken.",
-        "properties": {
-            "kind": {"enum": list(KEYS)},
-            **_KEY_DATES,
-            "next": {"type": ["object", "null"], "properties": _KEY_DATES},
-            "older": {"type": "array", "items": {"type": "object", "properties": _KEY_DATES}},
-            "left": {
-                "type": ["integer", "null"],
-                "description": "values that are still to be sealed with a new data key; null: not counted yet",
-            },
-            "waits_for": {"type": "array", "items": {"type": "string"}},
-        },
-    },
-    "Backup": {
-        "type": "object",
-        "description": "What a backup holds. `made_ms`, `index`: its moment; `store`: who made it.",
-        "required": ["made_ms", "cluster", "store", "index", "release", "secrets", "namespaces"],
-        "properties": {
-            "made_ms": _MS,
-            **{key: {"type": "string"} for key in ("cluster", "store", "release")},
-            **{key: {"type": "integer"} for key in ("index", "secrets", "deleted", "versions")},
-            "namespaces": {
-                "type": "object",
-                "additionalProperties": {"type": "integer"},
-                "description": "how many secrets of each",
-            },
-            "recovery_keys": {
-                "type": "array",
-                "items": {"type": "string"},
-                "description": "ids of the recovery keys that open it",
-            },
-            "noted": {
-                "type": "boolean",
-                "description": "the store remembers it, or a newer one, as its newest proven backup",
-            },
-        },
-    },
-    "Restored": {
-        "type": "object",
-        "description": "What became of a backup's secrets, with the keys of Backup. `restored`: put back; `replaced`: "
-        "by the backup's; `removed`: deleted, as the backup has them not; `same`: there already; `kept`: they differ "
-        "from the backup and stay as they are. Of names there are 1000 at most. `as_of`: for the request that follows.",
-        "required": ["restored", "replaced", "removed", "same", "kept", "dry_run"],
-        "properties": {
-            **{key: {"type": "integer"} for key in ("restored", "replaced", "removed", "same", "kept", "as_of")},
-            **{
-                f"{key}_names": {"type": "array", "items": {"type": "string"}}
-                for key in ("restored", "replaced", "removed", "kept")
-            },
-            "dry_run": {"type": "boolean"},
-        },
-    },
-    "Status": {
-        "type": "object",
-        "description": "Where this node stands. `stale`: it has no quorum.",
-        "properties": {
-            **{key: {"type": "string"} for key in ("node", "version", "name", "member", "state")},
-            "at_ms": {**_MS, "description": "this node's wall clock when it answered, in ms"},
-            "leader": {"type": ["string", "null"]},
-            **{key: {"type": "integer"} for key in ("term", "commit_index", "applied", "last_index", "size")},
-            **{key: {"type": "integer"} for key in ("level", "newest_level")},
-            **{key: {"type": "array", "items": {"type": "string"}} for key in ("voters", "learners", "connected")},
-            "emptied": {
-                "type": "array",
-                "items": {"type": "string"},
-                "description": "voters whose pods are here with new disks: what theirs held is gone",
-            },
-            "level_waits_for": {
-                "type": "array",
-                "items": {"type": "string"},
-                "description": "why the store is not at newest_level, for people",
-            },
-            **{key: {"type": "boolean"} for key in ("quorum", "ready", "disk_ok", "stale")},
-            "proven_backup": {
-                "type": ["object", "null"],
-                "description": "the newest backup that was proved: its moment `made_ms`, when it was proved, its size "
-                "and number of secrets",
-                "properties": {key: {"type": "integer"} for key in ("made_ms", "proved_ms", "bytes", "secrets")},
-            },
-            "disk": {
-                "type": "object",
-                "description": "`trouble`: why it cannot be written, or what was deleted from it and is being written "
-                "anew. `losses`: how often files were deleted since the start, the last time at `lost_ms`.",
-                "properties": {
-                    **{key: {"type": "string"} for key in ("trouble", "remedy")},
-                    **{key: {"type": "integer"} for key in ("losses", "lost_ms")},
-                },
-            },
-            **{key: {"type": "integer"} for key in ("secrets", "sidecars")},
         },
     },
     "Explained": {
@@ -450,7 +304,7 @@ SCHEMAS: Final[Json] = {
         "type": "object",
         "properties": {
             **{key: {"type": "string"} for key in ("pod", "namespace", "serviceaccount", "node")},
-            "since_ms": _MS,
+            "since_ms": MS,
             "index": {"type": "integer"},
             "placed": {"type": "object", "additionalProperties": {"type": "integer"}},
             "want": {
@@ -462,7 +316,7 @@ SCHEMAS: Final[Json] = {
             "connected": {"type": "boolean", "description": "false: it left this node a short while ago, at since_ms"},
             "stale": {"type": "boolean"},
             "left": {"type": "boolean", "description": "it said goodbye"},
-            "at_ms": {**_MS, "description": "when it last said what it has; 0: only when it connected"},
+            "at_ms": {**MS, "description": "when it last said what it has; 0: only when it connected"},
             "mode": {"enum": ["run", "init"]},
             "agent": {"type": "string"},
             **{
@@ -496,8 +350,8 @@ SCHEMAS: Final[Json] = {
         "properties": {
             **{key: {"type": "string"} for key in ("pod", "namespace", "serviceaccount", "node")},
             "connected": {"type": "boolean"},
-            "since_ms": _MS,
-            "at_ms": _MS,
+            "since_ms": MS,
+            "at_ms": MS,
             "version": {"type": ["integer", "null"], "description": "in its files; null: none"},
             "reason": {
                 "type": "string",
