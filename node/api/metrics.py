@@ -8,6 +8,7 @@ No label names a secret, a workload or a user: each has a handful of values, all
     raftsafe_term, _commit_index, _applied_index, _last_index   positions in Raft's log
     raftsafe_voters, _learners, _peers_connected, _secrets      how many
     raftsafe_canaries{state}                                 secrets of which a version is tried, or was undone
+    raftsafe_canary_waves{wave}                              those that are tried: by one pod, a quarter, all
     raftsafe_secrets_limit, _stored_bytes, _stored_bytes_limit   how full the store is
     raftsafe_write_seconds, _sync_seconds, _delivery_seconds     histograms: a change answered, on disk, in pods
     raftsafe_backup_made_timestamp_seconds, _backup_bytes        of the newest proven backup, 0 if there is none
@@ -36,6 +37,7 @@ from node.api.interfaces import Services
 from node.audit import audit_log
 from node.backup.header import RECOVERY_KEY
 from node.crypto.certs import LEAF_LIFETIME
+from node.store.canary import WAVES
 
 TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 """Of the format that generate_latest writes."""
@@ -97,7 +99,10 @@ class Metrics(Collector):
         yield _number("stored_bytes", "what all versions of all secrets take", store.stored_bytes)
         yield _number("stored_bytes_limit", "what they may take", store.limits.stored_bytes)
         found = store.canaries()
-        running = sum(record.trying is not None for record in found)
+        waves = [record.trying.wave for record in found if record.trying is not None]
+        running = len(waves)
+        by_wave = [((str(wave),), float(waves.count(wave))) for wave in range(1, WAVES + 1)]
+        yield _gauge("canary_waves", "secrets that are tried by one pod, a quarter, or all", ("wave",), by_wave)
         yield _gauge(
             "canaries",
             "secrets of which a version is tried by few pods, or was undone",

@@ -232,6 +232,7 @@ _LIST: Final[Json] = {
                 "begin after this namespace/name; `next` of the page before",
             ),
             _query("limit", {"type": "integer", "minimum": 1, "maximum": MAX_PAGE, "default": 100}, "page size"),
+            _query("canary", {"type": "boolean"}, "only those of which a version is being tried, or was undone"),
             _CONSISTENCY,
         ],
         "responses": _read("one page", ref("Page")),

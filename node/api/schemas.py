@@ -206,6 +206,7 @@ SCHEMAS: Final[Json] = {
                 "enum": ["running", "undone"],
                 "description": "undone: all have gone back; shown until the value is changed",
             },
+            "pod": {"type": "string", "description": "namespace/name of the first; empty until one has it"},
             "why": {"type": "string", "description": "why it was undone"},
         },
     },

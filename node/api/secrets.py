@@ -5,7 +5,7 @@ What depends on the stored data is decided by the store, in the order of the log
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from aiohttp import web
@@ -145,7 +145,7 @@ async def history(api: AdminApi, request: web.Request) -> web.Response:
 
 
 async def list_page(api: AdminApi, request: web.Request) -> web.Response:
-    query = bodies.query(request, "namespace", "prefix", "after", "limit", "consistency")
+    query = bodies.query(request, "namespace", "prefix", "after", "limit", "canary", "consistency")
     limit = bodies.query_integer(query, "limit", 1, bodies.MAX_PAGE) or PAGE
     namespace, prefix = query.get("namespace") or None, query.get("prefix", "")
     if namespace is not None:
@@ -154,7 +154,12 @@ async def list_page(api: AdminApi, request: web.Request) -> web.Response:
         prefix = f"{namespace}/{prefix}"
     api.limits.charge(limit // 10)
     headers = await api.consistent(query)
-    page = api.services.store.list(namespace, prefix, query.get("after", ""), limit)
+    store, after = api.services.store, query.get("after", "")
+    if bodies.query_flag(query, "canary"):
+        found = (record for record in store.canaries() if record.name.startswith(prefix) and record.name > after)
+        page: Sequence[Record] = sorted(found, key=lambda record: record.name)[:limit]
+    else:
+        page = store.list(namespace, prefix, after, limit)
     following = page[-1].name if len(page) == limit else None
     return web.json_response({"secrets": [view(record) for record in page], "next": following}, headers=headers)
 

@@ -50,6 +50,7 @@ class Canary(NamedTuple):
             "before": self.before,
             "wave": self.wave,
             "waves": WAVES,
+            "pod": self.first,
             "since_ms": self.since_ms,
             "state": "undone" if self.undone else "running",
             "why": self.why,

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from statefulset import output
+from statefulset.client.canaries import in_words
 from statefulset.client.errors import ClientError
 
 if TYPE_CHECKING:
@@ -54,12 +55,7 @@ def validity(record: dict[str, Any]) -> str:
 def canary(record: dict[str, Any]) -> str:
     """How a version that few pods try first is, or was; "" if there is none."""
     found = record.get("canary")
-    if not found:
-        return ""
-    if found["state"] == "undone":
-        return f"version {found['version']} was tried and taken back: {found['why']}"
-    wave = f"wave {found['wave']} of {found['waves']}"
-    return f"version {found['version']} is being tried, {wave}; the others have version {found['before']}"
+    return in_words(found) if found else ""
 
 
 def current(client: Client, name: str) -> dict[str, Any]:

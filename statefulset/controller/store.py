@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
-from statefulset.client import merge
+from statefulset.client import canaries, merge
 from statefulset.client.connection import Connection
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Client, tls
@@ -63,6 +63,10 @@ class Store:
 
     def change(self, method: str, path: str, body: object = None) -> Any:
         return self._client.change(method, path, body=body).data
+
+    def canaries(self) -> list[dict[str, Any]]:
+        """It does not wait for a store that is away: other work comes first."""
+        return canaries.listed(self._client)
 
     def rollout(self, name: str) -> merge.Rollout:
         """What all nodes together know of it."""

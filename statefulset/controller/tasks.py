@@ -15,6 +15,7 @@ from typing import Any, Final
 from statefulset import installation
 from statefulset.client.errors import ClientError
 from statefulset.controller import bundle, rollout
+from statefulset.controller.canary_events import CanaryEvents
 from statefulset.controller.events import PODS, PodEvents
 from statefulset.controller.restarts import Restarts
 from statefulset.controller.secrets import ALL, SecretReconciler
@@ -36,9 +37,20 @@ SIDECARS: Final = "unserved"
 MEMBERS: Final = "members"
 AUTHORITY: Final = "authority"
 RESTARTS: Final = "restarts"
+CANARIES: Final = "canaries"
+REFUSED: Final = 300.0
+"""Seconds after which the store is asked again what it has refused: each refusal is a line of its audit log."""
 FAILED: Final = 5.0
 """Seconds after which something that could not be done is tried again."""
-PERIODS: Final = {WEBHOOK: LOOK, NOT_INJECTED: 300.0, SIDECARS: 60.0, MEMBERS: 5.0, AUTHORITY: 5.0, RESTARTS: 10.0}
+PERIODS: Final = {
+    WEBHOOK: LOOK,
+    NOT_INJECTED: 300.0,
+    SIDECARS: 60.0,
+    MEMBERS: 5.0,
+    AUTHORITY: 5.0,
+    RESTARTS: 10.0,
+    CANARIES: 5.0,
+}
 """Seconds between two looks at what nothing tells us of."""
 CONFIG_MAPS: Final = "/api/v1/configmaps"
 
@@ -70,6 +82,7 @@ class Tasks:
         self._api, self._secrets, self._events, self._store = api, secrets, events, store
         self._certificate, self._webhooks, self._namespace = certificate, webhooks, namespace
         self._restarts, self._restart_asked = restarts, False
+        self._canaries = CanaryEvents(api, store, webhooks)
         self._ca, self._now = ca, now
         self._idle: dict[str, float] = {}
         self._changed = threading.Condition()
@@ -138,7 +151,12 @@ class Tasks:
                 self._published(name)
             elif (after := self._secrets.reconcile(name)) is not None:
                 self.add(task, after)
-        elif task == WEBHOOK:
+        else:
+            self.add(task, self._look(task))
+
+    def _look(self, task: str) -> float:
+        """One of PERIODS. Returns the seconds until the next time."""
+        if task == WEBHOOK:
             self._webhook()
         elif task == AUTHORITY:
             self._trusted()
@@ -150,8 +168,9 @@ class Tasks:
             self._members()
         elif task == RESTARTS and self._restart_asked:
             self._restarts.look()
-        if task in PERIODS:
-            self.add(task, PERIODS[task])
+        elif task == CANARIES and not self._canaries.look():
+            return REFUSED
+        return PERIODS[task]
 
     def _published(self, namespace: str) -> None:
         """A namespace that is going, or gone, takes no bundle: the last news of its pods was that they went, too."""

@@ -65,7 +65,7 @@ class Facts:
     """`where`: how it was looked, for the reader. `authority`: when each trusted certificate of the store ends, in ms.
     `verdicts`: (workload, secret) that a pod waits for -> why it does not get it, as GET /v1/explain says.
     `versions`: "namespace/name" -> (lowest version that a pod is to have, when the secret was changed, in ms).
-    `reviewed`: our token was, to be answered."""
+    `reviewed`: our token was, to be answered. `canaries`: those under way, and those that were undone."""
 
     where: str
     now_ms: int
@@ -78,3 +78,4 @@ class Facts:
     installed: Installed | Unknown
     reviewed: bool = False
     verdicts: Mapping[tuple[str, str], Document] | Unknown = field(default_factory=dict)
+    canaries: Sequence[Document] | Unknown = Unknown("nobody was asked")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from statefulset.doctor import backups, installation, network, nodes, pods, services, workloads
+from statefulset.doctor import backups, canaries, installation, network, nodes, pods, services, workloads
 from statefulset.doctor.facts import Facts
 from statefulset.doctor.finding import Check, Finding, Level
 
@@ -26,6 +26,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     installation.webhook,
     workloads.declared,
     workloads.sidecars,
+    canaries.canaries,
     backups.backups,
 )
 """A cause comes before what follows from it."""

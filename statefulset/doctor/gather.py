@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from statefulset import VERSION, manifests, output
-from statefulset.client import connection, merge
+from statefulset.client import canaries, connection, merge
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import USAGE, ClientError
 from statefulset.client.http import Answer, Client, tls
@@ -123,7 +123,7 @@ def _nothing(trouble: ClientError | None) -> dict[str, Any]:
         ours = trouble.exit_code == USAGE or trouble.code == "forbidden"
         unknown = Unknown(trouble.message, trouble.hint, refused=ours)
     silent = Unknown("no node can be asked")
-    return {"nodes": unknown, "authority": silent, "sidecars": silent, "versions": silent}
+    return {"nodes": unknown, "authority": silent, "sidecars": silent, "versions": silent, "canaries": silent}
 
 
 def _store(found: Connection, timeout: float) -> dict[str, Any]:
@@ -141,6 +141,7 @@ def _store(found: Connection, timeout: float) -> dict[str, Any]:
         out["away"] = ClientError(f"no node answers ({failures})", code="unavailable", exit_code=3)
         out["sidecars"] = _or_why(lambda: _sidecars(client))
         out["versions"] = _or_why(lambda: _versions(client))
+        out["canaries"] = _or_why(lambda: canaries.listed(client))
         out["verdicts"] = gather_pods.verdicts(client, out["sidecars"])
         return out
 

@@ -84,12 +84,12 @@ metadata:
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: raftsafe
 rules:
-  # The resources themselves; and, by the same names, the same rights in the store (node/api/rights.py): the nodes ask
+  # The resources themselves; and, by the same names, the same rights in the store (node/api/routes.py): the nodes ask
   # for them by SubjectAccessReview. Whoever writes a SafeSecret needs update, and safesecrets/grant for its grants, see
   # grants.yaml: this role must not lend them.
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get, watch, patch, create, update, delete]
+    verbs: [get, list, watch, patch, create, update, delete]
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/status]
     verbs: [patch]

@@ -35,6 +35,7 @@ async def canary(api: Any) -> Any:
 async def test_what_is_tried_is_shown(tried: Any) -> None:
     since = tried.node.store.get("payments/db").canary.since_ms
     shown = {"version": 2, "before": 1, "wave": 1, "waves": 3, "since_ms": since, "state": "running", "why": ""}
+    shown["pod"] = ""
     assert await canary(tried) == shown
     assert (await tried.call("GET", "/v1/secrets")).json["secrets"][0]["canary"] == shown
     assert (await tried.call("GET", f"{PATH}/rollout")).json["canary"] == shown
@@ -125,3 +126,26 @@ async def test_how_many_there_are(tried: Any) -> None:
     assert await counted() == ['raftsafe_canaries{state="running"} 1.0', 'raftsafe_canaries{state="undone"} 0.0']
     await tried.call("POST", f"{PATH}/undo")
     assert await counted() == ['raftsafe_canaries{state="running"} 0.0', 'raftsafe_canaries{state="undone"} 1.0']
+
+
+async def test_metrics_tell_the_wave(tried: Any) -> None:
+    await admit(tried, 2, bound=5)
+    lines = (await tried.call("GET", "/metrics")).body.decode().splitlines()
+    assert [line.removeprefix("raftsafe_canary_waves") for line in lines if line.startswith("raftsafe_canary_w")] == [
+        '{wave="1"} 0.0',
+        '{wave="2"} 1.0',
+        '{wave="3"} 0.0',
+    ]
+
+
+async def test_a_list_of_canaries_alone(tried: Any) -> None:
+    async def listed(more: str = "") -> list[tuple[str, str]]:
+        page = (await tried.call("GET", f"/v1/secrets?canary=true{more}")).json
+        return [(each["name"], each["canary"]["pod"]) for each in page["secrets"]]
+
+    for name in ("payments/plain", "pay/key", "pay/key"):
+        await tried.put(name, b"one", canary=True)
+    await admit(tried, 1, pod="payments/first")
+    assert await listed() == [("pay/key", ""), ("payments/db", "payments/first")]
+    assert await listed("&namespace=pay") == await listed("&limit=1") == [("pay/key", "")]
+    assert await listed("&after=pay/key") == [("payments/db", "payments/first")]

@@ -16,6 +16,8 @@ from typing import Any
 
 import pytest
 
+from node.store import commands
+from node.store.command_bytes import encode
 from statefulset import manifests
 from statefulset.client.connection import Connection
 from statefulset.controller.store import Store
@@ -88,6 +90,19 @@ def store(tmp_path: Path, server: Any, tls: Any) -> Iterator[Store]:
     connection = Connection((server.url,), tmp_path / "store.crt", tmp_path / "store.token")
     with Store(connection, server.url, 5.0) as found:
         yield found
+
+
+@pytest.fixture
+def admit(server: Any) -> Callable[..., None]:
+    """The store takes canaries, and this takes that of shop/db to a wave, as the leader does."""
+    server.call(server.node.raft.raise_level())
+
+    def to(wave: int, **more: Any) -> None:
+        origin = {"rid": os.urandom(16), "t": int(time.time() * 1000), "actor": "node safe-0", "name": "shop/db"}
+        command = commands.Admit(**origin, index=server.node.store.get("shop/db").index, wave=wave, **more)
+        server.call(server.node.raft.propose(encode(command, server.node.store.level), 1.0))
+
+    return to
 
 
 @contextlib.contextmanager

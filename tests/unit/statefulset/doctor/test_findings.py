@@ -102,6 +102,7 @@ def facts(**more: Any) -> Facts:
         "authority": [NOW + 3000 * DAY],
         "sidecars": [sidecar()],
         "versions": {"shop/db": (4, NOW - DAY)},
+        "canaries": [],
         "installed": installed(),
         **more,
     }
@@ -126,7 +127,9 @@ def test_all_is_well() -> None:
 READ_ONLY = node(disk_ok=False, disk={"trouble": "it is read-only", "remedy": "mount it", "losses": 0, "lost_ms": 0})
 FAR = Node("safe-2", failure="the token expired", skew_ms=1_200_000.0, unsure_ms=510.0, expires_ms=NOW + DAY)
 EARLY = Node("safe-2", failure="certificate not accepted", begins_ms=NOW + HOUR, expires_ms=NOW + 2 * DAY)
+UNDONE = {"name": "shop/db", "version": 2, "state": "undone", "why": "shop/web: 503", "since_ms": NOW - HOUR}
 ILL: list[tuple[str, str, dict[str, Any], str]] = [
+    ("canaries", "warn", {"canaries": [UNDONE]}, "shop/db: version 2 was tried and taken back: shop/web: 503"),
     ("quorum", "FAIL", {"nodes": [node(quorum=False, ready=False)]}, "1 of 3"),
     ("quorum", "FAIL", {"nodes": [Node("safe-0", failure="connection refused")]}, "connection refused"),
     ("quorum", "FAIL", {"nodes": Unknown("there is no store")}, "there is no store"),
@@ -268,7 +271,7 @@ def test_what_cannot_be_seen_is_not_called_well() -> None:
     }
     assert all("kubeconfig" in each.what for each in found if each.level == "skipped")
     hidden = installed(pods=why, claims=why, handshakes=why, review=why, may=why, declared=why)
-    found = examine(facts(installed=hidden, nodes=Unknown("no token", refused=True)))
+    found = examine(facts(installed=hidden, canaries=why, nodes=Unknown("no token", refused=True)))
     assert not [each for each in found if each.level == "FAIL"]
     assert {each.check for each in found if each.level == "ok"} == {"install", "services", "sidecars"}
 
@@ -453,3 +456,8 @@ def test_why_a_claim_has_no_volume_and_not_why_the_one_before_had_none() -> None
         event = {"involvedObject": {"name": "data-safe-1", "uid": uid}, "reason": "ProvisioningFailed", "message": "no"}
         found = facts(installed=installed(claims=[claim], warnings=[event]))
         assert ("ProvisioningFailed" in said(found, "storage")) == expected
+
+
+def test_a_canary_under_way_or_long_undone_is_no_trouble() -> None:
+    found = facts(canaries=[UNDONE | {"since_ms": NOW - 2 * DAY}, UNDONE | {"name": "shop/key", "state": "running"}])
+    assert levels(found, "canaries") == ["ok"] and "being tried: shop/key" in said(found, "canaries")

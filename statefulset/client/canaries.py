@@ -1,0 +1,32 @@
+"""The canaries of a store, and the words for each."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+PAGES: Final = 20
+"""Of a hundred each. Dozens are under way at most; the rest would be undone ones that nobody has followed up."""
+
+
+def listed(client: Client) -> list[dict[str, Any]]:
+    """As one node knows them, each with the `name` of its secret. Raises ClientError."""
+    found, params = [], {"canary": "true", "consistency": "local"}
+    for _ in range(PAGES):
+        page = client.read("/v1/secrets", params).data
+        found += [{"name": each["name"], **each["canary"]} for each in page["secrets"] if not each["deleted"]]
+        if not page["next"]:
+            break
+        params["after"] = page["next"]
+    return found
+
+
+def in_words(canary: Mapping[str, Any]) -> str:
+    """How it goes, or how it ended."""
+    if canary["state"] == "undone":
+        return f"version {canary['version']} was tried and taken back: {canary['why']}"
+    wave = f"wave {canary['wave']} of {canary['waves']}"
+    return f"version {canary['version']} is being tried, {wave}; the others have version {canary['before']}"

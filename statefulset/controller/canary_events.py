@@ -1,0 +1,80 @@
+"""Says how each canary goes, as Events at the pod that tried it first: a secret need not have an object of its own."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import time
+from collections.abc import Callable, Container, Mapping
+from typing import Any, Final
+
+from statefulset.client.canaries import in_words
+from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.controller import event_schedule
+from statefulset.controller.store import Store
+from statefulset.controller.trouble import Trouble
+from statefulset.kube.api import NAMES_ONLY, Api, utc_now
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+
+log = logging.getLogger("safe-control")
+
+NEWS: Final = 3600.0
+"""Seconds for which the API server keeps an Event. A new replica says nothing of what is older."""
+AT_ONCE: Final = 10
+"""Events of one look: the lease has to be renewed in between."""
+
+Canary = Mapping[str, Any]
+
+
+def event_name(canary: Canary) -> str:
+    """One for each step, the same in every replica."""
+    step = "{name} {version} {wave} {state} {since_ms}".format_map(canary)
+    pod = canary["pod"].partition("/")[2][: event_schedule.MAX_NAME].rstrip(".-")
+    return f"{pod}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
+
+
+def event(canary: Canary, uid: str, now: str) -> dict[str, Any]:
+    """`canary`: one of Store.canaries(); `uid`: of its first pod, "" if that is gone."""
+    namespace, _, pod = canary["pod"].partition("/")
+    kind, reason = ("Warning", "CanaryUndone") if canary["state"] == "undone" else ("Normal", "CanaryWave")
+    said = Trouble(namespace, pod, uid, reason, f"{canary['name']}: {in_words(canary)}")
+    metadata = {"name": event_name(canary), "namespace": namespace}
+    return event_schedule.event(said, now) | {"metadata": metadata, "type": kind}
+
+
+class CanaryEvents:
+    """`served`: namespaces that are this store's to look after. `wall`: seconds since 1970."""
+
+    def __init__(self, api: Api, store: Store, served: Container[str], wall: Callable[[], float] = time.time) -> None:
+        self._api, self._store, self._served, self._wall = api, store, served, wall
+        self._written: set[str] = set()
+
+    def look(self) -> bool:
+        """False if the store refuses to tell, as nodes of an older version do. Raises UnavailableError."""
+        try:
+            found = self._store.canaries()
+        except ClientError as error:
+            if error.exit_code == UNAVAILABLE:
+                raise UnavailableError(f"canaries: {error.message}") from None
+            log.warning("canaries: %s; are nodes and manifests as new as this image?", error.message)
+            return False
+        news = {event_name(each): each for each in found if self._is_news(each)}
+        self._written.intersection_update(news)
+        for name in [name for name in news if name not in self._written][:AT_ONCE]:
+            self._write(news[name])
+            self._written.add(name)
+        return True
+
+    def _is_news(self, canary: Canary) -> bool:
+        namespace = canary["pod"].partition("/")[0]
+        return bool(namespace) and namespace in self._served and self._wall() - canary["since_ms"] / 1000 < NEWS
+
+    def _write(self, canary: Canary) -> None:
+        namespace, _, pod = canary["pod"].partition("/")
+        inside = f"/api/v1/namespaces/{namespace}"
+        try:
+            pods = self._api.items(f"{inside}/pods", accept=NAMES_ONLY, fieldSelector=f"metadata.name={pod}")
+            uid = next((each["metadata"]["uid"] for each in pods), "")
+            self._api.create(f"{inside}/events", event(canary, uid, utc_now()))
+        except ForbiddenError as error:  # as of a namespace that is on its way out
+            log.warning("pod %s: no Event of its canary: %s", canary["pod"], error)

@@ -1,0 +1,62 @@
+"""The Events of a canary: the real client and a real store's admin API, with the rights that the manifests give."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from statefulset.controller.canary_events import NEWS, CanaryEvents
+from statefulset.kube.api import Api
+from statefulset.kube.objects import in_cluster
+
+PATH = "/v1/secrets/shop/db"
+
+
+@pytest.fixture
+def replica(api, store, admit):
+    """Makes one, beside a store in which version 2 is tried."""
+    store.change("PUT", PATH, {"fields": {"value": "b25l"}})
+    store.change("PUT", PATH, {"fields": {"value": "dHdv"}, "canary": True})
+    return lambda served=("shop",), wall=time.time: CanaryEvents(Api(in_cluster(*api.found)), store, served, wall)
+
+
+def said(api):
+    return sorted((each["type"], each["reason"], each["message"]) for each in api.cluster.list("", "events", ""))
+
+
+def test_each_step_is_one_event_at_the_first_pod(api, store, admit, replica):
+    _, pod = (api.cluster.put("", "pods", {"metadata": {"name": name, "namespace": "shop"}}) for name in ("a", "web"))
+    events = replica()
+    assert events.look() and said(api) == [], "no pod has it yet"
+    admit(1, pod="shop/web")
+    events.look()
+    admit(2, bound=5)
+    events.look()
+    store.change("POST", f"{PATH}/undo", {"why": "orders have stopped"})
+    for each in (events, events, replica()):
+        each.look()
+    first, second, undone = said(api)
+    assert first == (
+        "Normal",
+        "CanaryWave",
+        "shop/db: version 2 is being tried, wave 1 of 3; the others have version 1",
+    )
+    assert "wave 2 of 3" in second[2]
+    assert undone[:2] == ("Warning", "CanaryUndone") and "orders have stopped" in undone[2]
+    assert {each["involvedObject"]["uid"] for each in api.cluster.list("", "events", "")} == {pod["metadata"]["uid"]}
+    assert api.cluster.denied == []
+
+
+def test_only_news_of_our_namespaces_are_said_even_if_the_pod_is_gone(api, admit, replica):
+    admit(1, pod="shop/web")
+    replica(served=()).look()
+    replica(wall=lambda: time.time() + NEWS).look()
+    assert said(api) == []
+    replica().look()
+    assert len(said(api)) == 1
+
+
+def test_a_refusal_of_the_store_is_no_failure(server, replica):
+    server.node.authorizer.rights.clear()
+    assert replica().look() is False
