@@ -82,6 +82,11 @@ spec:
                   description: Taken out of pods at this moment.
                   type: string
                   format: date-time
+                canary:
+                  description: >-
+                    New values go to one pod first, then to a quarter, then to all. If one is not well, all go back, and
+                    the values are not put again until the spec changes.
+                  type: boolean
                 deletionPolicy:
                   description: What becomes of the secret in the store when this resource is deleted.
                   type: string
@@ -98,6 +103,10 @@ spec:
                   type: integer
                   format: int64
                 version:
+                  type: integer
+                  format: int64
+                triedGeneration:
+                  description: The generation whose values were put as a canary and have not passed; 0 for none.
                   type: integer
                   format: int64
                 sealedHash:

@@ -63,6 +63,11 @@ def grants_option(help_text: str) -> Callable[[Function], Function]:
     )
 
 
+canary_option = click.option(
+    "--canary", is_flag=True, help="One pod gets it first, then a quarter, then all, if those before are well."
+)
+
+
 def together(*decorators: Callable[[Any], Any]) -> Callable[[Function], Function]:
     """Several options as one decorator, in the order of --help."""
 

@@ -15,11 +15,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from statefulset.client.canaries import in_words
+
 GROUP: Final = "raftsafe.io"
 VERSION: Final = "v1alpha1"
 PLURAL: Final = "safesecrets"
 FINALIZER: Final = "raftsafe.io/store"
 RETAIN: Final = "Retain"
+TRIED: Final = "triedGeneration"
+"""In the status: the generation whose values were put as a canary and have not passed. They are not put again."""
+TRYING: Final = "Canary"
+UNDONE: Final = "CanaryUndone"
 MAX_MESSAGE: Final = 1024
 """Characters of a condition's message; the API's own limit is 32768, but this is read in a terminal."""
 
@@ -35,6 +41,7 @@ class Stored:
     not_before_ms: int | None = None
     expires_ms: int | None = None
     deleted: bool = False
+    canary: Mapping[str, Any] | None = None
 
 
 # -- what may be done ------------------------------------------------------------------------------------------------
@@ -76,6 +83,12 @@ def going(resource: Resource) -> bool:
     return bool(resource["metadata"].get("deletionTimestamp"))
 
 
+def on_trial(resource: Resource) -> bool:
+    """Whether the values of this very spec are being tried, or were and have not passed."""
+    tried = (resource.get("status") or {}).get(TRIED)
+    return bool(tried) and tried == resource["metadata"].get("generation") and not going(resource)
+
+
 def settled_without_store(resource: Resource) -> bool:
     """Whether the next step is the same whatever the store has: a retained secret's resource goes even when the store
     refuses, or is not there any more."""
@@ -93,6 +106,8 @@ def decide(resource: Resource, stored: Stored | None) -> Action | None:
         return RemoveFinalizer() if gone or settled_without_store(resource) else Delete()
     if not held:
         return AddFinalizer()
+    if on_trial(resource):
+        return None
     body = wanted(resource)
     return None if _settled(resource, stored, body) else Apply(body)
 
@@ -103,6 +118,7 @@ def _settled(resource: Resource, stored: Stored | None, body: Mapping[str, Any])
     return (
         stored is not None
         and not stored.deleted
+        and not status.get(TRIED)
         and status.get("sealedHash") == digest(resource)
         and status.get("version") == stored.version
         and ("grants" not in body or set(stored.grants) == set(body["grants"]))
@@ -123,6 +139,7 @@ def wanted(resource: Resource) -> dict[str, Any]:
         "sealed": dict(spec.get("sealed") or {}),
         **({} if spec.get("grants") is None else {"grants": list(dict.fromkeys(spec["grants"]))}),
         **window,
+        **({"canary": True} if spec.get("canary") else {}),
     }
 
 
@@ -148,10 +165,35 @@ def digest(resource: Resource) -> str:
 # -- what is said of it ----------------------------------------------------------------------------------------------
 def applied(resource: Resource, version: int, now: str) -> dict[str, Any]:
     """The status after the store took it."""
-    return _status(resource, True, "Stored", f"version {version} is in the store", now) | {
-        "version": version,
-        "sealedHash": digest(resource),
-    }
+    made = {"version": version, "sealedHash": digest(resource)}
+    if not resource["spec"].get("canary"):
+        return _stored(resource, version, now) | made
+    status = _status(resource, None, TRYING, f"version {version} is being tried", now)
+    return status | made | {TRIED: resource["metadata"]["generation"], "delivered": ""}
+
+
+def tried(resource: Resource, stored: Stored | None, now: str) -> dict[str, Any]:
+    """The status of one that is on trial. Whoever has replaced its version meanwhile did not want it either."""
+    version, canary = resource["status"]["version"], None if stored is None else stored.canary
+    ours = canary if canary is not None and canary["version"] == version else None
+    if ready(resource["status"]).get("reason") == UNDONE:
+        return dict(resource["status"])
+    if stored is not None and stored.version == version and not stored.deleted:
+        return _stored(resource, version, now) if ours is None else _status(resource, None, TRYING, in_words(ours), now)
+    what = f"version {version} was replaced or deleted while it was tried"
+    if ours is not None and ours["state"] == "undone":
+        what = in_words(ours)
+    return _status(resource, False, UNDONE, f"{what}; it is not put again until the spec changes", now)
+
+
+def _stored(resource: Resource, version: int, now: str) -> dict[str, Any]:
+    status = _status(resource, True, "Stored", f"version {version} is in the store", now)
+    return status | {TRIED: 0} if TRIED in status else status
+
+
+def ready(status: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The condition Ready; empty if there is none yet."""
+    return next((each for each in status.get("conditions") or () if each["type"] == "Ready"), {})
 
 
 def failed(resource: Resource, reason: str, message: str, now: str) -> dict[str, Any]:
@@ -166,12 +208,10 @@ def delivered(resource: Resource, current: int, total: int) -> dict[str, Any] | 
     return None if status.get("delivered") == text else status | {"delivered": text}
 
 
-def _status(resource: Resource, ready: bool, reason: str, message: str, now: str) -> dict[str, Any]:
+def _status(resource: Resource, is_ready: bool | None, reason: str, message: str, now: str) -> dict[str, Any]:
     """`now` in RFC 3339. The transition time moves only when the answer does."""
     status = dict(resource.get("status") or {})
-    value = "True" if ready else "False"
-    none: dict[str, Any] = {}
-    old = next((each for each in status.get("conditions") or () if each["type"] == "Ready"), none)
+    value, old = "Unknown" if is_ready is None else str(is_ready), ready(status)
     condition = {
         "type": "Ready",
         "status": value,

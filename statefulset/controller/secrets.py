@@ -66,7 +66,7 @@ class SecretReconciler:
                 stored = None if reconcile.settled_without_store(resource) else self._stored(name)
                 action = reconcile.decide(resource, stored)
                 if action is None:
-                    return self._delivered(resource)
+                    return self._follow(resource, stored) if reconcile.on_trial(resource) else self._delivered(resource)
                 self._carry_out(resource, action)
             except Invalid as error:
                 self._status(resource, reconcile.failed(resource, "Invalid", str(error), self._now()))
@@ -113,6 +113,7 @@ class SecretReconciler:
             found["not_before_ms"],
             found["expires_ms"],
             found["deleted"],
+            found.get("canary"),
         )
 
     def _refused(self, resource: Document, error: ClientError) -> float:
@@ -142,6 +143,12 @@ class SecretReconciler:
                 self._api.create(path, body)
         except ForbiddenError as error:  # a namespace that is on its way out takes no new Events; the condition is set
             log.warning("%s/%s: no Event: %s", namespace, name, error)
+
+    def _follow(self, resource: Document, stored: Stored | None) -> float:
+        """Says how its canary goes. The nodes take it on."""
+        status = reconcile.tried(resource, stored, self._now())
+        self._status(resource, status)
+        return SOME_TIME if reconcile.ready(status)["reason"] == reconcile.UNDONE else AGAIN
 
     def _delivered(self, resource: Document) -> float:
         if reconcile.going(resource):

@@ -168,7 +168,7 @@ def declared(facts: Facts, installed: Installed) -> Iterator[Finding]:
             going.append(name)
         elif ready is None:
             unseen.append(name)
-        elif ready["status"] != "True":
+        elif ready["status"] == "False":  # Unknown: it is being tried
             why = ready.get("message") or ""
             bad.append(f"{name} ({ready.get('reason') or 'no reason'}{why and f': {why}'})")
     if going:
@@ -185,7 +185,7 @@ def declared(facts: Facts, installed: Installed) -> Iterator[Finding]:
         remedy = "safe-control looks at each within seconds: does it run?"
         yield Finding("safesecrets", "warn", f"{len(unseen)} not looked at yet: {few(sorted(unseen))}", remedy)
     if not bad and not unseen and not going:
-        yield Finding("safesecrets", "ok", f"{len(installed.declared)} are ready")
+        yield Finding("safesecrets", "ok", f"{len(installed.declared)} are in the store")
 
 
 def _deleted_ms(each: Any, now_ms: int) -> int:

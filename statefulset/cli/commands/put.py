@@ -108,9 +108,7 @@ def _note_new(name: str, before: Sequence[str] | None, given: Sequence[str], rem
 )
 @times.window_options
 @click.option("--keep-window", is_flag=True, help="Keep each bound of the window that is not named here.")
-@click.option(
-    "--canary", is_flag=True, help="One pod gets it first, then a quarter, then all, if those before are well."
-)
+@options.canary_option
 @options.json_and_timeout
 def put(
     name: str,

@@ -25,13 +25,20 @@ _WORDS = {"not_before_ms": "notBefore", "expires_ms": "expires"}
 
 
 def manifest(
-    name: str, sealed: dict[str, str], grants: tuple[str, ...], window: dict[str, int | None], policy: str
+    name: str,
+    sealed: dict[str, str],
+    grants: tuple[str, ...],
+    window: dict[str, int | None],
+    policy: str,
+    canary: bool = False,
 ) -> dict[str, Any]:
     """The custom resource, raftsafe.io/v1alpha1 (statefulset/base/crd.yaml). Times of the window in ms since 1970."""
     namespace, _, own = name.partition("/")
     spec: dict[str, Any] = {"sealed": sealed}
     if grants:
         spec["grants"] = list(dict.fromkeys(grants))
+    if canary:
+        spec["canary"] = True
     for key, moment in window.items():
         if moment is not None:
             time = datetime.datetime.fromtimestamp(moment / 1000, datetime.UTC)
@@ -49,6 +56,7 @@ def manifest(
 @source_options
 @options.grants_option("Give it to this workload. Repeatable. Without it the store's grants stay as they are.")
 @times.window_options
+@options.canary_option
 @click.option(
     "--deletion-policy",
     type=click.Choice(POLICIES),
@@ -64,6 +72,7 @@ def seal_(
     grants: tuple[str, ...],
     not_before: int | str | None,
     expires: int | str | None,
+    canary: bool,
     deletion_policy: str,
     key: Path | None,
     print_key: bool,
@@ -90,7 +99,7 @@ def seal_(
     given = FieldValues(**sources)
     given.remark()
     sealed = seal(public_key(key_text), name, given.data)
-    document = manifest(name, sealed, grants, times.window(not_before, expires), deletion_policy)
+    document = manifest(name, sealed, grants, times.window(not_before, expires), deletion_policy, canary)
     manifest_text = manifests.render([document]).strip()
     output.say(manifest_text)
     if len(manifest_text) > APPLIED - 1024:

@@ -96,3 +96,64 @@ def test_one_that_names_no_grants_leaves_those_of_the_store(
     api.cluster.put(*KEY[:2], {**found, "spec": {**found["spec"], "grants": []}})
     reconciler.reconcile("shop/db")
     assert grants() == set() and api.cluster.read(*KEY)["status"]["conditions"][0]["status"] == "True"
+
+
+# -- canaries ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def look(api: Any, server: Any, reconciler: SecretReconciler, admit: Any) -> Any:
+    """A SafeSecret whose second value is being tried. This changes its spec, if at all, and tells its condition."""
+
+    def after(value: bytes = b"", **spec: Any) -> str:
+        if value:
+            spec["sealed"] = seal(server.node.sealing.public, "shop/db", {"pw": value})
+        found = api.cluster.read(*KEY) or manifest("shop/db", {}, (), {}, "Delete", canary=True)
+        api.cluster.put(*KEY[:2], {**found, "spec": found["spec"] | spec})
+        reconciler.reconcile("shop/db")
+        return "{status} {reason}: {message}".format_map(api.cluster.read(*KEY)["status"]["conditions"][0])
+
+    assert after(b"one").startswith("True Stored"), "a first value has nothing to go back to"
+    assert after(b"two").startswith("Unknown Canary: version 2 is being tried, wave 1 of 3")
+    return after
+
+
+def test_it_is_ready_when_its_canary_has_passed_and_wins_again(
+    look: Any, admit: Any, server: Any, store: Store
+) -> None:
+    admit(3)
+    assert "wave 3 of 3" in look()
+    admit(4)
+    assert look() == "True Stored: version 2 is in the store"
+    store.change("PUT", "/v1/secrets/shop/db", {"fields": {"pw": "Zml4"}})
+    look()
+    assert server.node.value("shop/db") == {"pw": b"two"}
+
+
+def test_an_undone_value_stays_away_until_the_spec_changes(look: Any, server: Any, store: Store) -> None:
+    store.change("POST", "/v1/secrets/shop/db/undo", {"why": "orders have stopped"})
+    said = look()
+    assert said.startswith("False CanaryUndone") and "orders have stopped" in said
+    assert look() == said and server.node.value("shop/db") == {"pw": b"one"}
+    store.change("PUT", "/v1/secrets/shop/db", {"fields": {"pw": "Zml4"}})
+    assert look() == said and server.node.value("shop/db") == {"pw": b"fix"}
+    assert look(b"three").startswith("Unknown Canary: version 5")
+
+
+def test_a_rollback_in_the_middle_counts_as_an_undo(look: Any, server: Any, store: Store) -> None:
+    store.change("POST", "/v1/secrets/shop/db/rollback", {"to": 1})
+    assert look().startswith("False CanaryUndone") and server.node.value("shop/db") == {"pw": b"one"}
+
+
+def test_a_revert_in_git_is_ready_at_once(look: Any, store: Store) -> None:
+    store.change("POST", "/v1/secrets/shop/db/undo")
+    assert look(b"one") == "True Stored: version 3 is in the store"
+
+
+def test_grants_change_and_the_resource_goes_while_it_is_tried(
+    look: Any, api: Any, server: Any, reconciler: SecretReconciler
+) -> None:
+    assert look(grants=["shop/job"]).startswith("Unknown Canary: version 2")
+    assert server.node.store.get("shop/db").grants == ("shop/job",)
+    api.cluster.delete(KEY)
+    assert reconciler.reconcile("shop/db") is None and server.node.store.get("shop/db").deleted

@@ -461,3 +461,4 @@ def test_why_a_claim_has_no_volume_and_not_why_the_one_before_had_none() -> None
 def test_a_canary_under_way_or_long_undone_is_no_trouble() -> None:
     found = facts(canaries=[UNDONE | {"since_ms": NOW - 2 * DAY}, UNDONE | {"name": "shop/key", "state": "running"}])
     assert levels(found, "canaries") == ["ok"] and "being tried: shop/key" in said(found, "canaries")
+    assert levels(facts(installed=installed(declared=[declared("Unknown", "Canary")])), "safesecrets") == ["ok"]

@@ -41,3 +41,8 @@ def test_what_cannot_be(safe, tmp_path: Path) -> None:
     assert safe("seal", stdin=b"v").code == 2
     stray = safe("seal", "a/b", "canary-value", stdin=b"")
     assert stray.code == 2 and "canary" not in stray.error
+
+
+def test_a_canary_is_in_the_manifest_only_when_asked_for(safe) -> None:
+    assert yaml.safe_load(safe("seal", "a/b", "--canary", stdin=b"v").text)["spec"]["canary"] is True
+    assert "canary" not in safe("seal", "a/b", stdin=b"v").text
