@@ -312,6 +312,17 @@ def go_on_with_deleted_files() -> Any:
     return mock.patch.object(wal.Wal, "look", lambda self, at_snapshot: None)
 
 
+def snapshot_without_the_first_pod() -> Any:
+    """A canary is read back from a snapshot without who has its version already."""
+    original = snapshot._canary
+
+    def read(*given: Any) -> Any:
+        found = original(*given)
+        return found and found._replace(pods=())
+
+    return mock.patch.dict(snapshot._RECORD, canary=read)
+
+
 ALL: dict[str, Breakage] = {
     function.__name__: function
     for function in (
@@ -341,5 +352,6 @@ ALL: dict[str, Breakage] = {
         trust_what_a_start_reads,
         compact_before_the_snapshot_is_durable,
         go_on_with_deleted_files,
+        snapshot_without_the_first_pod,
     )
 }

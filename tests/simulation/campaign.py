@@ -10,6 +10,7 @@ import ambush
 from client import KEYS, Client
 from history import Operation, check
 from machine import get, retried
+from rotator import Rotator
 from world import World
 
 from node.raft import replication, snapshot_transfer
@@ -43,6 +44,7 @@ class Campaign:
         self.wiped: Any = None
         self.history: list[Operation] = []
         self.clients = [Client(self, number) for number in range(CLIENTS)]
+        self.rotator = Rotator(self.world)
         # Requests that a running process has not answered yet: (node, epoch of the process, client, attempt).
         self.open: set[tuple[str, int, int, int]] = set()
         self.world.snapshot_bytes = self.world.rng.choice((8_000, 40_000))
@@ -58,7 +60,7 @@ class Campaign:
         for node in world.nodes.values():
             node.start()
         world.bootstrap(self.base)
-        for client in self.clients:
+        for client in (*self.clients, self.rotator):
             world.at(0.3, client.next)
         self.plan_faults()
         world.run(self.duration)
@@ -68,6 +70,7 @@ class Campaign:
         world.check_log_matching()
         check(self.history)
         self.final_state()
+        self.rotator.check()
         puts = sum(1 for op in self.history if op.kind == "put" and op.end is not None)
         reads = sum(1 for op in self.history if op.kind == "get" and op.end is not None)
         assert puts >= 20 and reads >= 10, f"idle run: {puts} puts and {reads} reads prove nothing"
@@ -388,7 +391,7 @@ class Campaign:
         world.faults.delay.clear()
         world.faults.loss = world.faults.duplicate = world.faults.reorder = 0.0
         world.ambush = None
-        for client in self.clients:
+        for client in (*self.clients, self.rotator):
             client.stopped = True
         for node in world.nodes.values():
             node.paused = node.full = False

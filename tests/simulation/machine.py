@@ -17,20 +17,22 @@ def _request_id(rid: bytes) -> bytes:
 
 
 def put(rid: bytes, key: str, value: bytes) -> bytes:
+    return encode(put_command(_request_id(rid), key, value))
+
+
+def put_command(rid: bytes, key: str, value: bytes, canary: bool = False) -> commands.Put:
     """A put whose sealed bytes are the value itself: the store never looks into them."""
-    rid = _request_id(rid)
-    return encode(
-        commands.Put(
-            rid=rid,
-            t=0,
-            actor="client",
-            name=f"sim/{key}",
-            fields=(("value", len(value)),),
-            generation=1,
-            write_id=rid,
-            sealed=value,
-            grants=("sim/web",),
-        )
+    return commands.Put(
+        rid=rid,
+        t=0,
+        actor="client",
+        name=f"sim/{key}",
+        fields=(("value", len(value)),),
+        generation=1,
+        write_id=rid,
+        sealed=value,
+        grants=("sim/web",),
+        canary=canary,
     )
 
 

@@ -1,0 +1,83 @@
+"""Canaries in the simulated store: puts, waves and undos, each decided from the copy of whichever node believes that it
+leads. What any node has ever held must add up to one history, in which no pod goes back to an older version."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+from machine import put_command
+from world import World
+
+from node.delivery import policy
+from node.store import commands, levels
+from node.store.canary import NUMBERS
+from node.store.command_bytes import encode
+from node.store.command_checks import RID_SIZE
+from node.store.records import Record
+from node.store.store import Store
+
+KEY = "tried"
+NAME = f"sim/{KEY}"
+PODS = tuple(f"web-{number}" for number in range(8))
+
+
+class Rotator:
+    """It does not wait for answers, so some of its commands come late, or after another one for the same step."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.stopped = False
+        self._serial = 0
+        self._seen: dict[int, Record] = {}
+
+    def next(self) -> None:
+        world = self.world
+        if self.stopped:
+            return
+        world.at(world.rng.uniform(0.0, 0.2), self.next)
+        self._look()
+        leading = [n for n in world.nodes.values() if n.core is not None and n.core.state.leading and not n.paused]
+        if leading:
+            node = world.rng.choice(leading)
+            node.core.propose(encode(self._command(node.machine), node.machine.level), lambda *_: None)
+            node.step()
+
+    def _command(self, store: Store) -> commands.Command:
+        self._serial += 1
+        rng, record = self.world.rng, store.get(NAME)
+        origin: dict[str, Any] = {"rid": self._serial.to_bytes(RID_SIZE, "big"), "t": self._serial, "actor": "rotator"}
+        if store.level < levels.NEWEST:
+            return commands.RaiseLevel(**origin, level=levels.NEWEST, release=levels.RELEASES[levels.NEWEST])
+        if record is None or record.trying is None or rng.random() < 0.1:
+            return put_command(origin["rid"], KEY, b"%d" % self._serial, canary=rng.random() < 0.9)
+        if rng.random() < 0.15:
+            return commands.Undo(**origin, name=NAME, if_version=record.version, why="not well")
+        if not record.trying.pods:
+            return commands.Admit(**origin, name=NAME, index=record.index, wave=1, pod=f"sim/{rng.choice(PODS)}")
+        return commands.Admit(
+            **origin, name=NAME, index=record.index, wave=record.trying.wave + 1, bound=rng.randrange(NUMBERS)
+        )
+
+    def _look(self) -> None:
+        for node in self.world.nodes.values():
+            if node.core is not None and (record := node.machine.get(NAME)) is not None:
+                known = self._seen.setdefault(record.index, record)
+                assert record == known, f"{node.name} has another canary at index {record.index}: {record}, {known}"
+
+    def check(self) -> None:
+        """At the end."""
+        self._look()
+        records = [record for _, record in sorted(self._seen.items())]
+        due = [[policy.due(record, "sim", pod).version for pod in PODS] for record in records]
+        for record, versions in zip(records, due, strict=True):
+            if (canary := record.canary) is None:
+                continue
+            step = "undone" if canary.undone else f"wave {canary.wave}"
+            self.world.counts[step] = self.world.counts.get(step, 0) + 1
+            if step == "wave 1":
+                assert versions.count(record.version) <= 1, f"more than one pod in the first wave: {canary}"
+            if canary.undone and (base := record.find(canary.before)) is not None:
+                assert record.sealed == base.sealed, f"undone to another value than the one before: {canary}"
+        for before, after in itertools.pairwise(due):
+            assert all(map(int.__le__, before, after)), f"a pod goes back: {before}, then {after}"
