@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import re
+import shlex
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -20,10 +22,11 @@ from statefulset.dev.processes import Program
 Until = Callable[..., bool]
 PATH = "/v1/secrets/demo/db"
 PODS = 5
+PAGE = Path(__file__).parents[2] / "docs" / "canary.md"
 
 
 class Applications:
-    """Of all pods. Each says 500 to a password that does not work."""
+    """Of all pods. Each says 500 to a bad password, is not well with a wrong one, and hangs over a doubtful one."""
 
     def __init__(self) -> None:
         applications = self
@@ -31,8 +34,14 @@ class Applications:
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
+                while applications.password(self.path[1:]) == b"doubtful":
+                    time.sleep(0.05)
                 bad = applications.password(self.path[1:]).startswith(b"bad")
                 self.send_response(500 if bad else 200)
+                self.end_headers()
+
+            def do_GET(self) -> None:
+                self.send_response(503 if applications.password(self.path[1:]) == b"wrong" else 200)
                 self.end_headers()
 
             def log_message(self, *_: object) -> None:
@@ -79,7 +88,8 @@ class Cluster(DevCluster):
         if (pod := env.get("SAFE_POD")) is not None:
             self._applications.mounts[pod] = Path(env["SAFE_TARGET"])
             port = self._applications.server.server_address[1]
-            env = {**env, "SAFE_NOTIFY": f"http POST http://127.0.0.1:{port}/{pod} retries=0 debounce=0.1"}
+            env = {**env, "SAFE_NOTIFY": f"http POST http://127.0.0.1:{port}/{pod} retries=0 debounce=0.1 timeout=60"}
+            env["SAFE_VERIFY"] = f"http GET http://127.0.0.1:{port}/{pod} within=2 delay=0 timeout=60"
         return super()._program(name, argv, env, cwd)
 
 
@@ -113,6 +123,27 @@ def put(cluster: Cluster, value: bytes, **more: Any) -> None:
 
 def canary(cluster: Cluster) -> Any:
     return cluster.client(20.0).read(PATH).data["canary"]
+
+
+def alike(text: str) -> str:
+    """Without what differs from run to run: addresses, times, which pod and which node."""
+    return " ".join(re.sub(r"http://\S+|\S+T\S+Z|\bweb(-\d)?|safe-\d", "*", text).split())
+
+
+def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+    """Each file holds its own name. A command that only looks is typed again until the pods have got so far."""
+    steps = re.findall(r"^\$ safe (.+?)(?: < (\w+)\.txt)?\n((?:[^$`].*\n)*)", PAGE.read_text("utf-8"), re.MULTILINE)
+    assert len(steps) == 6
+    for line, value, shown in steps:
+        answers: list[str] = []
+
+        def typed(line=line, value=value, shown=shown, answers=answers) -> bool:
+            done = cluster.safe(*shlex.split(line), stdin=value.encode())
+            answers.append(done.out + done.err)
+            return alike(answers[-1]).startswith(alike(shown))
+
+        assert until(typed) if line.startswith(("rollout status", "history")) else typed(), answers[-1]
+    assert len(watcher.having(b"wrong")) == len(watcher.having(b"doubtful")) == 1
 
 
 def test_a_bad_value_is_undone_and_no_other_pod_has_seen_it(cluster: Cluster, watcher: Watcher, until: Until) -> None:
