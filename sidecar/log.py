@@ -4,6 +4,29 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from typing import Final
+
+LOG_AGAIN: Final = 60.0
+"""Seconds before a failure that persists is logged again."""
+MAX_LOGGED: Final = 64
+"""Different failures remembered as logged: one a node of SAFE_NODES."""
+
+
+class Failures:
+    """Which failures get a line: each once, and once a minute while it stays. `last`: the newest, in words."""
+
+    def __init__(self) -> None:
+        self.last = ""
+        self._logged: dict[str, float] = {}
+
+    def is_news(self, now: float, reason: str) -> bool:
+        self.last = reason
+        if reason in self._logged and now - self._logged[reason] < LOG_AGAIN:
+            return False
+        if len(self._logged) >= MAX_LOGGED:
+            self._logged.clear()
+        self._logged[reason] = now
+        return True
 
 
 def one_line(text: str) -> str:

@@ -21,6 +21,7 @@ from sidecar.link.lookout import Lookout
 from sidecar.link.schedule import SPREAD, DialSchedule, Route
 from sidecar.link.staleness import Staleness
 from sidecar.link.token import READ_MIN, next_read
+from sidecar.log import Failures
 from sidecar.settings.environment import Settings
 from sidecar.wire import messages as m
 from sidecar.wire import names, reasons
@@ -33,10 +34,6 @@ LOOK: Final = 15.0
 LIVED: Final = 1.0
 """A stream that lasted so long was good: when it breaks, another node is dialled at once, without back-off. A shorter
 one keeps the back-off, or a node that dies of our HELLO would be dialled in a tight loop."""
-LOG_AGAIN: Final = 60.0
-"""Seconds before a failure that persists is logged again."""
-MAX_LOGGED: Final = 64
-"""Different failures remembered as logged: one a node of SAFE_NODES."""
 AGENT: Final = "safe-sidecar/0.2.0"
 
 
@@ -53,9 +50,7 @@ class Session:
         self._heartbeat = Heartbeat()
         self._staleness = Staleness(settings.max_staleness)
         self._lookout = Lookout()
-        self._offer: tuple[Route, m.Hello, float] | None = (
-            None  # to another node: what we said and when, if it still holds
-        )
+        self._offer: tuple[Route, m.Hello, float] | None = None  # what we said to another node, if it still holds
         self._phase = "idle"  # idle, dialing, greeting, live
         self._since = 0.0  # when the phase began
         self._dial_at: float | None = None
@@ -67,8 +62,7 @@ class Session:
         self._hidden: Mapping[str, str] = {}
         self._unrendered: frozenset[str] = frozenset()
         self._refusal = ""  # why nothing is taken from the node that was reached last
-        self._trouble = ""  # the last failure in words
-        self._logged: dict[str, float] = {}  # failures, and when each was logged
+        self._failures = Failures()
 
     # -- what others may ask ---------------------------------------------------------------------------------------
 
@@ -110,7 +104,7 @@ class Session:
             "notify_failed": application.notify_failed,
             "told": application.told,
             "unwell": application.unwell,
-            "trouble": self._trouble,
+            "trouble": self._failures.last,
         }
 
     # -- events ----------------------------------------------------------------------------------------------------
@@ -127,8 +121,7 @@ class Session:
         self._dials.reached(route)
         self._enter("greeting", now)
         self._token, self._token_at = token, now + next_read(remaining)
-        hello = self._hello(token, self._inventory.hello())
-        return self._end(now, [Send(hello)])
+        return self._end(now, [Send(self._hello(token, self._inventory.hello()))])
 
     def met(self, now: float, route: Route, token: str, remaining: float | None) -> list[Action]:
         """The same for a Look: TLS stands beside our stream."""
@@ -290,8 +283,8 @@ class Session:
         self._lookout.node_says(now, chance, welcome.stale)
         self._node = welcome.node or str(self._dials.current)
         self._heartbeat.start(now, welcome.heartbeat_ms / 1000)
-        self._logged.clear()
-        self._refusal = self._trouble = ""
+        self._failures = Failures()
+        self._refusal = ""
         return [Log(f"connected to {self._node} at index {welcome.index}"), *self._quorum(now, chance, welcome.stale)]
 
     def _behind(self, now: float, chance: float, node: str, index: int) -> list[Action]:
@@ -437,20 +430,13 @@ class Session:
         elif self._inventory.full and self._inventory.missing():
             end = Exit(1, f"still missing {waited}: {self._inventory.why_missing()}")
         elif self._dials.refusals:
-            end = Exit(1, f"{waited}: {self._trouble}")
+            end = Exit(1, f"{waited}: {self._failures.last}")
         else:
-            end = Exit(3, f"no node served this pod {waited}: {self._trouble or 'no answer'}")
+            end = Exit(3, f"no node served this pod {waited}: {self._failures.last or 'no answer'}")
         return [*self._goodbye(), end]
 
     def _log_failure(self, now: float, reason: str) -> list[Action]:
-        """Once, and once a minute while it stays the same."""
-        self._trouble = reason
-        if reason in self._logged and now - self._logged[reason] < LOG_AGAIN:
-            return []
-        if len(self._logged) >= MAX_LOGGED:
-            self._logged.clear()
-        self._logged[reason] = now
-        return [Log(reason)]
+        return [Log(reason)] if self._failures.is_news(now, reason) else []
 
     def _end(self, now: float, actions: list[Action]) -> list[Action]:
         if any(isinstance(action, Exit) for action in actions):

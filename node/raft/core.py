@@ -19,7 +19,6 @@ knows only those above it:
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -47,7 +46,7 @@ from node.raft.read_index import ReadIndex
 from node.raft.renewal import Renewal
 from node.raft.replication import Progress, Replication
 from node.raft.snapshot_transfer import SnapshotReceiver
-from node.raft.state import APPLIED, LOST, REFUSED, Completion, RaftState
+from node.raft.state import APPLIED, LOST, REFUSED, Completion, RaftState, Ready
 
 # Applied in one step before the loop gets a turn: so many commands, and no more after so many seconds. The clock is
 # looked at after each larger command, which may take ms, and after some of the others, of which each takes some us.
@@ -57,21 +56,6 @@ LARGER = 4 << 10
 NOW_AND_THEN = 16
 # Heartbeats that a tick is late after a stall.
 STALL = 1.5
-
-
-@dataclasses.dataclass
-class Ready:
-    """What the driver must do now. `ops` must be durable, in order, before `lsn` is reported back; `messages` may
-    leave at once; `capture` asks for a snapshot of the state machine as it is at this moment; `install` says that a
-    received snapshot is complete and must be verified and loaded. `anew`: `ops` are the whole log, in place of all that
-    the disk may still have of it."""
-
-    ops: list[Op]
-    lsn: int
-    messages: list[tuple[str, Message]]
-    capture: SnapshotMeta | None
-    install: SnapshotMeta | None
-    anew: bool
 
 
 class Core:

@@ -18,13 +18,14 @@ from node.clock import Clock
 from node.errors import Fatal
 from node.histogram import Histogram
 from node.raft import headers
-from node.raft.core import Core, Ready
+from node.raft.core import Core
 from node.raft.files import Folder, vacated
 from node.raft.interfaces import DiskTrouble, FileKeys, SnapshotMeta, StateMachine
 from node.raft.log import Log
 from node.raft.membership import name_of
 from node.raft.snapshot import BrokenSnapshot, SnapshotFolder
 from node.raft.snapshot_pieces import Pieces
+from node.raft.state import Ready
 from node.raft.status import DiskStatus
 from node.raft.wal import Wal
 from node.raft.worker import Worker

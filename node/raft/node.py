@@ -17,12 +17,13 @@ from node.clock import Clock
 from node.errors import Rejected
 from node.histogram import Histogram
 from node.raft import codec, survivor
-from node.raft.core import Core, Ready
+from node.raft.core import Core
 from node.raft.disk import Disk
 from node.raft.interfaces import FileKeys, Message, StateMachine, Timing
 from node.raft.membership import MAX_SIZE
 from node.raft.peers import Peers
 from node.raft.proposer import Proposer
+from node.raft.state import Ready
 from node.raft.status import Headlines, RaftStatus, status_of
 from node.raft.transport import PeerTransport, encode
 from node.settings import Address, Settings

@@ -5,12 +5,13 @@ The library's SyncObj holds the state, and decides nothing. Here its private fie
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 from node.errors import Fatal
 from node.raft import pinned
-from node.raft.interfaces import Clock, Message, SnapshotFiles, Timing
-from node.raft.log import Log
+from node.raft.interfaces import Clock, Message, SnapshotFiles, SnapshotMeta, Timing
+from node.raft.log import Log, Op
 from node.raft.pinned import LEADER, Node, SyncObj, SyncObjConf, Transport
 from node.raft.wal_format import REMEDY
 
@@ -21,6 +22,21 @@ LOST = "lost"  # the outcome is unknown: ask again with the same request id
 REFUSED = "refused"  # nothing happened; value says why
 CROWDED = "crowded"  # nothing happened, and asking again at once would make it worse
 Completion = tuple[Any, str, Any]
+
+
+@dataclasses.dataclass
+class Ready:
+    """What the driver must do now. `ops` must be durable, in order, before `lsn` is reported back; `messages` may
+    leave at once; `capture` asks for a snapshot of the state machine as it is at this moment; `install` says that a
+    received snapshot is complete and must be verified and loaded. `anew`: `ops` are the whole log, in place of all that
+    the disk may still have of it."""
+
+    ops: list[Op]
+    lsn: int
+    messages: list[tuple[str, Message]]
+    capture: SnapshotMeta | None
+    install: SnapshotMeta | None
+    anew: bool
 
 
 class Outbox:

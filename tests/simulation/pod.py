@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any
 from disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
 
 from node.raft import compaction, wal_format
-from node.raft.core import Core, Ready
+from node.raft.core import Core
 from node.raft.disk import LOOK_PAUSE
 from node.raft.files import SEGMENT
 from node.raft.interfaces import Timing
 from node.raft.membership import name_of
 from node.raft.membership_manager import MembershipManager
 from node.raft.snapshot_pieces import Pieces
+from node.raft.state import Ready
 from node.raft.wal import FULL_DISK_PAUSE, Wal
 
 if TYPE_CHECKING:
