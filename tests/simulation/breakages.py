@@ -265,10 +265,10 @@ def snapshot_without_request_ids() -> Any:
     """Who starts from a snapshot applies a retry again."""
     original = snapshot.capture
 
-    def capture(state: Any) -> Iterator[bytes]:
+    def capture(state: Any, keys: Any) -> Iterator[bytes]:
         bare = copy.copy(state)
         bare.answered = answered_requests.AnsweredRequests()
-        return original(bare)
+        return original(bare, keys)
 
     return mock.patch.object(snapshot, "capture", capture)
 
@@ -277,8 +277,8 @@ def capture_the_state_later() -> Any:
     """A generator: the state is copied when the first chunk is taken, in another thread."""
     original = snapshot.capture
 
-    def capture(state: Any) -> Iterator[bytes]:
-        yield from original(state)
+    def capture(state: Any, keys: Any) -> Iterator[bytes]:
+        yield from original(state, keys)
 
     return mock.patch.object(snapshot, "capture", capture)
 

@@ -18,6 +18,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent))
 from breakages import ALL
 from campaign import Campaign
 
+from node.errors import Fatal
+
 
 def hunt(name: str, seeds: int) -> tuple[str, int, str]:
     """(breakage, seeds needed or 0, what caught it)."""
@@ -27,7 +29,8 @@ def hunt(name: str, seeds: int) -> tuple[str, int, str]:
                 Campaign(seed).run()
         except Exception as error:
             said = str(error).split("\n")[0][:110]
-            return name, seed, f"{type(error).__name__}: {said}"
+            noticed = isinstance(error, AssertionError | Fatal)  # anything else: the breakage does not fit the code
+            return name, seed if noticed else 0, f"{type(error).__name__}: {said}"
     return name, 0, "survived"
 
 
