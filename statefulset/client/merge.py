@@ -48,7 +48,7 @@ def unwell(receipt: Mapping[str, Any]) -> str:
     """Why an application is not well by its own word; "" if it is, if nobody asks it, or if its sidecar has said so as
     `render` or `notify`."""
     said = receipt.get("unwell") or ""
-    return "" if said in (receipt["render"], receipt["notify"]) else said
+    return "" if said in (receipt.get("render"), receipt.get("notify")) else said
 
 
 def _weight(item: dict[str, Any]) -> tuple[bool, bool, int]:

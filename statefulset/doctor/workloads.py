@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from sidecar.wire import reasons
 from statefulset import DOCS
+from statefulset.client import merge
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, account_of, few, lacks, ms, of_installation
@@ -30,7 +31,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         return
     here = [each for each in facts.sidecars if not each.get("left")]
     served = {_pod(each) for each in here if each.get("connected")}
-    found = [*_lacking(facts, here), *_not_started(facts, served), *_behind_or_away(facts, here)]
+    found = [*_lacking(facts, here), *_not_started(facts, served), *_behind_or_away(facts, here), *_applications(here)]
     if not found:
         of = "" if not isinstance(facts.versions, Unknown) else f" (versions not compared: {facts.versions.why})"
         hidden = facts.installed if isinstance(facts.installed, Unknown) else facts.installed.held
@@ -136,6 +137,17 @@ def _behind_or_away(facts: Facts, here: Sequence[Any]) -> Iterator[Finding]:
     yield from (_closed(pod, closed[pod], "is not connected") for pod in gone if pod in closed)
     if gone := [pod for pod in gone if pod not in closed]:
         yield Finding("sidecars", "warn", f"{len(gone)} not connected: {few(gone)}", look)
+
+
+def _applications(here: Sequence[Any]) -> Iterator[Finding]:
+    """Pods whose files are right, and whose application does not work with them."""
+    connected = {_pod(each): each for each in here if each.get("connected")}
+    if unwell := sorted(f"{pod} ({why})" for pod, each in connected.items() if (why := merge.unwell(each))):
+        remedy = "if a new value is wrong: `safe rollback NAMESPACE/NAME`; `safe sidecars` shows what each pod holds"
+        yield Finding("sidecars", "FAIL", f"{len(unwell)} not well since their files changed: {few(unwell)}", remedy)
+    if untold := sorted(f"{pod} ({each['notify']})" for pod, each in connected.items() if each.get("notify")):
+        remedy = "restart them, or correct `raftsafe.io/notify`; `kubectl describe pod` says more"
+        yield Finding("sidecars", "warn", f"{len(untold)} may still use old values: {few(untold)}", remedy)
 
 
 def _pod(each: Any) -> str:

@@ -129,6 +129,8 @@ FAR = Node("safe-2", failure="the token expired", skew_ms=1_200_000.0, unsure_ms
 EARLY = Node("safe-2", failure="certificate not accepted", begins_ms=NOW + HOUR, expires_ms=NOW + 2 * DAY)
 UNDONE = {"name": "shop/db", "version": 2, "state": "undone", "why": "shop/web: 503", "since_ms": NOW - HOUR}
 ILL: list[tuple[str, str, dict[str, Any], str]] = [
+    ("sidecars", "FAIL", {"sidecars": [sidecar(unwell="the answer was 503")]}, "shop/web (the answer was 503)"),
+    ("sidecars", "warn", {"sidecars": [sidecar(notify="no such process")]}, "shop/web (no such process)"),
     ("canaries", "warn", {"canaries": [UNDONE]}, "shop/db: version 2 was tried and taken back: shop/web: 503"),
     ("quorum", "FAIL", {"nodes": [node(quorum=False, ready=False)]}, "1 of 3"),
     ("quorum", "FAIL", {"nodes": [Node("safe-0", failure="connection refused")]}, "connection refused"),
