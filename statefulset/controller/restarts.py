@@ -7,7 +7,8 @@ template that it was made from: with another moment than the template has now it
 a workload once, however many pods it has, and also if somebody else was faster.
 
 It waits until the pods have the same versions, and none is tried on few pods first (docs/canary.md): new pods would get
-the old one, and be due again when they get the other. And while a file cannot be rendered new pods would not start.
+the old one, and be due again when they get the other. And new pods would not start while a file cannot be rendered, or
+a secret that they name is missing.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ def due(pods: Iterable[Metadata], receipts: Mapping[str, Receipt]) -> dict[tuple
             seen.setdefault(name, each) != each for name, each in receipt["placed"].items()
         ):
             waiting.add(whose)
-        if receipt["error"] == reasons.RENDER_FAILED:
+        if receipt["error"] == reasons.RENDER_FAILED or set(receipt.get("want") or ()) - receipt["placed"].keys():
             waiting.add(whose)
         if receipt["notify"] == RESTART_DUE:
             found.setdefault(whose, set()).add((metadata.get("annotations") or {}).get(RESTARTED_AT))

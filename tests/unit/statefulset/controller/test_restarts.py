@@ -176,6 +176,17 @@ def test_a_value_with_which_no_pod_would_start_replaces_none(api, server, restar
     assert web.restarted == "moment-0"
 
 
+def test_a_secret_for_which_new_pods_would_wait_replaces_none(api, server, restarts):
+    web = Workload(api, server, "StatefulSet")
+    web.pod("web-0", due=False)
+    web.tells("web-0", due=True, want=frozenset({"shop/db", "shop/deleted"}))
+    restarts.look()
+    assert web.restarted is None
+    web.tells("web-0", due=True, want=frozenset({"shop/db"}))
+    restarts.look()
+    assert web.restarted == "moment-0"
+
+
 def test_while_a_version_is_tried_its_only_pod_here_is_not_replaced(api, server, store, restarts):
     """A new pod would get the old one, then be chosen to try the new one, and be due again."""
     server.call(server.node.raft.raise_level())
