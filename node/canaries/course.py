@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from node.canaries.report import Report, quarter
-from node.store.canary import OVER, WAVES, Canary
+from node.store.canary import MAX_PODS, OVER, WAVES, Canary
 from node.store.records import Record
 
 LEAST: Final = 5.0
@@ -45,6 +45,7 @@ class Course:
         self._since = 0.0
         self._well, self._news_at = 0, 0.0  # the most pods that were well in this wave, and since when
         self._unseen: float | None = None  # since when nobody of the canary is seen
+        self._tried = False  # whether the first pod may have had this very version
 
     def decide(self, record: Record, heard: Mapping[str, Report | None], now: float) -> Admission | WayBack | None:
         """`heard`: what each node says that is there, None for one that has said nothing."""
@@ -53,7 +54,9 @@ class Course:
         if canary != self._canary:
             self._canary, self._since, self._unseen = canary, now, None
             self._well, self._news_at = 0, now
+            self._tried = any(index >= canary.index for _, index in canary.pods)
         reports = [report for report in heard.values() if report is not None and report.index == record.index]
+        self._tried |= any(report.inside for report in reports)
         if (well := sum(report.inside - report.waiting for report in reports)) > self._well:
             self._well, self._news_at = well, now
         if unwell := next((report.unwell for report in reports if report.unwell), ""):
@@ -74,9 +77,13 @@ class Course:
         if canary.pods:
             if self._unseen is None:
                 self._unseen = now
-            gone = f"{canary.first}, which tried it, is gone" if canary.wave == 1 else "all pods that tried it are gone"
-            return WayBack(gone) if now - self._unseen >= GONE else None
-        if not any(report.pods for report in reports):
+            if now - self._unseen < GONE:
+                return None
+            if canary.wave > 1:
+                return WayBack("all pods that tried it are gone")
+            if self._tried or len(canary.pods) >= MAX_PODS:
+                return WayBack(f"{canary.first}, which tried it, is gone")
+        elif not any(report.pods for report in reports):
             return Admission(OVER)
         chosen = min((report.next for report in reports if report.next), default=None)
         return Admission(1, pod=chosen[2]) if chosen else None

@@ -13,7 +13,7 @@ WAVES: Final = 3
 OVER: Final = WAVES + 1
 """The wave after the last: everybody has it and is well."""
 MAX_PODS: Final = 8
-"""Pods of the first wave that the stored form has room for. The leader lets in one."""
+"""Pods of the first wave. There is another only where a version takes over the canary of one whose pod is gone."""
 NUMBERS: Final = 1 << 32
 """How many numbers a pod may have."""
 
@@ -41,7 +41,7 @@ class Canary(NamedTuple):
     @property
     def first(self) -> str:
         """The pod of the first wave as namespace/name, "" until there is one."""
-        return self.pods[0][0] if self.pods else ""
+        return self.pods[-1][0] if self.pods else ""
 
     def view(self) -> dict[str, Any]:
         """For people, as JSON."""

@@ -16,7 +16,7 @@ def begun(old: Record, t: int, index: int) -> Canary | None:
 
     While another version is being tried, those who have that get this one at once, since they cannot go back, and the
     others keep what they have. In the last wave that is the other version."""
-    if old.deleted:
+    if old.deleted and old.canary is None:  # else deleting it would be a way to all pods for a value that has failed
         return None
     if old.trying is not None and old.trying.wave < WAVES:
         return old.trying._replace(version=old.version + 1, index=index, since_ms=t)

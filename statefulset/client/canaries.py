@@ -29,4 +29,5 @@ def in_words(canary: Mapping[str, Any]) -> str:
     if canary["state"] == "undone":
         return f"version {canary['version']} was tried and taken back: {canary['why']}"
     wave = f"wave {canary['wave']} of {canary['waves']}"
-    return f"version {canary['version']} is being tried, {wave}; the others have version {canary['before']}"
+    others = f"; the others have version {canary['before']}" if canary["wave"] < canary["waves"] else ", by all pods"
+    return f"version {canary['version']} is being tried, {wave}{others}"

@@ -166,7 +166,9 @@ def digest(resource: Resource) -> str:
 def applied(resource: Resource, version: int, now: str) -> dict[str, Any]:
     """The status after the store took it."""
     made = {"version": version, "sealedHash": digest(resource)}
-    if not resource["spec"].get("canary"):
+    before = resource.get("status") or {}
+    goes_on = before.get(TRIED) and before.get("version") == version
+    if not resource["spec"].get("canary") and not goes_on:
         return _stored(resource, version, now) | made
     status = _status(resource, None, TRYING, f"version {version} is being tried", now)
     return status | made | {TRIED: resource["metadata"]["generation"], "delivered": ""}

@@ -132,7 +132,7 @@ class Model:
             "id": command.write_id,
             "key": command.generation,
         }
-        canary = self.canary(secret, command) if command.canary and exists else None
+        canary = self.canary(secret, command) if command.canary and (exists or secret["canary"]) else None
         self.renew(secret, content, canary)
         asked = (command.not_before_ms, command.expires_ms)
         window = tuple(old if new is KEEP else new for old, new in zip(secret["window"], asked, strict=True))

@@ -118,3 +118,13 @@ def test_thousands_of_pods_are_not_counted_one_by_one(make_record: Any) -> None:
     course, heard = Course(), {"b": tried(pods=5000)}
     assert course.decide(make_record(**ONE), heard, 0) is None
     assert course.decide(make_record(**ONE), heard, LEAST) == Admission(2, bound=NUMBERS // 4)
+
+
+def test_a_corrected_value_is_not_blamed_for_a_pod_that_never_had_it(make_record: Any) -> None:
+    record, nobody = make_record(pods=(("shop/web-4", 9),)), {"a": QUIET}
+    course = Course()
+    assert course.decide(record, nobody, 0) is None
+    assert course.decide(record, nobody, GONE) == Admission(1, pod="shop/web-5")
+    course = Course()
+    assert course.decide(record, {"a": tried(waiting=1)}, 0) is course.decide(record, nobody, 1) is None
+    assert isinstance(course.decide(record, nobody, 1 + GONE), WayBack), "this one had it"

@@ -252,3 +252,13 @@ def test_other_pods_are_first_the_next_time(tried: Any) -> None:
         [number(NAME, each, f"a/web-{pod}") for pod in range(50)] for each in (canary, canary._replace(before=9))
     ]
     assert numbers[0].index(min(numbers[0])) != numbers[1].index(min(numbers[1]))
+
+
+@pytest.mark.parametrize("undone", [False, True])
+def test_deleting_the_secret_is_no_way_past_a_canary(tried: Any, undone: bool) -> None:
+    """As `kubectl replace --force` of its SafeSecret does."""
+    if undone:
+        tried.do(tried.make(c.Undo))
+    tried.do(tried.make(c.Delete))
+    tried.do(tried.put(sealed=b"two", canary=True))
+    assert has(tried, "a/web-1") == b"one"

@@ -157,3 +157,9 @@ def test_grants_change_and_the_resource_goes_while_it_is_tried(
     assert server.node.store.get("shop/db").grants == ("shop/job",)
     api.cluster.delete(KEY)
     assert reconciler.reconcile("shop/db") is None and server.node.store.get("shop/db").deleted
+
+
+def test_a_trial_is_followed_to_its_end_though_the_spec_asks_for_no_more(look: Any, server: Any, store: Store) -> None:
+    assert look(canary=False).startswith("Unknown Canary: version 2")
+    store.change("POST", "/v1/secrets/shop/db/undo")
+    assert look().startswith("False CanaryUndone") and server.node.value("shop/db") == {"pw": b"one"}
