@@ -89,6 +89,7 @@ async def test_queries_that_are_described_are_taken(api):
         "limit": "5",
         "consistency": "local",
         "delivered": "true",
+        "canary": "true",
         "version": "1",
         "field": "value",
         "secret": "a/b",

@@ -28,7 +28,7 @@ def test_an_address_is_spelled_as_the_standard_library_does(text):
     ],
 )
 def test_anything_else_is_none(text):
-    with pytest.raises(ValueError, match=""):
+    with pytest.raises(ValueError, match=r"not an address|null character"):
         canonical(text)
-    with pytest.raises(ValueError, match=""):
+    with pytest.raises(ValueError, match="IPv4 or IPv6 address"):
         ipaddress.ip_address(text)

@@ -106,11 +106,18 @@ def test_a_rollback_gives_nobody_what_was_tried(safe, tried):
 
 def test_a_put_says_that_all_get_it_where_they_had_none(safe, tried):
     """After a deletion it said that one pod gets it first."""
+    assert safe("put", "payments/db", stdin=b"for all").code == 0
     for name in ("payments/db", "payments/new"):
         safe("delete", name)
         result = safe("put", name, "--canary", stdin=b"x")
         assert f"no value of {name} to go back to" in result.error and "one pod" not in result.error
         assert tried.node.store.get(name).trying is None
+
+
+def test_a_put_says_that_one_pod_gets_it_where_a_canary_was_deleted(safe, tried):
+    assert safe("delete", "payments/db").code == 0
+    assert "one pod gets it first" in safe("put", "payments/db", "--canary", stdin=b"two").error
+    assert tried.node.store.get("payments/db").trying.before == 1
 
 
 def test_what_had_expired_is_tried_like_others(safe, tried):
