@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from statefulset import output
 from statefulset.cli import answers, arguments, options, parsing
+from statefulset.client import canaries
+from statefulset.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
 
 
 def _state(receipt: dict[str, Any]) -> str:
@@ -42,6 +48,18 @@ def _holds(placed: Mapping[str, int], secret: str | None, wide: bool) -> str:
     return f"{len(named)} secrets"
 
 
+def _canaries(client: Client, receipts: Sequence[Mapping[str, Any]], secret: str | None) -> list[str]:
+    """A line for each canary that explains why pods hold different versions."""
+    held = {each for receipt in receipts if receipt["connected"] for each in receipt["placed"].items()}
+    versions = Counter(name for name, _ in held if secret in (None, name))
+    mixed = {name for name, count in versions.items() if count > 1}
+    try:
+        found = canaries.listed(client) if mixed else []
+    except ClientError:  # whoever may list sidecars need not have the right to list secrets
+        return []
+    return [f"{each['name']}: {canaries.in_words(each)}" for each in found if each["name"] in mixed]
+
+
 @parsing.command()
 @click.option("--secret", type=arguments.SECRET, metavar="NAMESPACE/NAME", help="Only sidecars that hold this secret.")
 @click.option("-o", "--output", "form", type=click.Choice(["wide"]), help="Name all secrets of each pod.")
@@ -59,8 +77,9 @@ def sidecars(secret: str | None, form: str | None, as_json: bool, timeout: float
         from statefulset.client import merge
 
         replies, failures = merge.split(client.ask_each("/v1/sidecars"))
-    receipts = merge.sidecars([item for answer in replies for item in answer.data])
-    found = [item for item in receipts if secret is None or secret in item["placed"]]
+        receipts = merge.sidecars([item for answer in replies for item in answer.data])
+        found = [item for item in receipts if secret is None or secret in item["placed"]]
+        notes = [] if as_json else _canaries(client, found, secret)
     if as_json:
         output.say_json({"sidecars": found, "unreachable": merge.unreachable(failures)})
         return
@@ -78,4 +97,6 @@ def sidecars(secret: str | None, form: str | None, as_json: bool, timeout: float
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HOLDS", "STATE"), rows))
     else:
         output.note("no sidecar is connected" + (f" that holds {secret}" if secret else ""))
+    for line in notes:
+        output.note(line)
     answers.note_failures(failures)

@@ -51,6 +51,15 @@ def test_who_tries_it_and_how_it_is(safe, tried):
     assert json.loads(safe("rollout", "status", "payments/db", "--json").text)["canary"]["wave"] == 1
 
 
+def test_the_table_of_sidecars_says_why_their_versions_differ(safe, tried):
+    assert not safe("sidecars").error
+    says(tried)
+    assert safe("sidecars").error == "payments/db: version 2 is being tried, wave 1 of 3; the others have version 1\n"
+    assert not safe("sidecars", "--json").error
+    safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
+    assert safe("sidecars").error == "payments/db: version 2 was tried and taken back: the orders stopped\n"
+
+
 def test_undone(safe, tried):
     result = safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
     assert result.code == 0 and result.text.startswith("payments/db is at version 3")
