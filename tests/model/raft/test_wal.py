@@ -190,7 +190,7 @@ def test_the_damaged_last_record_of_a_whole_file_is_no_torn_end(keys: object, tm
     flush(log, wal)
     wal.close()
     last = sorted(tmp_path.glob("wal-*"))[-1]
-    data = bytearray(last.read_bytes().rstrip(b"\0"))
+    data = bytearray(last.read_bytes()[: wal._size])  # not by stripping zeros: a tag may end in one
     data[-40] ^= 1
     last.write_bytes(data + bytes(room))
     with pytest.raises(Fatal, match=r"damaged at byte \d+.*nothing was changed"):
