@@ -6,6 +6,7 @@ of its log. As long as enough disks may still exist for a majority, it has to sa
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection
 from typing import Final
 
@@ -13,7 +14,7 @@ from aiohttp import web
 
 from node.api import bodies, context
 from node.api.admin_api import AdminApi
-from node.api.interfaces import RaftStatus
+from node.api.interfaces import Raft, RaftStatus
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_bytes import decode
@@ -21,12 +22,15 @@ from node.store.command_checks import MAX_INT
 
 NAMED: Final = 100
 """Names in the answer."""
+PROBES: Final = 8
+PROBE_SECONDS: Final = 0.25
+"""Together longer than a leader, and after it its follower, count on a majority that is gone."""
 
 
 async def look(api: AdminApi, request: web.Request) -> web.Response:
     """Where this node's copy ends, and what it cannot know of what came after."""
     bodies.query(request)
-    status, store = api.services.raft.status(), api.services.store
+    status, store = await _probed(api.services.raft), api.services.store
     unsure = [decode(data) for data in api.services.raft.unsure()]
     times = [command.t for command in unsure]
     times += [record.updated_ms for record in store.list(limit=MAX_INT)]
@@ -51,6 +55,18 @@ async def look(api: AdminApi, request: web.Request) -> web.Response:
     )
 
 
+async def _probed(raft: Raft) -> RaftStatus:
+    """The status once a majority has answered, or the node has noticed that none does: `quorum` outlasts the majority
+    by some election timeouts. In doubt it stays true, and nothing is given up."""
+    for _ in range(PROBES):
+        if not raft.status().quorum:
+            break
+        with contextlib.suppress(Retry):
+            await raft.read_barrier(PROBE_SECONDS)
+            break
+    return raft.status()
+
+
 def _names(command: commands.Command) -> list[str]:
     if isinstance(command, commands.Batch):
         return [change.name for change in command.changes]
@@ -69,7 +85,7 @@ async def form_anew(api: AdminApi, request: web.Request) -> web.Response:
     bodies.query(request)
     with await api.limits.body(request) as data:
         asked = bodies.recovery(data)
-    status = api.services.raft.status()
+    status = await _probed(api.services.raft)
     if asked.member != status.member:
         raise Retry(f"{status.name} is not the node that is to go on", hint="ask the node that is named in the body")
     if status.quorum:

@@ -23,6 +23,19 @@ def lose(cluster: DevCluster, *names: str, to: Path) -> None:
             entry.unlink()
 
 
+def test_a_majority_that_has_just_gone_is_not_taken_for_one(cluster: DevCluster) -> None:
+    leader = cluster.leader()
+    others = [name for name in cluster.names if name != leader]
+    client = cluster.client(nodes=[leader])
+    assert client.read("/v1/recovery").data["quorum"]
+    for name in others:
+        cluster.kill(name)
+    found = client.read("/v1/recovery").data
+    cluster.restart(*others)
+    cluster.wait_ready(cluster.names)
+    assert not found["quorum"], "`safe recover` would say that nothing is lost"
+
+
 def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_path: Path, until: Until) -> None:
     mount = cluster.workloads["web"].mount
     put(cluster, "kept", b"old")

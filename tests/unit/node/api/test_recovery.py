@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from node.errors import Retry
 from node.store import commands
 from node.store.command_bytes import encode
 
@@ -49,3 +50,16 @@ async def test_only_as_somebody_has_seen_it(alone):
     assert (await alone.call("POST", "/v1/recovery", asked(alone, member="safe-1.abc"))).status == 503
     alone.node.raft.quorum = True
     assert (await alone.call("POST", "/v1/recovery", asked(alone))).status == 409
+
+
+@pytest.mark.parametrize(("noticed", "status"), [(True, 200), (False, 409)])
+async def test_a_silent_majority_counts_until_the_node_has_noticed(alone, monkeypatch, noticed, status):
+    raft = alone.node.raft
+
+    async def unanswered(timeout):
+        raft.quorum = not noticed
+        raise Retry("the cluster did not answer in time")
+
+    raft.quorum = True
+    monkeypatch.setattr(raft, "read_barrier", unanswered)
+    assert (await alone.call("POST", "/v1/recovery", asked(alone, gone=VOTERS[1:]))).status == status
