@@ -62,7 +62,8 @@ class Loaded:
 
     async def do_state(self) -> dict[str, Any]:
         """`ready`: serving, in step, and a voter (a learner is not)."""
-        if not hasattr(self.app.raft, "core") or not self.app.keyring.generation:
+        listening = bool(self.app._tasks)  # they begin once the ports are open, which Raft does not wait for
+        if not listening or not self.app.keyring.generation:
             return {"ready": False}
         found = self.app.raft.status()
         voter = found.state in ("leader", "follower")
