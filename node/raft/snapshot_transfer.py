@@ -27,9 +27,10 @@ class Transfer:
     moved_at: float = 0.0
 
     def resume(self, now: float) -> None:
-        """On from what is acknowledged. Of a file that is there whole the last piece is sent once more: what is missing
-        is the word that it was installed, and nothing else would ask for it."""
-        self.sent, self.moved_at = min(self.acked, max(0, self.meta.size - CHUNK)), now
+        """On from what is acknowledged. Of a file that is there whole the last byte is sent once more: what is missing
+        is the word that it was installed, and nothing else would ask for it. A peer that has refused the file then asks
+        for its beginning; a whole piece may be the whole file, which it would take and refuse for ever."""
+        self.sent, self.moved_at = min(self.acked, max(0, self.meta.size - 1)), now
 
     def acknowledge(self, offset: int) -> None:
         """The peer wants to go on at offset."""

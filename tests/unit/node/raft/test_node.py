@@ -12,6 +12,7 @@ from node.raft import membership_manager
 from node.raft.interfaces import SnapshotMeta
 from node.raft.membership import Config
 from node.raft.snapshot import SnapshotFolder
+from node.raft.snapshot_transfer import CHUNK
 from node.raft.transport import PeerTransport
 
 Trio = Any  # conftest.Trio
@@ -276,19 +277,22 @@ async def test_a_node_is_not_ready_before_it_has_caught_up(trio: Trio, monkeypat
     assert len(back.machine.seen) == 1501
 
 
+@pytest.mark.parametrize("size", [100, 400], ids=["one piece", "several"])
 @pytest.mark.parametrize("byte", [30, -1000], ids=["in its key", "in its records"])
-async def test_a_leader_whose_snapshot_has_rotted_makes_a_new_one_for_who_needs_it(trio: Trio, byte: int) -> None:
-    trio.extra["snapshot_bytes"] = 1 << 16
+async def test_a_leader_whose_snapshot_has_rotted_makes_a_new_one_for_who_needs_it(
+    trio: Trio, byte: int, size: int
+) -> None:
     await trio.start_all()
     leader = await trio.leader()
-    await asyncio.gather(*(leader.propose(b"%05d" % n + bytes(200), 10.0) for n in range(1500)))
+    await asyncio.gather(*(leader.propose(b"%05d" % n + bytes(size), 10.0) for n in range(1500)))
+    leader.core.compaction.request()
     await trio.eventually(lambda: leader.core.log.base_index > 0 and not leader.core.compaction.running)
-    leader.core.compaction.snapshot_bytes = 1 << 30
     victim = next(name for name, node in trio.nodes.items() if node is not leader)
     await trio.stop(victim)
     shutil.rmtree(trio.folder / victim)
     rotten = leader.disk.snapshots._path(leader.disk.snapshots.latest())
     data = bytearray(rotten.read_bytes())
+    assert (len(data) <= CHUNK) == (size == 100)
     data[byte] ^= 1
     rotten.write_bytes(data)
     back = await trio.start(victim)
