@@ -97,15 +97,15 @@ async def refusal(nodes: big.Nodes) -> Line:
     token_file.write_text(token, "ascii")
     port = nodes.ports.nodes[0].admin
     api = Safe({nodes.names[0]: port}, client_context(nodes.folder / "identity" / "server-ca.crt"), token_file)
-    wire = await Wire.dial(port, api.context)
     for _ in range(TRIES):
+        wire = await Wire.dial(port, api.context)  # a refusal may end the connection
         begin = time.perf_counter()
         status, body = await wire.ask(api.put("one-more", SIZE))
+        wire.close()
         if status != HELD_UP:
             break
         await asyncio.sleep(1.0)
     took = 1000 * (time.perf_counter() - begin)
-    wire.close()
     told = body.decode("utf-8", "replace")
     target = Target(f"refused, {CODE}", 400 <= status < 500 and json.loads(body).get("code") == CODE)
     what = f"one more than {Limits().secrets} secrets"
