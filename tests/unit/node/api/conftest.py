@@ -220,7 +220,7 @@ class Node:
     """Everything behind one admin API, to be looked at and broken by a test."""
 
     def __init__(
-        self, deadline: float = 60.0, with_key: bool = True, root: bytes = bytes(range(32))
+        self, deadline: float = 60.0, with_key: bool = True, root: bytes = bytes(range(32)), **settings: Any
     ) -> None:  # a loaded machine is no refusal
         self.clock = SystemClock()
         self.store = Store()
@@ -229,7 +229,9 @@ class Node:
         self.sealing = SealKey(bytes(range(32)))
         self.authorizer = Authorizer()
         self.sidecars = Connected()
-        self.settings = Settings("safe-0", {"safe-0": Address("x", 1)}, Path("/x"), Path("/x"), cluster="test")
+        self.settings = Settings(
+            "safe-0", {"safe-0": Address("x", 1)}, Path("/x"), Path("/x"), cluster="test", **settings
+        )
         self.keys = Keys()
         self.services = Services(
             raft=self.raft,

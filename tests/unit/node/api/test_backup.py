@@ -112,7 +112,7 @@ async def test_a_proof_without_a_quorum_or_of_another_store_is_not_noted(api: An
 
 async def test_what_is_damaged_is_refused_after_the_last_byte(api: Any) -> None:
     data = await filled(api)
-    for wrong in (data[:-1], data[:500] + b"\0" + data[501:], b"no backup " * 100_000, b""):
+    for wrong in (data[:-1], data[:500] + bytes([data[500] ^ 1]) + data[501:], b"no backup " * 100_000, b""):
         status, answer = await transfer(api, "POST", "/v1/backup/verify", wrong)
         assert status == 400 and json.loads(answer)["hint"]
 

@@ -3,10 +3,12 @@ installation with `--restart-workloads` gives."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
+from node.settings import Settings
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire.messages import Report
 from statefulset import manifests
@@ -16,10 +18,19 @@ from statefulset.kube.api import Api
 from statefulset.kube.errors import UnavailableError
 from statefulset.kube.objects import in_cluster
 
+from ....fakes.admin_api import Server
 from ....fakes.cluster import Refusal
 
 ASKS = {"raftsafe.io/notify": "restart"}
 SERVED = {"shop"}
+
+
+@pytest.fixture
+def server(tls: Any) -> Iterator[Server]:
+    """The controller's hour passes in a second of the node, and the node's limit is scaled alike."""
+    server = Server(tls, admin_rate=3600 * Settings.admin_rate).start()
+    yield server
+    server.stop()
 
 
 @pytest.fixture
