@@ -37,5 +37,7 @@ class Server:
         asyncio.run_coroutine_threadsafe(work, self._loop).result(30)
 
     def stop(self) -> None:
+        if self._end.is_set():
+            return
         self._loop.call_soon_threadsafe(self._end.set)
         self._thread.join(30)

@@ -147,7 +147,6 @@ def test_a_store_that_is_away_is_tried_again(api, pod_events, server):
     server.stop()
     with pytest.raises(UnavailableError, match="sidecars"):
         pod_events.sidecars()
-    server.stop = lambda: None
 
 
 def test_a_right_that_is_missing_is_said_once_a_look(api, pod_events, server, caplog):

@@ -3,7 +3,6 @@ installation with `--restart-workloads` gives."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -18,7 +17,6 @@ from statefulset.kube.api import Api
 from statefulset.kube.errors import UnavailableError
 from statefulset.kube.objects import in_cluster
 
-from ....fakes.admin_api import Server
 from ....fakes.cluster import Refusal
 
 ASKS = {"raftsafe.io/notify": "restart"}
@@ -26,11 +24,9 @@ SERVED = {"shop"}
 
 
 @pytest.fixture
-def server(tls: Any) -> Iterator[Server]:
+def server(make_server: Any) -> Any:
     """The controller's hour passes in a second of the node, and the node's limit is scaled alike."""
-    server = Server(tls, admin_rate=3600 * Settings.admin_rate).start()
-    yield server
-    server.stop()
+    return make_server(admin_rate=3600 * Settings.admin_rate)
 
 
 @pytest.fixture
@@ -303,4 +299,3 @@ def test_a_store_that_is_away_is_tried_again(restarts, server):
     server.stop()
     with pytest.raises(UnavailableError, match="restarts"):
         restarts.look()
-    server.stop = lambda: None
