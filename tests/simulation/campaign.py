@@ -15,7 +15,6 @@ from world import World
 
 from node.raft import replication, snapshot_transfer
 from node.raft.state import APPLIED
-from node.raft.status import role_of
 from node.store.store import Store
 
 CLIENTS = 5
@@ -66,7 +65,7 @@ class Campaign:
         world.run(self.duration)
         self.heal()
         settled = world.run(30.0, until=self.settled)
-        assert settled, f"stuck after healing: {self.describe()}"
+        assert settled, f"stuck after healing: {world.describe()}"
         world.check_log_matching()
         check(self.history)
         self.final_state()
@@ -434,18 +433,3 @@ class Campaign:
                 assert again == {op.version}, f"{op} would be answered with {again} if it was asked again"
         snapshots = {b"".join(machine.capture()) for machine in machines}
         assert len(snapshots) == 1, "states differ"
-
-    def describe(self) -> list[str]:
-        out = []
-        for node in self.world.nodes.values():
-            core = node.core
-            if core is None:
-                out.append(f"{node.name} down")
-                continue
-            state, log = core.state, core.log
-            out.append(
-                f"{core.member} {role_of(core)} term {state.term} leader {state.leader} commit {state.commit_index} "
-                f"applied {state.last_applied} log {log.base_index}..{log.last_index} durable {log.durable_index} "
-                f"busy {node.busy} connected {sorted(state.connected)} config {core.membership.config}"
-            )
-        return out

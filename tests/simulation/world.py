@@ -20,6 +20,7 @@ from node.raft import codec
 from node.raft.core import Core
 from node.raft.interfaces import MEMBERSHIP
 from node.raft.membership import Config, name_of
+from node.raft.status import role_of
 
 # Steps between two comparisons of all logs: every one would cost more than the rest of a run.
 MATCH_EVERY = 100
@@ -288,3 +289,18 @@ class World:
     def leader(self) -> SimNode | None:
         found = [n for n in self.nodes.values() if n.core is not None and not n.paused and n.core.state.leading]
         return max(found, key=lambda n: n.core.state.term) if found else None  # type: ignore[union-attr]
+
+    def describe(self) -> list[str]:
+        out = []
+        for node in self.nodes.values():
+            core = node.core
+            if core is None:
+                out.append(f"{node.name} down")
+                continue
+            state, log = core.state, core.log
+            out.append(
+                f"{core.member} {role_of(core)} term {state.term} leader {state.leader} commit {state.commit_index} "
+                f"applied {state.last_applied} log {log.base_index}..{log.last_index} durable {log.durable_index} "
+                f"busy {node.busy} connected {sorted(state.connected)} config {core.membership.config}"
+            )
+        return out

@@ -1,6 +1,6 @@
 """The hub against a model of what each sidecar should hold, over random histories.
 
-The sidecar here is written from the description of the wire: it takes frames from a queue that may be slow, applies a
+Its sidecar is written from the description of the wire: it takes frames from a queue that may be slow, applies a
 batch at its SYNC, forgets what was not committed when its stream ends, and resumes with what it holds. Checked at every
 single frame: it was allowed to be sent at that moment, by a second, naive reading of the rules; versions and indices
 only grow. Checked whenever all is quiet: every sidecar holds exactly what it should.
@@ -8,215 +8,25 @@ only grow. Checked whenever all is quiet: every sidecar holds exactly what it sh
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import random
 
-import msgpack
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
 
 from node.delivery.hub import Hub
-from node.delivery.subscriber import Close, Send, Subscription
-from node.store.canary import NUMBERS, Canary, number
+from node.delivery.subscriber import Close, Send
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import ClientProtocol
+
+from .model import Sidecar, Store, naive_code, naive_due
 
 NAMES = tuple(f"{namespace}/{name}" for namespace in ("a", "b") for name in ("k", "l"))
 IDENTITIES = (("a", "x"), ("a", "y"), ("b", "x"))
 GRANTS = ("a/x", "a/x", "a/y", "b/x", "a/*", "*/x", "*/*", "*x/*")
 QUEUE_LIMIT = 600
-
-
-@dataclasses.dataclass(frozen=True)
-class Record:
-    name: str
-    version: int = 0
-    index: int = 0
-    deleted: bool = False
-    not_before_ms: int | None = None
-    expires_ms: int | None = None
-    grants: tuple[str, ...] = ()
-    generation: int = 1
-    write_id: bytes = b""
-    sealed: bytes = b""
-    fields: tuple[tuple[str, int], ...] = (("value", 0),)
-    trying: Canary | None = None
-    older: Record | None = None
-
-    def former(self) -> Record:
-        begin, end = self.trying.not_before_ms, self.trying.expires_ms
-        old = {"version": self.older.version, "sealed": self.older.sealed, "trying": None, "older": None}
-        return dataclasses.replace(self, not_before_ms=begin, expires_ms=end, **old)
-
-
-def naive_due(record: Record | None, sidecar: Sidecar) -> Record | None:
-    """Whoever was let in has the newest, and the others what there was before it."""
-    if record is None or record.trying is None:
-        return record
-    canary, pod = record.trying, f"{sidecar.identity[0]}/{sidecar.pod}"
-    low = canary.second and number(record.name, canary, pod) < canary.bound
-    return record if canary.third or low or pod in [one for one, _ in canary.pods] else record.former()
-
-
-def naive_code(record: Record | None, identity: tuple[str, str], now: int) -> str:
-    if record is None:
-        return "not_found"
-    for grant in record.grants:
-        parts = grant.split("/")
-        if len(parts) == 2 and all(part in ("*", own) for part, own in zip(parts, identity, strict=True)):
-            break
-    else:
-        return "not_granted"
-    if record.deleted:
-        return "deleted"
-    if record.not_before_ms is not None and record.not_before_ms > now:
-        return "not_yet_valid"
-    if record.expires_ms is not None and record.expires_ms <= now:
-        return "expired"
-    return ""
-
-
-class Store:
-    def __init__(self) -> None:
-        self.index = 0
-        self.records: dict[str, Record] = {}
-        self.highest: dict[str, int] = {}
-        self.changes: list[Record] = []
-        self.broken: set[tuple[str, int]] = set()
-
-    def get(self, name: str) -> Record | None:
-        return self.records.get(name)
-
-    def list(self, namespace=None, prefix="", after="", limit=100):
-        return [self.records[name] for name in sorted(self.records) if name > after][:limit]
-
-    def drain_changes(self):
-        taken, self.changes = self.changes, []
-        return taken
-
-    def open_value(self, name: str, generation: int, write_id: bytes, sealed: bytes) -> dict[str, bytes]:
-        fields = msgpack.unpackb(sealed)
-        if (name, int(fields["value"][:8])) in self.broken:
-            raise KeyError(generation)
-        return fields
-
-    def change(self, name: str, **changes: object) -> None:
-        self.index += 1
-        record = dataclasses.replace(self.records.get(name, Record(name)), index=self.index, **changes)
-        self.records[name] = record
-        self.changes.append(record)
-
-    def put(self, name: str, size: int, canary: bool = False, **changes: object) -> None:
-        version = self.highest.get(name, 0) + 1
-        self.highest[name] = version
-        value = b"%08d" % version + b"." * size
-        changes |= {"sealed": msgpack.packb({"value": value}), "deleted": False, "trying": None, "older": None}
-        old = self.records.get(name)
-        if canary and old is not None and not old.deleted:
-            if old.trying is None or old.trying.third:
-                begun = Canary(version, old.version, old.not_before_ms, old.expires_ms, self.index + 1, 0)
-                changes |= {"trying": begun, "older": old}
-            else:
-                changes |= {"trying": old.trying._replace(version=version), "older": old.older}
-        self.change(name, version=version, **changes)
-
-    def admit(self, name: str, wave: int, pod: str) -> None:
-        canary, index = self.records[name].trying, self.index + 1
-        more = {1: {"pods": (*canary.pods, (pod, index))}, 2: {"second": index, "bound": NUMBERS // 2}}
-        after = canary._replace(**more.get(wave, {"third": index}))
-        self.change(name, **({"trying": after} if wave < 4 else {"trying": None, "older": None}))
-
-    def purge(self, name: str) -> None:
-        self.index += 1
-        record = self.records.pop(name, None)
-        if record is not None:
-            self.changes.append(record)
-
-
-class Sidecar:
-    """One process: survives its streams."""
-
-    def __init__(self, identity: tuple[str, str], want: frozenset[str], number: int) -> None:
-        self.identity = identity
-        self.want = want
-        self.pod = f"pod-{number}"
-        self.held: dict[str, int] = {}
-        self.floors: dict[str, int] = {}
-        self.index = 0
-        self.denied: dict[str, str] = {}
-        self.complete = False
-        self.subscriber = 0
-        self.slow = False
-
-    def connect(self, hub: Hub, store: Store, now: int) -> list:
-        self.store = store
-        self.due = {
-            name: record
-            for name, record in store.records.items()
-            if (one := naive_due(record, self)).not_before_ms is None and one.expires_ms is None
-            if not naive_code(one, self.identity, now) and (not self.want or name in self.want)
-        }
-        self.protocol = ClientProtocol()
-        self.protocol.send(m.Hello((1,), "t", self.pod, "i", ""))
-        self.protocol.receive_data(m.pack(m.Welcome(1, "n", hub.index, 2000, hub.stale)))
-        self.network: list[bytes] = []
-        self.batch: dict[str, int | None] = {}
-        self.named = set(self.held)
-        self.stale = hub.stale
-        self.denied.clear()
-        self.complete = False
-        asked = Subscription(*self.identity, self.pod, "i", have=dict(self.held), want=self.want)
-        self.subscriber, actions = hub.subscribe(asked, now)
-        return actions
-
-    def read(self) -> None:
-        for frame in self.network:
-            for message in self.protocol.receive_data(frame):  # checks the order of indices
-                self.apply(message)
-        self.network.clear()
-
-    def apply(self, message: m.NodeMessage) -> None:
-        match message:
-            case m.Secret():
-                assert message.version >= self.floors.get(message.name, 0), "a version went back"
-                assert int(message.fields["value"][:8]) == message.version, "a value of another version"
-                self.batch[message.name] = message.version
-                self.named.add(message.name)
-                self.denied.pop(message.name, None)
-            case m.Gone():
-                self.batch[message.name] = None
-                self.denied[message.name] = message.code
-                self.named.discard(message.name)
-            case m.Denied():
-                self.denied[message.name] = message.code
-            case m.Stale():
-                self.stale = message.stale
-            case m.Sync():
-                assert message.index >= self.index
-                self.index, self.stale = message.index, message.stale
-                if message.full:
-                    self.complete = True
-                    for name in self.held.keys() - self.named:
-                        self.batch[name] = None
-                for name, version in self.batch.items():
-                    if version is None:
-                        self.held.pop(name, None)
-                    else:
-                        assert version >= self.held.get(name, 0)
-                        self.held[name] = self.floors[name] = version
-                self.batch.clear()
-                if message.full:
-                    self.check_promise()
-
-    def check_promise(self) -> None:
-        """A full set holds all that was granted when it was asked for, as far as that has not changed since."""
-        for name, record in self.due.items():
-            if self.store.get(name) is record and name not in self.denied:
-                assert self.held.get(name) == naive_due(record, self).version, "called full, and was not"
-        self.due.clear()
 
 
 class Delivery(RuleBasedStateMachine):

@@ -8,7 +8,6 @@ import os
 import pytest
 
 from sidecar.files import generations as files_module
-from sidecar.files import links as links_module
 from sidecar.files import manifest as mf
 from sidecar.files import status
 from sidecar.files import tree as tree_module
@@ -17,6 +16,8 @@ from sidecar.files.inventory import FilesUpdate
 from sidecar.files.tree import WriteError
 from sidecar.wire import reasons
 from sidecar.wire.messages import Secret
+
+from ....fakes.failing_os import Faulty, Full, calls
 
 
 def secret(name, version=1, **fields):
@@ -270,34 +271,6 @@ def test_what_is_in_the_way_is_not_replaced(files, memory):
     assert not os.path.lexists(memory / "aaa"), "nothing of the failed generation is left"
 
 
-def calls(monkeypatch, through):
-    """Whose calls the files are made by."""
-    for module in (files_module, links_module, tree_module, status):
-        monkeypatch.setattr(module, "os", through)
-
-
-class Faulty:
-    """The system's calls, of which the `at`th that changes something fails with `number`."""
-
-    CALLS = ("open", "write", "mkdir", "symlink", "link", "rename", "chmod", "fchmod")
-
-    def __init__(self, at, number, names=CALLS):
-        self.left, self.number, self.names = at, number, names
-
-    def __getattr__(self, name):
-        real = getattr(os, name)
-        if name not in self.names:
-            return real
-
-        def call(*arguments, **named):
-            self.left -= 1
-            if self.left == 0:
-                raise OSError(self.number, os.strerror(self.number))
-            return real(*arguments, **named)
-
-        return call
-
-
 @pytest.mark.parametrize(
     ("number", "code"),
     [(errno.ENOSPC, reasons.NO_SPACE), (errno.EDQUOT, reasons.NO_SPACE), (errno.EIO, reasons.WRITE_FAILED)],
@@ -347,27 +320,6 @@ def test_the_mark_of_a_whole_set_says_what_the_manifest_does(files, memory):
     (memory / "..data" / "..manifest.json").unlink()
     Generations(str(memory)).recover()
     assert not mark.exists()
-
-
-class Full:
-    """The system's calls on a volume with `room` pages left, and room for names. What is removed makes room."""
-
-    def __init__(self, room=0):
-        self.room = room
-
-    def __getattr__(self, name):
-        return getattr(os, name)
-
-    def write(self, descriptor, data):
-        if self.room <= 0:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        self.room -= 1
-        return os.write(descriptor, data)
-
-    def unlink(self, path):
-        found = os.lstat(path)
-        os.unlink(path)
-        self.room += found.st_nlink == 1 and found.st_size > 0 and not os.path.islink(path)
 
 
 @pytest.mark.parametrize("lost", [0, 2, 9])

@@ -1,0 +1,60 @@
+"""The module `os` as the files of a sidecar see it, with a call that fails or a volume that is full."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from sidecar.files import generations as files_module
+from sidecar.files import links as links_module
+from sidecar.files import status
+from sidecar.files import tree as tree_module
+
+
+def calls(monkeypatch, through):
+    """Whose calls the files are made by."""
+    for module in (files_module, links_module, tree_module, status):
+        monkeypatch.setattr(module, "os", through)
+
+
+class Faulty:
+    """The system's calls, of which the `at`th that changes something fails with `number`."""
+
+    CALLS = ("open", "write", "mkdir", "symlink", "link", "rename", "chmod", "fchmod")
+
+    def __init__(self, at, number, names=CALLS):
+        self.left, self.number, self.names = at, number, names
+
+    def __getattr__(self, name):
+        real = getattr(os, name)
+        if name not in self.names:
+            return real
+
+        def call(*arguments, **named):
+            self.left -= 1
+            if self.left == 0:
+                raise OSError(self.number, os.strerror(self.number))
+            return real(*arguments, **named)
+
+        return call
+
+
+class Full:
+    """The system's calls on a volume with `room` pages left, and room for names. What is removed makes room."""
+
+    def __init__(self, room=0):
+        self.room = room
+
+    def __getattr__(self, name):
+        return getattr(os, name)
+
+    def write(self, descriptor, data):
+        if self.room <= 0:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        self.room -= 1
+        return os.write(descriptor, data)
+
+    def unlink(self, path):
+        found = os.lstat(path)
+        os.unlink(path)
+        self.room += found.st_nlink == 1 and found.st_size > 0 and not os.path.islink(path)

@@ -1,0 +1,266 @@
+"""What the store should do with each command, written over a plain dict."""
+
+from __future__ import annotations
+
+import copy
+from typing import Any
+
+from node.store import commands as c
+from node.store.canary import MAX_PODS
+from node.store.command_checks import KEEP
+from node.store.records import OVERHEAD, Limits
+from node.store.store import Store
+
+LIMITS = Limits(secrets=3, stored_bytes=1200, history=2, grants=2, tombstones=2, keys=2, sessions=12)
+
+
+def weigh(content: dict[str, Any]) -> int:
+    return len(content["sealed"]) + sum(len(name) + OVERHEAD for name, _ in content["fields"])
+
+
+def weigh_all(secret: dict[str, Any]) -> int:
+    contents = [secret["content"], *secret["old"].values()]
+    return sum(map(weigh, contents)) + sum(len(grant) + OVERHEAD for grant in secret["grants"])
+
+
+class Model:
+    """Plain dicts and the rules in words: answers are a code or ("ok", name, version, index)."""
+
+    def __init__(self) -> None:
+        self.secrets: dict[str, dict[str, Any]] = {}
+        self.keys: dict[int, bytes] = {}
+        self.purged: list[tuple[str, int]] = []
+        self.floor = 0
+        self.answers: dict[bytes, tuple[int, Any]] = {}
+        self.index = 0
+
+    def do(self, index: int, command: c.Command) -> Any:
+        known = self.answers.get(command.rid)
+        if known is not None and known[0] > index - LIMITS.sessions:
+            return known[1]
+        self.index = index
+        answer = self.first(index, command)
+        self.answers[command.rid] = (index, answer)
+        return answer
+
+    def first(self, index: int, command: c.Command) -> Any:
+        if isinstance(command, c.AddKey):
+            if command.generation in self.keys:
+                return "conflict"
+            if len(self.keys) == LIMITS.keys:
+                return "too_large"
+            self.keys[command.generation] = command.wrapped
+            return ("ok", "", command.generation, index)
+        if isinstance(command, c.Batch):
+            return self.batch(index, command)
+        before = copy.deepcopy(self.secrets.get(command.name))
+        if isinstance(command, c.Put):
+            refusal = self.put(command)
+        elif before is None:
+            return "not_found"
+        else:
+            refusal = getattr(self, command.op)(self.secrets[command.name], command)
+        after = self.secrets.get(command.name)
+        if refusal is None and after is not None and command.op != "undo" and self.grew(before, after):
+            refusal = "too_large"
+        if refusal is not None:
+            self.restore(command.name, before)
+            return refusal
+        if after is None:
+            return ("ok", command.name, before["version"], index)
+        if before is None or before != after or isinstance(command, c.Put):
+            after["index"], after["updated"] = index, command.t
+        return ("ok", command.name, after["version"], after["index"])
+
+    def batch(self, index: int, command: c.Batch) -> Any:
+        """All or nothing: the same changes one by one, or the state of before."""
+        if any(self.secrets.get(name, {"index": 0})["index"] != expected for name, expected in command.expect):
+            return "conflict"
+        before = copy.deepcopy(self.secrets)
+        for change in command.changes:
+            answer = self.first(index, change)
+            if isinstance(answer, str):
+                self.secrets = before
+                return answer
+        return ("ok", "", 0, index)
+
+    def grew(self, before: dict[str, Any] | None, after: dict[str, Any]) -> bool:
+        more = weigh_all(after) > (0 if before is None else weigh_all(before))
+        return more and sum(map(weigh_all, self.secrets.values())) > LIMITS.stored_bytes
+
+    def restore(self, name: str, before: dict[str, Any] | None) -> None:
+        if before is None:
+            self.secrets.pop(name, None)
+        else:
+            self.secrets[name] = before
+
+    def put(self, command: c.Put) -> str | None:
+        secret = self.secrets.get(command.name)
+        exists = secret is not None and not secret["deleted"]
+        if command.if_version is not None and command.if_version != (secret["version"] if exists and secret else 0):
+            return "conflict"
+        if secret is None:
+            if len(self.secrets) == LIMITS.secrets:
+                return "too_large"
+            version = dict(self.purged).get(command.name, self.floor)
+            secret = {"version": version, "created": command.t, "old": {}, "grants": set(), "window": (None, None)}
+            secret["canary"] = None
+        if command.grants is not None:
+            if len(command.grants) > LIMITS.grants:
+                return "too_large"
+            secret["grants"] = set(command.grants)
+        content = {
+            "sealed": command.sealed,
+            "fields": command.fields,
+            "id": command.write_id,
+            "key": command.generation,
+        }
+        canary = self.canary(secret, command) if command.canary and (exists or secret["canary"]) else None
+        self.renew(secret, content, canary)
+        asked = (command.not_before_ms, command.expires_ms)
+        window = tuple(old if new is KEEP else new for old, new in zip(secret["window"], asked, strict=True))
+        if None not in window and window[1] <= window[0]:
+            return "invalid"
+        secret |= {"deleted": False, "window": window}
+        self.secrets[command.name] = secret
+        return None
+
+    def canary(self, secret: dict[str, Any], command: c.Put) -> dict[str, Any]:
+        """Who has something newer than the others already gets the newest; in the last wave that is everybody."""
+        version, running = secret["version"], self.running(secret)
+        again = {"version": version + 1, "index": self.index, "since_ms": command.t}
+        if running and running["wave"] < 3:
+            return running | again
+        begin, end = secret["window"]
+        waves = {"wave": 1, "pods": (), "bound": 0, "second": 0, "third": 0, "undone": False, "why": ""}
+        return {"before": version, "not_before_ms": begin, "expires_ms": end, **waves, **again}
+
+    def running(self, secret: dict[str, Any]) -> Any:
+        return None if secret["canary"] is None or secret["canary"]["undone"] else secret["canary"]
+
+    def renew(self, secret: dict[str, Any], content: dict[str, Any], canary: Any = None) -> None:
+        if "content" in secret:
+            secret["old"][secret["version"]] = secret["content"]
+            for version in sorted(secret["old"])[: -LIMITS.history]:
+                if canary is None or version != canary["before"]:
+                    del secret["old"][version]
+        secret["version"] += 1
+        secret |= {"content": content, "canary": canary}
+
+    def patch_meta(self, secret: dict[str, Any], command: c.PatchMeta) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        if command.if_version not in (None, secret["version"]):
+            return "conflict"
+        asked = (command.not_before_ms, command.expires_ms)
+        begin, end = (old if new is KEEP else new for old, new in zip(secret["window"], asked, strict=True))
+        if begin is not None and end is not None and end <= begin:
+            return "invalid"
+        secret["window"] = (begin, end)
+        if canary := self.running(secret):
+            named = {"not_before_ms": command.not_before_ms, "expires_ms": command.expires_ms}
+            secret["canary"] = canary | {bound: at for bound, at in named.items() if at is not KEEP}
+        return None
+
+    def admit(self, secret: dict[str, Any], command: c.Admit) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        canary = self.running(secret)
+        if not canary or command.index != secret["index"] or command.wave < canary["wave"]:
+            return "conflict"
+        canary = canary | {"wave": command.wave, "since_ms": command.t}
+        if command.wave == 1:
+            if len(canary["pods"]) == MAX_PODS:
+                return "conflict"
+            canary["pods"] += ((command.pod, self.index),)
+        elif command.wave == 2:
+            canary |= {"second": self.index, "bound": command.bound}
+        else:
+            canary["third"] = self.index
+        secret["canary"] = canary if command.wave < 4 else None
+        return None
+
+    def undo(self, secret: dict[str, Any], command: c.Undo) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        canary = self.running(secret)
+        if not canary or command.if_version not in (None, secret["version"]):
+            return "conflict"
+        self.renew(secret, secret["old"][canary["before"]])
+        secret["window"] = (canary["not_before_ms"], canary["expires_ms"])
+        secret["canary"] = canary | {"since_ms": command.t, "undone": True, "why": command.why}
+        return None
+
+    def delete(self, secret: dict[str, Any], command: c.Delete) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        if command.if_version not in (None, secret["version"]):
+            return "conflict"
+        secret["deleted"] = True
+        return None
+
+    def undelete(self, secret: dict[str, Any], _: c.Undelete) -> str | None:
+        if not secret["deleted"]:
+            return "conflict"
+        secret["deleted"] = False
+        return None
+
+    def purge(self, secret: dict[str, Any], command: c.Purge) -> str | None:
+        if command.if_version not in (None, secret["version"]):
+            return "conflict"
+        del self.secrets[command.name]
+        self.purged.append((command.name, secret["version"]))
+        return None
+
+    def grant(self, secret: dict[str, Any], command: c.Grant) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        secret["grants"] |= set(command.grants)
+        return "too_large" if len(secret["grants"]) > LIMITS.grants else None
+
+    def revoke(self, secret: dict[str, Any], command: c.Revoke) -> str | None:
+        secret["grants"] -= set(command.grants)
+        return None
+
+    def rollback(self, secret: dict[str, Any], command: c.Rollback) -> str | None:
+        if secret["deleted"]:
+            return "deleted"
+        if command.if_version not in (None, secret["version"]) or command.to == secret["version"]:
+            return "conflict"
+        if command.to not in secret["old"]:
+            return "not_found"
+        self.renew(secret, secret["old"][command.to])
+        return None
+
+    def forget(self) -> None:
+        """Tombstones serve names without a record; beyond the limit the oldest only raise the floor."""
+        self.purged = [(name, version) for name, version in self.purged if name not in self.secrets]
+        while len(self.purged) > LIMITS.tombstones:
+            self.floor = max(self.floor, self.purged.pop(0)[1])
+
+
+def shown(store: Store) -> dict[str, dict[str, Any]]:
+    """The store in the words of the model."""
+    out = {}
+    for record in store.list(limit=1000):
+        out[record.name] = {
+            "version": record.version,
+            "created": record.created_ms,
+            "updated": record.updated_ms,
+            "old": {
+                old.version: {"sealed": old.sealed, "fields": old.fields, "id": old.write_id, "key": old.generation}
+                for old in record.history
+            },
+            "grants": set(record.grants),
+            "content": {
+                "sealed": record.sealed,
+                "fields": record.fields,
+                "id": record.write_id,
+                "key": record.generation,
+            },
+            "deleted": record.deleted,
+            "window": (record.not_before_ms, record.expires_ms),
+            "index": record.index,
+            "canary": None if record.canary is None else record.canary._asdict(),
+        }
+    return out

@@ -1,0 +1,52 @@
+"""A session that a test leads event by event."""
+
+from __future__ import annotations
+
+from sidecar.actions import Send
+from sidecar.files.inventory import FilesUpdate, SavedState
+from sidecar.link.schedule import Route
+from sidecar.session import Session
+from sidecar.settings.environment import Node, Settings
+from sidecar.wire import messages as m
+
+NODES = tuple(Node(f"safe-{n}", 8400) for n in range(3))
+ROUTES = [Route(node, f"10.0.0.{n}") for n, node in enumerate(NODES)]
+ROUTE = ROUTES[1]
+CHANCE = 0.5
+
+
+def of(kind, actions):
+    return [action for action in actions if isinstance(action, kind)]
+
+
+def sent(kind, actions):
+    return [action.message for action in of(Send, actions) if isinstance(action.message, kind)]
+
+
+def made(nodes=NODES, saved=None, mode="run", **options):
+    return Session(Settings(mode, "/x", nodes, pod="web-0", **options), "i", saved or SavedState())
+
+
+def live(session, now=0.0, index=10, heartbeat_ms=2000, stale=False, remaining=None):
+    session.start(now, CHANCE)
+    session.connected(now, ROUTE, "token", remaining)
+    session.received(now, CHANCE, m.Welcome(1, "safe-1", index, heartbeat_ms, stale))
+    return session
+
+
+def secret(name="a/b", version=1, index=5):
+    return m.Secret(name, version, index, {"value": b"canary"})
+
+
+def deliver(session, *messages, now=1.0):
+    actions = []
+    for message in messages:
+        for action in session.received(now, CHANCE, message):
+            actions.append(action)
+            if isinstance(action, FilesUpdate):
+                actions += session.written(now, 1000, action)
+    return actions
+
+
+def sync(index=10, full=True, stale=False):
+    return m.Sync(index, stale, full)

@@ -1,0 +1,100 @@
+"""The facts of an installation in which all is well, for a test to change one of them."""
+
+from __future__ import annotations
+
+import datetime
+from typing import Any
+
+from statefulset.doctor.commands import usual_documents
+from statefulset.doctor.facts import Facts, Installed, Node
+from statefulset.doctor.finding import DAY, HOUR
+
+NOW = 1_800_000_000_000
+
+
+def backup(age: int) -> dict[str, int]:
+    return {"made_ms": NOW - age, "proved_ms": NOW, "bytes": 5000, "secrets": 41}
+
+
+def status(name: str = "safe-0", **more: Any) -> dict[str, Any]:
+    return {
+        "node": name,
+        "version": "0.1.0",
+        "leader": "safe-0",
+        "term": 3,
+        "voters": ["safe-0", "safe-1", "safe-2"],
+        "learners": [],
+        "size": 3,
+        "quorum": True,
+        "ready": True,
+        "disk_ok": True,
+        "proven_backup": backup(20 * HOUR),
+        **more,
+    }
+
+
+def node(name: str = "safe-0", skew: float | None = 5.0, left: int = 20 * HOUR, **more: Any) -> Node:
+    return Node(name, status(name, **more), "", skew, 10.0, NOW + left)
+
+
+READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+
+
+def pod(name: str, image: str = "node:1", **more: Any) -> dict[str, Any]:
+    return {"metadata": {"name": name}, "spec": {"containers": [{"image": image}]}, "status": READY, **more}
+
+
+def installed(**more: Any) -> Installed:
+    services = {f"Service {each['metadata']['name']}": each for each in usual_documents() if each["kind"] == "Service"}
+    documents = {
+        **services,
+        "StatefulSet safe": {"spec": {"replicas": 3, "template": pod("template")}},
+        "Deployment safe-control": {"spec": {"replicas": 2}, "status": {"readyReplicas": 2}},
+        "MutatingWebhookConfiguration raftsafe": {"webhooks": [{"clientConfig": {"caBundle": "eA=="}}]},
+    }
+    given: dict[str, Any] = {
+        "documents": documents,
+        "pods": [pod(f"safe-{i}") for i in range(3)],
+        "control": [pod(f"safe-control-{i}") for i in "ab"],
+        "claims": [{"metadata": {"name": f"data-safe-{i}"}, "status": {"phase": "Bound"}} for i in range(3)],
+        "handshakes": {"safe-control-a": "", "safe-control-b": ""},
+        "may": {"see the store": True, "put": True, "reveal": False},
+        "declared": [declared("True")],
+        **more,
+    }
+    return Installed(**given)
+
+
+def declared(ready: str, reason: str = "Delivered") -> dict[str, Any]:
+    conditions = [{"type": "Ready", "status": ready, "reason": reason}]
+    return {"metadata": {"namespace": "shop", "name": "db"}, "status": {"conditions": conditions}}
+
+
+def going(minutes: int) -> dict[str, Any]:
+    """A SafeSecret that was deleted so long ago."""
+    moment = datetime.datetime.fromtimestamp(NOW / 1000 - 60 * minutes, datetime.UTC)
+    found = declared("True")
+    found["metadata"]["deletionTimestamp"] = moment.strftime("%Y-%m-%dT%H:%M:%SZ")
+    return found
+
+
+def sidecar(**more: Any) -> dict[str, Any]:
+    given = {"pod": "web", "namespace": "shop", "placed": {"shop/db": 4}, "error": "", "connected": True}
+    return {**given, "stale": False, "staleness_ms": None, "left": False, **more}
+
+
+def facts(**more: Any) -> Facts:
+    given: dict[str, Any] = {
+        "where": "here",
+        "now_ms": NOW,
+        "version": "0.1.0",
+        "namespace": "raftsafe",
+        "nodes": [node(f"safe-{i}") for i in range(3)],
+        "authority": [NOW + 3000 * DAY],
+        "sidecars": [sidecar()],
+        "versions": {"shop/db": (4, NOW - DAY)},
+        "canaries": [],
+        "installed": installed(),
+        **more,
+    }
+    return Facts(**given)
