@@ -51,6 +51,13 @@ class Retry(SafeError):
         super().__init__(message, code=code, hint=hint)
         self.after = after
 
+    def unsure(self) -> Retry:
+        """The same, of a change that a leader may have in its log. Clients know it by "did not answer in time"."""
+        words = "the cluster did not answer in time"
+        message = self.message if words in self.message else f"{self.message}; {words}"
+        hint = "the change may have been made or be made later: look before you repeat it"
+        return Retry(message, code=self.code, hint=hint, after=self.after)
+
 
 class Fatal(SafeError):
     """Broken state: stop this process, loudly. The message says what to restore or check."""

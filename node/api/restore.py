@@ -236,7 +236,7 @@ class Restore:
                 return result
             except Retry as error:
                 if services.clock.now() > until:
-                    raise
+                    raise error.unsure() from None  # whatever this try did: others came before it
                 await asyncio.sleep(min(error.after, 1.0))
 
 

@@ -220,7 +220,10 @@ async def grants(api: AdminApi, request: web.Request) -> web.Response:
     if body.remove:
         changes.append(commands.Revoke(**fewer, name=name, grants=body.remove))
     for command in changes:
-        written = accepted(await api.propose(command))
+        try:
+            written = accepted(await api.propose(command))
+        except Retry as error:
+            raise (error if command is changes[0] else error.unsure()) from None
     if not await api.services.raft.wait_applied(written["index"], context.current().remaining()):
         hint = "the change is done; send it again with the same Idempotency-Key to get its answer"
         raise Retry("this node has not caught up with the change", hint=hint, after=1.0)

@@ -26,6 +26,8 @@ NO_LEADER_TIMEOUTS = 4
 # Pause before asking again after a refusal or an unknown outcome, seconds.
 RETRY_LOW, RETRY_HIGH = 0.005, 0.03
 EXPIRED = "expired"
+# Outcomes after which a change may still be committed.
+UNKNOWN = (LOST, EXPIRED)
 Outcome = tuple[str, Any]
 
 
@@ -166,25 +168,27 @@ class Proposer:
         self._asked.append((deadline, future, number))
         return future
 
-    async def _until_leader(self, kind: str, command: bytes, want: str, deadline: float) -> Any:
-        """Ask until the outcome is the wanted one; leader changes are tried again within the deadline."""
+    async def _until_leader(self, kind: str, command: bytes, want: str, deadline: float, unsure: bool = False) -> Any:
+        """Ask until the outcome is the wanted one; leader changes are tried again within the deadline. `unsure`: a
+        leader may have the change in its log already, so that no refusal may say that nothing was changed."""
         patience = self.settings.election_max * NO_LEADER_TIMEOUTS
+        refusal = self._late
         while self.clock.now() < deadline:
             if self.core.state.leader is None:
                 if self.clock.now() - self._leader_seen > patience and not self._majority_in_reach():
-                    raise self._no_quorum()
+                    refusal = self._no_quorum
+                    break
             else:
                 outcome, value = await self._ask(kind, command, deadline)
                 if outcome == want:
                     return value
+                unsure |= want == APPLIED and outcome in UNKNOWN
                 if outcome == CROWDED:
-                    raise self._crowded()
-                if outcome == EXPIRED:
+                    refusal = self._crowded
+                if outcome in (CROWDED, EXPIRED):
                     break
             await self._pause()
-        if not self.core.has_quorum:
-            raise self._no_quorum()
-        raise Retry("the cluster did not answer in time", code="unavailable", hint="try again", after=0.5)
+        raise refusal().unsure() if unsure else refusal()
 
     async def _pause(self) -> None:
         await asyncio.sleep(self.clock.uniform(RETRY_LOW, RETRY_HIGH))
@@ -207,6 +211,11 @@ class Proposer:
             after=1.0,
         )
 
+    def _late(self) -> Retry:
+        if not self.core.has_quorum:
+            return self._no_quorum()
+        return Retry("the cluster did not answer in time", code="unavailable", hint="try again", after=0.5)
+
     def _no_quorum(self) -> Retry:
         voters, here = self.core.membership.config.voters, self._voters_in_reach()
         return Retry(
@@ -220,7 +229,7 @@ class Proposer:
         """Replicate a command and return the state machine's result. The command must carry a request id: it may be
         handed over more than once. Raises Retry (no_quorum, unavailable)."""
         began = self.clock.now()
-        deadline = began + timeout
+        deadline, outcome = began + timeout, ""
         if self.core.state.leading or self.core.state.leader is not None:
             # Nearly always this is all: a way of its own, since every layer of coroutines is paid at each turn.
             outcome, value = await self._ask("propose", command, deadline)
@@ -230,7 +239,7 @@ class Proposer:
             if outcome == CROWDED:
                 raise self._crowded()
             await self._pause()
-        result: bytes = await self._until_leader("propose", command, APPLIED, deadline)
+        result: bytes = await self._until_leader("propose", command, APPLIED, deadline, outcome in UNKNOWN)
         self._seconds.observe(self.clock.now() - began)
         return result
 

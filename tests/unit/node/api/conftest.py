@@ -48,6 +48,7 @@ class OneMember:
     def __init__(self, store: Store) -> None:
         self.store = store
         self.quorum = True
+        self.quorum_until: int | None = None  # the index after which it is lost
         self.ready = True
         self.disk_ok = True
         self.disk = DiskStatus()
@@ -71,7 +72,7 @@ class OneMember:
             await asyncio.sleep(self.hang)
         if self.broken is not None:
             raise self.broken
-        if not self.quorum:
+        if not self.quorum or self.index == self.quorum_until:
             raise Retry(
                 "no quorum: 1 of 3 voters are in reach", code="no_quorum", hint="wait for a majority", after=1.0
             )

@@ -309,3 +309,15 @@ async def test_each_secret_that_is_put_back_has_its_audit_line(api: Any, other: 
     lines = [line for line in audited if line["event"] == "admin.backup.restore"]
     assert {line["secret"] for line in lines} == {None, RECOVERY_KEY, *(f"shop/n{number}" for number in range(20))}
     assert {line["subject"] for line in lines} == {"system:serviceaccount:ops:admin"}
+
+
+async def test_a_restore_that_loses_the_quorum_says_that_it_may_have_changed_something(
+    api: Any, other: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data = await filled(api)
+    other.node.raft.quorum_until = other.node.raft.index + 2
+    monkeypatch.setattr("node.api.restore.PATIENCE", -1)
+    status, answer = await transfer(other, "POST", "/v1/backup/restore", data)
+    problem = json.loads(answer)
+    assert (status, problem["code"]) == (503, "no_quorum") and len(other.node.store) > 0
+    assert "may have been made" in problem["hint"]

@@ -102,3 +102,12 @@ def test_what_is_named_by_its_key_in_the_body_is_named_by_its_option_too():
     hint = body(problems.answer(Rejected("expires_ms is not after not_before_ms", hint="give both"), "r"))["hint"]
     assert hint.startswith("give both (with `safe`: --expires") and "--not-before" in hint and "--if-v" not in hint
     assert "--if-version" in problems.hint_of(Rejected("m", hint="only with if_version 0"))
+
+
+@pytest.mark.parametrize("done", [0, 1])
+async def test_grants_that_lose_the_quorum_halfway_say_so(api, done):
+    await api.call("PUT", "/v1/secrets/a/b", {"fields": {"value": "dg=="}, "grants": ["a/old"]})
+    api.node.raft.quorum_until = api.node.raft.index + done
+    answer = await api.call("POST", "/v1/secrets/a/b/grants", {"add": ["a/new"], "remove": ["a/old"]})
+    assert answer.code == "no_quorum"
+    assert ("may have been made" in answer.json["hint"]) == ("a/new" in api.node.store.get("a/b").grants) == bool(done)

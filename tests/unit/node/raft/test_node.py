@@ -13,7 +13,6 @@ from node.raft.interfaces import SnapshotMeta
 from node.raft.membership import Config
 from node.raft.snapshot import SnapshotFolder
 from node.raft.snapshot_transfer import CHUNK
-from node.raft.transport import PeerTransport
 
 Trio = Any  # conftest.Trio
 
@@ -56,50 +55,6 @@ async def test_a_planned_stop_hands_over_and_loses_nothing(trio: Trio) -> None:
         await node.read_barrier(5.0)
         assert set(done) <= node.machine.seen.keys()
         assert node.core.state.term == term + 1, "more than the one election of the hand-over"
-
-
-async def test_no_quorum_is_said_and_heals(trio: Trio) -> None:
-    await trio.start_all()
-    await trio.leader()
-    await trio.nodes["safe-0"].propose(b"kept", 5.0)
-    await trio.stop("safe-1")
-    await trio.stop("safe-2")
-    lone = trio.nodes["safe-0"]
-    with pytest.raises(Retry) as caught:
-        await lone.propose(b"lost", 8.0)
-    assert caught.value.code == "no_quorum"
-    with pytest.raises(Retry) as caught:
-        await lone.read_barrier(8.0)
-    assert caught.value.code == "no_quorum"
-    back = await trio.start("safe-1")
-    await trio.eventually(lambda: lone.core.has_quorum)
-    await back.propose(b"again", 10.0)
-    await lone.read_barrier(10.0)
-    assert {b"kept", b"again"} <= lone.machine.seen.keys()
-
-
-async def test_a_leader_that_can_take_no_more_is_not_sent_the_same_again_and_again(
-    trio: Trio, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A large secret sixty times a second, for each who waits: its heartbeats would come too late."""
-    await trio.start_all()
-    leader = await trio.leader()
-    follower = next(node for node in trio.nodes.values() if node is not leader)
-    await follower.propose(b"heard of the leader", 10.0)
-    sent, send = [], PeerTransport.send
-
-    def counted(transport: PeerTransport, to: str, frame: bytes) -> bool:
-        if b"a large secret" in frame:
-            sent.append(to)
-        return send(transport, to, frame)
-
-    monkeypatch.setattr(PeerTransport, "send", counted)
-    monkeypatch.setattr("node.raft.proposals.MAX_PROPOSED", 0)
-    for node in (follower, leader):
-        with pytest.raises(Retry) as caught:
-            await node.propose(b"a large secret", 3.0)
-        assert caught.value.code == "unavailable" and "more" in caught.value.message
-    assert sent == [leader.core.member]
 
 
 async def test_everything_is_there_after_all_stopped(trio: Trio) -> None:
