@@ -35,7 +35,24 @@ class Verdict:
 
 
 def explain(name: str, record: Record | None, namespace: str, serviceaccount: str, wall_ms: int) -> Verdict:
-    """The verdict at this moment (ms since the epoch)."""
+    """The verdict at this moment (ms since the epoch). While a version is tried, the workload's pods have one of two,
+    each with its own window: it is allowed if both are."""
+    new = _verdict(name, record, namespace, serviceaccount, wall_ms)
+    if record is None or record.trying is None:
+        return new
+    old = _verdict(name, record.former(), namespace, serviceaccount, wall_ms)
+    if new.allowed and old.allowed:
+        return _adding(new, f"version {new.version} is for pods in the canary, version {old.version} for the others")
+    if new.allowed:
+        return _adding(old, f"pods in the canary get version {new.version}")
+    return _adding(new, f"pods outside the canary get version {old.version}") if old.allowed else new
+
+
+def _adding(verdict: Verdict, more: str) -> Verdict:
+    return dataclasses.replace(verdict, detail=f"{verdict.detail}; {more}")
+
+
+def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: str, wall_ms: int) -> Verdict:
     workload = f"{namespace}/{serviceaccount}"
     code = policy.why_not(record, namespace, serviceaccount, wall_ms)
     # No grant can be given while it is deleted: that it comes back is the first step, whatever else is missing.

@@ -44,6 +44,23 @@ def test_the_remedy_names_secret_and_workload(make_record):
         assert told(make_record, grants, deleted=True).hint == "safe undelete pay/db, or put a new value"
 
 
+@pytest.mark.parametrize(
+    ("old_ends", "new_ends", "code", "version", "says"),
+    [
+        (None, None, "", 2, "version 2 is for pods in the canary, version 1 for the others"),
+        (NOW, None, "expired", 1, "pods in the canary get version 2"),
+        (None, NOW, "expired", 2, "pods outside the canary get version 1"),
+        (NOW, NOW, "expired", 2, "expired at 2027-01-15T08:00:00Z"),
+    ],
+)
+def test_both_versions_of_a_canary_are_judged(world, old_ends, new_ends, code, version, says):
+    world.source.put("pay/db", b"1", grants=("pay/api",), expires_ms=old_ends)
+    world.source.tried("pay/db", b"2", "pay/first")
+    found = explain("pay/db", world.source.put("pay/db", expires_ms=new_ends), "pay", "api", NOW)
+    assert (found.allowed, found.code, found.version) == (not code, code, version)
+    assert found.detail.endswith(says)
+
+
 def test_what_is_not_there():
     found = explain("pay/no", None, "pay", "api", NOW)
     assert (found.code, found.version, found.allowed) == ("not_found", 0, False) and found.hint
