@@ -1,5 +1,5 @@
-"""Time and randomness enter a node here alone. The clock is always passed in, never imported as a global, so that the
-simulator can replay whatever decides.
+"""Whatever decides in a node has its time and randomness from here. The clock is always passed in, never imported as a
+global, so that the simulator can replay it.
 """
 
 from __future__ import annotations

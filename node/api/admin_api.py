@@ -1,6 +1,6 @@
 """What every handler is given: the services of the node, the limits, and the way to the replicated map and back.
 
-A value is sealed before it is proposed, and `sealed_put` is the only place that does it.
+A value is sealed before it is proposed, and `sealed_put` is the only place that builds a Put.
 """
 
 from __future__ import annotations

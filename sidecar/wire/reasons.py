@@ -1,6 +1,7 @@
 """Every reason why something is refused, withheld or missing: one entry each, for node, sidecar and `safe`.
 
-Scripts and dashboards match on the codes, so a code is never changed. docs/troubleshooting.md has a row for each.
+Scripts and dashboards match on the codes, so a code is never changed. docs/troubleshooting.md has a row for each,
+and for the failures of `safe` itself, which no other program meets.
 """
 
 from typing import Any, Final, NamedTuple

@@ -55,12 +55,18 @@ def test_every_level_is_a_row() -> None:
     assert {int(level): release for level, release in rows} == RELEASES
 
 
+def codes_in(package: str) -> set[str]:
+    sources = (path.read_text("utf-8") for path in (DOCS.parent / package).rglob("*.py"))
+    return {code for source in sources for code in re.findall(r'\bcode="(\w+)"', source)}
+
+
 def test_every_code_is_a_row() -> None:
     codes = {reason.code for reason in reasons.TABLE}
     shown = names("troubleshooting.md", "Reasons")
     assert codes <= set(shown)
     others = {word for word in shown[: shown.index("safe doctor")] if word.islower()} - codes
-    assert others == {"usage"}, "the command line's own"
+    assert others == codes_in("statefulset") - codes, "the command line's own"
+    assert codes_in("node") <= codes
 
 
 def test_the_row_of_a_code_names_its_event() -> None:
