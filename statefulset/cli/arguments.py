@@ -14,7 +14,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from sidecar.wire import names
-from statefulset.client import connection
+from statefulset.client import discovery
 from statefulset.client.connection import ClusterOptions
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class Context(TextType):
     name = "name"
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        found = connection.dev_contexts(connection.dev_folder(os.environ, os.getuid()), os.getuid())
+        found = discovery.dev_contexts(discovery.dev_folder(os.environ, os.getuid()), os.getuid())
         return [CompletionItem(name) for name in sorted(found) if name.startswith(incomplete)]
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:

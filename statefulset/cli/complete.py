@@ -9,7 +9,7 @@ import contextlib
 import os
 
 from sidecar.wire import names
-from statefulset.client import connection
+from statefulset.client import connection, discovery
 
 PATIENCE = 1.5
 """Seconds after which there is simply no completion."""
@@ -26,7 +26,7 @@ def secret_names(incomplete: str, cluster: connection.ClusterOptions) -> list[st
     if slash and names.is_namespace(namespace):
         query |= {"namespace": namespace, "prefix": rest}
     with contextlib.suppress(Exception):
-        found = connection.find(os.environ, os.getuid(), cluster=cluster if cluster.is_dev else None)
+        found = discovery.find(os.environ, os.getuid(), cluster=cluster if cluster.is_dev else None)
         from statefulset.client.http import Client
 
         with Client(found, PATIENCE) as client:

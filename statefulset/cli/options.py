@@ -11,7 +11,7 @@ import click
 
 from statefulset import output
 from statefulset.cli import arguments
-from statefulset.client import connection
+from statefulset.client import discovery
 from statefulset.client.connection import ClusterOptions
 from statefulset.client.errors import REFUSED, ClientError, usage
 
@@ -133,7 +133,7 @@ class Changes:
 def client(timeout: float) -> Client:
     """The client for the store that the caller or the environment names, or a kubeconfig leads to. Raises ClientError:
     usage, and on the way through a cluster refused and unavailable."""
-    found = connection.find(os.environ, os.getuid(), cluster=cluster())
+    found = discovery.find(os.environ, os.getuid(), cluster=cluster())
     if found.notice:
         output.note(found.notice)
     from statefulset.client.http import Client  # httpx takes longer to import than --help should take

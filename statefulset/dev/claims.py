@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from statefulset.client import connection
+from statefulset.client import discovery
 from statefulset.dev.errors import DevError
 
 MEMORY: Final = frozenset({"tmpfs", "ramfs"})
@@ -28,7 +28,7 @@ TRIES: Final = 50
 PAUSE: Final = 0.02
 DATA_PREFIX: Final = "raftsafe-dev-data-"
 SCARCE: Final = "has only"
-CHOSEN: Final = connection.MEMORY_VARIABLE
+CHOSEN: Final = discovery.MEMORY_VARIABLE
 MOUNTS: Final = "/proc/self/mountinfo"
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from statefulset import output, signals
-from statefulset.client import connection
+from statefulset.client import discovery
 from statefulset.client.errors import DONE, REFUSED
 from statefulset.dev import programs
 from statefulset.dev.errors import DevError
@@ -40,7 +40,7 @@ def until_stopped(options: Options) -> int:
     try:
         cluster.start()
         safe = programs.invocation(sys.argv[0])
-        output.say(how_to(cluster, connection.dev_folder({}, os.getuid()), safe))
+        output.say(how_to(cluster, discovery.dev_folder({}, os.getuid()), safe))
         sys.stdout.flush()
         _show(cluster, events, safe)
     except signals.Stopped as stopped:
@@ -75,7 +75,7 @@ def how_to(cluster: DevCluster, expected: Path, safe: str) -> str:
     """What to type in another terminal. `expected`: the folder that `safe` finds by itself; `safe`: how to call it."""
     lines = [f"{len(cluster.names)} nodes are ready; admin API: {', '.join(cluster.servers())}"]
     if cluster.folders.path != expected:
-        lines += ["In another terminal, first:", f"  export {connection.MEMORY_VARIABLE}={cluster.folders.path.parent}"]
+        lines += ["In another terminal, first:", f"  export {discovery.MEMORY_VARIABLE}={cluster.folders.path.parent}"]
     lines.append("In another terminal:" if len(lines) == 1 else "then:")
     lines.append(f"  {safe} put demo/db --for demo/web          (asks for the value)")
     lines.append(f"  {safe} list")

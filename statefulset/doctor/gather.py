@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from statefulset import VERSION, manifests, output
-from statefulset.client import canaries, connection, merge
+from statefulset.client import canaries, connection, discovery, merge
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import USAGE, ClientError
 from statefulset.client.http import Answer, Client, tls
@@ -67,7 +67,7 @@ def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: f
     found: Connection | None = None
     trouble: ClientError | None = None
     try:
-        found = connection.find(env, uid, cluster=cluster)
+        found = discovery.find(env, uid, cluster=cluster)
         if found.notice:
             output.note(found.notice)
     except ClientError as error:
@@ -97,7 +97,7 @@ def _user(env: Mapping[str, str], cluster: ClusterOptions, found: Connection | N
         return found.tunnel.user if found.tunnel is not None else None
     from statefulset.client.tunnel import open_kubeconfig
 
-    return open_kubeconfig(connection.kubeconfig(env), cluster)
+    return open_kubeconfig(discovery.kubeconfig(env), cluster)
 
 
 def _where(found: Connection | None, user: KubeconfigUser | None, cluster: ClusterOptions) -> str:

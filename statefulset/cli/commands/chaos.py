@@ -221,7 +221,7 @@ def pods(
 
 def kubeconfig_user(namespace: str) -> tuple[KubeconfigUser, str]:
     """Who you are in the cluster, and the kubeconfig. Raises ClientError: usage, also if another store may be meant."""
-    from statefulset.client import connection, tunnel
+    from statefulset.client import discovery, tunnel
 
     cluster = options.cluster()
     if cluster.is_dev:
@@ -232,7 +232,7 @@ def kubeconfig_user(namespace: str) -> tuple[KubeconfigUser, str]:
         raise usage(
             f"two namespaces are named: {cluster.namespace} and {namespace}", "name the one you mean twice, or once"
         )
-    path = connection.kubeconfig(os.environ)
+    path = discovery.kubeconfig(os.environ)
     if not path:
         raise usage("there is no kubeconfig", "KUBECONFIG names one; without it, it is ~/.kube/config")
     return tunnel.open_kubeconfig(path, cluster), path

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from statefulset.client.connection import MEMORY_VARIABLE
+from statefulset.client.discovery import MEMORY_VARIABLE
 
 
 @pytest.fixture(autouse=True)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.client import connection
+from statefulset.client import connection, discovery
 from statefulset.dev import folders
 from statefulset.dev.errors import DevError
 
@@ -32,13 +32,13 @@ def test_a_plain_safe_finds_it(tmp_path: Path) -> None:
         opened.admin_token.write_text("token")
         (opened.contexts / "viewer").write_text("another")
         opened.write_client_file(("https://127.0.0.1:17402",))
-        found = connection.find({}, os.getuid(), tmp_path)
+        found = discovery.find({}, os.getuid(), tmp_path)
         assert found.servers == ("https://127.0.0.1:17402",)
         assert found.ca_file == opened.ca_file
         assert found.token() == "token"
         for context, token in (("safe-dev-viewer", "another"), ("safe-dev-admin", "token")):
             asked = connection.ClusterOptions(context=context, explicit=True)
-            assert connection.find({}, os.getuid(), tmp_path, asked).token() == token
+            assert discovery.find({}, os.getuid(), tmp_path, asked).token() == token
     finally:
         opened.close()
 

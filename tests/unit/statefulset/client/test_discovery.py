@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.client.connection import ClusterOptions, find
+from statefulset.client.connection import ClusterOptions
+from statefulset.client.discovery import find
 from statefulset.client.errors import USAGE, ClientError
 from statefulset.dev import claims
 
@@ -77,7 +78,7 @@ def sock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def test_the_socket_of_the_pod_is_found(sock: Path, monkeypatch: pytest.MonkeyPatch):
     for named, default in (({"SAFE_ADMIN_SOCKET": str(sock)}, Path("/nowhere")), ({}, sock)):
-        monkeypatch.setattr("statefulset.client.connection.SOCKET", default)
+        monkeypatch.setattr("statefulset.client.discovery.SOCKET", default)
         found = find(named, UID, sock.parent)
         assert found.socket == sock and found.token() == "" and found.servers == ("http://localhost",)
 
