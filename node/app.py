@@ -24,15 +24,14 @@ from node.delivery.explain import Explainer
 from node.delivery.hub import Hub
 from node.delivery.server import DeliveryServer
 from node.errors import Fatal
-from node.identity_keeper import IdentityKeeper
-from node.key_turner import KeyTurner
-from node.node_keys import FolderKeeper, NodeKeys
+from node.keys.identity_keeper import IdentityKeeper
+from node.keys.node_keys import FolderKeeper, NodeKeys
+from node.keys.rotator import KeyRotator
+from node.leader_duties import LeaderDuties
 from node.raft.node import RaftNode
 from node.settings import Settings
-from node.spoken import Spoken
 from node.store.store import Store
 from node.tokens.checks import TokenChecks
-from node.upkeep import Upkeep
 
 log = logging.getLogger("node")
 # A third of a leaf's life: two failed renewals are survived, and clocks may be wrong by hours.
@@ -64,24 +63,21 @@ class App:
             on_renewed=self._write_level,
         )
         self.tokens = TokenChecks(settings, clock)
-        self._spoken = Spoken(self.raft.say)
-        self._turner = self._key_turner()
+        self._rotator = self._key_rotator()
         self.hub = Hub(self.store, self.keyring, settings.name)
         self.delivery = self._delivery_server()
         self.admin = AdminServer(self._admin_services())
-        self._upkeep = Upkeep(self.raft, self.store, self.keyring, clock, settings.name)
-        self._canaries = CanaryDriver(
-            self.raft, self.store, self.delivery.connected, self._spoken, clock, settings.name
-        )
+        self._duties = LeaderDuties(self.raft, self.store, self.keyring, clock, settings.name)
+        self._canaries = CanaryDriver(self.raft, self.store, self.delivery.connected, clock, settings.name)
         self._delivering = False
         self._restored: asyncio.Future[None] | None = None
         self._level = 1
         self._renewed_ms = clock.wall_ms()
         self._tasks: list[asyncio.Task[None]] = []
 
-    def _key_turner(self) -> KeyTurner:
+    def _key_rotator(self) -> KeyRotator:
         settings, keeper = self.settings, FolderKeeper(self.keys, self.clock)
-        return KeyTurner(
+        return KeyRotator(
             self.keys,
             IdentityKeeper(self.tokens.kube_api, settings.namespace, self.keys, self.clock)
             if settings.namespace
@@ -92,7 +88,6 @@ class App:
             self.clock,
             settings.name,
             settings.retire_after,
-            self._spoken,
         )
 
     def _delivery_server(self) -> DeliveryServer:
@@ -126,7 +121,7 @@ class App:
             clock=self.clock,
             settings=self.settings,
             backup_keys=StoreKeys(self.keys.root, self.settings.cluster),
-            keys=self._turner,
+            keys=self._rotator,
             form_anew=self._forming_anew.set,
             request_key=self.keys.root.request_key,
         )
@@ -137,7 +132,7 @@ class App:
         try:
             return await self._run(stop)
         except Fatal:
-            await self._turner.refresh()  # for want of a key, it may be: the next start has those of today
+            await self._rotator.refresh()  # for want of a key, it may be: the next start has those of today
             raise
 
     async def _run(self, stop: asyncio.Event) -> bool:
@@ -192,8 +187,8 @@ class App:
         await self.delivery.start()
         self._delivering = True
         await self.admin.start(self.settings.admin_listen, self.keys.tls.server, self.settings.admin_socket)
-        self._tasks = [asyncio.ensure_future(self._renew_leaves()), asyncio.ensure_future(self._upkeep.run())]
-        self._tasks += [asyncio.ensure_future(self._turner.run()), asyncio.ensure_future(self._canaries.run())]
+        self._tasks = [asyncio.ensure_future(self._renew_leaves()), asyncio.ensure_future(self._duties.run())]
+        self._tasks += [asyncio.ensure_future(self._rotator.run()), asyncio.ensure_future(self._canaries.run())]
         log.info(
             "serving: peers %s, delivery %s, admin %s",
             self.settings.peer_listen,

@@ -279,7 +279,7 @@ def recovery(data: bytes) -> RecoveryBody:
 
 
 KEYS: Final = ("root", "data", "sealing", "peer-ca", "server-ca")
-"""The kinds of keys that can be turned."""
+"""The kinds of keys that can be rotated."""
 
 
 def key_change(data: bytes) -> tuple[str, bool]:

@@ -243,7 +243,7 @@ class BackupKeys(Protocol):
 
 
 class Keys(Protocol):
-    """The keys of the store; node.key_turner. The last two raise Rejected and Retry."""
+    """The keys of the store; node.keys.rotator. The last two raise Rejected and Retry."""
 
     def view(self) -> list[dict[str, Any]]: ...
     async def begin(self, kind: str) -> None: ...

@@ -1,4 +1,4 @@
-"""The keys of the store: which there are, and turning them. No key is ever shown, only ids and dates."""
+"""The keys of the store: which there are, and rotating them. No key is ever shown, only ids and dates."""
 
 from __future__ import annotations
 

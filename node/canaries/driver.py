@@ -17,7 +17,6 @@ from node.clock import Clock
 from node.delivery.rollout import Standing
 from node.errors import Retry
 from node.raft.node import RaftNode
-from node.spoken import Spoken
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.command_checks import RID_SIZE, one_line
@@ -48,12 +47,11 @@ class CanaryDriver:
         raft: RaftNode,
         store: Store,
         connected: Callable[[Record], Awaitable[list[Standing]]],
-        spoken: Spoken,
         clock: Clock,
         name: str,
     ) -> None:
         self._raft, self._store, self._connected = raft, store, connected
-        self._spoken, self._clock, self._name = spoken, clock, name
+        self._clock, self._name = clock, name
         self._audit = AuditLog(name, clock)
         self._courses: dict[str, Course] = {}
         self._away: dict[str, float] = {}  # nodes that are not connected, and since when
@@ -80,7 +78,7 @@ class CanaryDriver:
     async def _report(self, found: list[Record]) -> None:
         if self._clock.now() >= self._speaks_at and (found or self._said):
             self._said = {record.name: report(record, await self._connected(record)) for record in found}
-            self._spoken.say(canaries=self._said)
+            self._raft.announce(canaries=self._said)
 
     async def _lead(self, found: list[Record]) -> None:
         if not found or not self._raft.leading or not self._raft.has_quorum:
@@ -96,10 +94,13 @@ class CanaryDriver:
     def _nodes(self) -> dict[str, dict[str, Any]]:
         """What each node says about canaries. One that is away is waited for until its pods are elsewhere."""
         now, there = self._clock.now(), {*self._raft.status().connected, self._name}
-        words = self._raft.words()
-        self._away = {node: self._away.get(node, now) for node in words if node not in there}
-        found = {node: word.get("canaries") for node, word in words.items() if now - self._away.get(node, now) < AWAY}
-        return {node: said if isinstance(said, dict) else {} for node, said in found.items()}
+        announced = {node: parts.get("canaries") for node, parts in self._raft.announcements().items()}
+        self._away = {node: self._away.get(node, now) for node in announced if node not in there}
+        return {
+            node: reports if isinstance(reports, dict) else {}
+            for node, reports in announced.items()
+            if now - self._away.get(node, now) < AWAY
+        }
 
     async def _take_on(self, record: Record, heard: dict[str, Report | None]) -> None:
         step = self._courses[record.name].decide(record, heard, self._clock.now())

@@ -155,7 +155,7 @@ class Keyring:
             return wrapped
         return self._wrap(root, generation, self._keys[generation]) + wrapped[WRAPPED:]
 
-    # -- while keys are turned -----------------------------------------------------------------------------------
+    # -- while keys are rotated ----------------------------------------------------------------------------------
     def outdated(self) -> dict[int, tuple[bytes, bytes]]:
         """Data keys that an older root key has wrapped, by generation: (as it is, as it should be)."""
         return {

@@ -3,9 +3,9 @@ that is next.
 
 A new key is `next` until every node has it, then `current`; the one before it is kept as long as something needs it.
 Nothing here acts: a change is a new value with a higher revision, so whoever stopped in the middle goes on from what is
-stored (node/key_turner.py).
+stored (node/keys/rotator.py).
 
-The six files of an identity hold the current keys. Once a key was turned, `keys.json` stands beside them with all of
+The six files of an identity hold the current keys. Once a key was rotated, `keys.json` stands beside them with all of
 them, and it alone counts.
 """
 
@@ -178,7 +178,7 @@ def _unpacked(kind: str, body: Any) -> Key:
 
 
 def _first(files: Mapping[str, bytes]) -> Rings:
-    """An identity of which no key was ever turned: all of it was made at once, as its certificates say."""
+    """An identity of which no key was ever rotated: all of it was made at once, as its certificates say."""
     try:
         begun = x509.load_pem_x509_certificate(files[f"{PEER_CA}.crt"]).not_valid_before_utc + BACKDATE
     except ValueError:

@@ -30,7 +30,7 @@ def wrapped_by(wrapped: bytes) -> str:
 
 
 class RootKey:
-    """Wraps and unwraps 32-byte keys. While a root key is turned there are others besides, which only unwrap."""
+    """Wraps and unwraps 32-byte keys. While a root key is rotated there are others besides, which only unwrap."""
 
     __slots__ = ("_held", "audit_key", "request_key")
 

@@ -37,7 +37,7 @@ def binding(name: str, field: str) -> bytes:
 
 
 class SealKey:
-    """The private half; `public` (32 bytes) is for everybody. Keys that were turned, or will be, open as well."""
+    """The private half; `public` (32 bytes) is for everybody. Keys that were rotated, or will be, open as well."""
 
     __slots__ = ("_private", "id", "public")
 

@@ -1,4 +1,4 @@
-"""Files that are there get new headers when the root key is turned: the same key, wrapped anew. No record is touched.
+"""Files that are there get new headers when the root key is rotated: the same key, wrapped anew. No record is touched.
 
 A header lies in the first sector of its file, which a disk writes whole or not at all. So a crash leaves the old header
 or the new one, and both open as long as both root keys are there.

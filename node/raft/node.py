@@ -274,18 +274,18 @@ class RaftNode:
         elif kind == "bootstrap":
             self._peers.first_start(member, tuple(message["voters"]))
         elif kind == "word":
-            self._peers.heard(member, dict(message["word"]))
+            self._peers.announced(member, dict(message["word"]))
         else:
             self.core.receive(member, message)
 
-    def say(self, word: Message) -> None:
-        """Something for the other nodes that is not Raft's, such as which keys this one has. Nobody answers, and who
-        connects later does not hear it: say it again and again."""
-        self._peers.say(word)
+    def announce(self, **parts: Any) -> None:
+        """Something for the other nodes that is not Raft's, such as which keys this one has. Parts that are not named
+        stay as they were. Nobody answers, and who connects later does not hear it: announce it again and again."""
+        self._peers.announce(parts)
 
-    def words(self) -> dict[str, Message]:
-        """What each member has said last, by pod name; nothing of those that are not connected."""
-        return self._peers.words()
+    def announcements(self) -> dict[str, Message]:
+        """What each member has announced last, by pod name; nothing of those that are not connected."""
+        return self._peers.announcements()
 
     def set_peers(self, peers: Mapping[str, Address]) -> None:
         """The configured peers are these from now on, as if SAFE_PEERS had said so."""

@@ -30,8 +30,8 @@ class Peers:
         self._transport, self._settings = transport, settings
         # What each connected member said of itself.
         self._greetings: dict[str, Message] = {}
-        # What it said later, of things that are not Raft's.
-        self._words: dict[str, Message] = {}
+        # What it announced later, of things that are not Raft's; this node's own too.
+        self._announcements: dict[str, Message] = {}
         self._manager = MembershipManager(settings.election_max)
         self._first_start = FirstStart(core.clock.now(), unnamed=bool(self._unnamed()))
         self._dialed = Config()
@@ -53,20 +53,21 @@ class Peers:
 
     def disconnected(self, member: str) -> None:
         self._greetings.pop(member, None)
-        self._words.pop(member, None)
+        self._announcements.pop(member, None)
 
-    # -- words of other parts of a node --------------------------------------------------------------------------
-    def say(self, word: Message) -> None:
-        frame = encode({"type": "word", "word": word})
-        self._words[self._core.member] = word
+    # -- announcements of other parts of a node ------------------------------------------------------------------
+    def announce(self, parts: Message) -> None:
+        own = {**self._announcements.get(self._core.member, {}), **parts}
+        frame = encode({"type": "word", "word": own})  # as nodes of other versions spell it
+        self._announcements[self._core.member] = own
         for member in self._greetings:
             self._transport.send(member, frame)
 
-    def heard(self, member: str, word: Message) -> None:
-        self._words[member] = word
+    def announced(self, member: str, parts: Message) -> None:
+        self._announcements[member] = parts
 
-    def words(self) -> dict[str, Message]:
-        return {name_of(member): self._words.get(member, {}) for member in self._membership.config.members}
+    def announcements(self) -> dict[str, Message]:
+        return {name_of(member): self._announcements.get(member, {}) for member in self._membership.config.members}
 
     # -- what is going on ----------------------------------------------------------------------------------------
     @property

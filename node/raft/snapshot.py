@@ -272,7 +272,7 @@ class SnapshotFolder:
         return state
 
     def renew_headers(self) -> None:
-        """After the root key was turned. Raises OSError."""
+        """After the root key was rotated. Raises OSError."""
         for path in self._files():
             if self._renew(path) and self._latest is not None and path == self._path(self._latest):
                 self._latest = _digested(path, self._latest)
@@ -281,7 +281,7 @@ class SnapshotFolder:
         return headers.renew(path, lambda first: _renewed(first, self.keys))
 
     def _place(self, part: Path, meta: SnapshotMeta) -> SnapshotMeta:
-        if self._renew(part):  # the root key was turned while it was written or on its way
+        if self._renew(part):  # the root key was rotated while it was written or on its way
             meta = _digested(part, meta)
         part.rename(self._path(meta))
         fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -16,7 +16,7 @@ from node.errors import Fatal
 
 RELEASES: Final[Mapping[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.2.0"}
 """Level -> the first release that reads it. 2: snapshots name their columns; fields are named as Kubernetes allows.
-3: keys are turned. 4: a new version may be tried by few pods first."""
+3: keys are rotated. 4: a new version may be tried by few pods first."""
 NEWEST: Final = max(RELEASES)
 
 

@@ -14,7 +14,7 @@ from statefulset.installation import IDENTITY, NODE_SELECTOR
 FILES: Final = ("root.key", "seal.key", "peer-ca.key", "peer-ca.crt", "server-ca.key", "server-ca.crt")
 """Keys of the Secret: the files of a node's identity folder."""
 TURNED: Final = "keys.json"
-"""One more, once a key was turned: old and new keys side by side."""
+"""One more, once a key was rotated: old and new keys side by side."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -201,7 +201,7 @@ class Connected:
 
 
 class Keys:
-    """node.key_turner has the real one, which needs nodes."""
+    """node.keys.rotator has the real one, which needs nodes."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str]] = []

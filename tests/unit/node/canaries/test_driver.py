@@ -16,7 +16,6 @@ from node.canaries.driver import AWAY, SETTLED, CanaryDriver
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import Standing, stand
 from node.errors import Retry
-from node.spoken import Spoken
 from node.store import commands as c
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
@@ -33,7 +32,7 @@ class World:
 
     def __init__(self) -> None:
         self.now, self.store = 1000.0, Store()
-        self.words: dict[str, dict[str, Any]] = {}
+        self.announcements: dict[str, dict[str, Any]] = {}
         self.leader, self.gone, self.quorum = "safe-0", set[str](), True
         self.pods = {f"web-{number}": NODES[number % 3] for number in range(8)}
         self.unwell: dict[str, str] = {}
@@ -48,7 +47,7 @@ class World:
         async def connected(record: Record) -> list[Standing]:
             return [self.standing(record, pod, name) for pod, node in self.pods.items() if node == name]
 
-        driver = CanaryDriver(raft, self.store, connected, Spoken(raft.say), clock, name)
+        driver = CanaryDriver(raft, self.store, connected, clock, name)
         driver._speaks_at = self.now + SETTLED
         return driver
 
@@ -89,7 +88,7 @@ class World:
     def lose(self, node: str) -> None:
         """Its pods go to the others."""
         self.gone.add(node)
-        self.words.pop(node, None)
+        self.announcements.pop(node, None)
         rest = [name for name in NODES if name not in self.gone]
         self.leader = rest[0] if self.leader == node else self.leader
         self.pods = {pod: rest[0] if where == node else where for pod, where in self.pods.items()}
@@ -123,11 +122,11 @@ class Raft:
     def status(self) -> Any:
         return SimpleNamespace(connected=[name for name in NODES if name not in self._world.gone])
 
-    def say(self, word: dict[str, Any]) -> None:
-        self._world.words[self._name] = msgpack.unpackb(msgpack.packb(word), use_list=False)
+    def announce(self, **parts: Any) -> None:
+        self._world.announcements[self._name] = msgpack.unpackb(msgpack.packb(parts), use_list=False)
 
-    def words(self) -> dict[str, Any]:
-        return {name: self._world.words.get(name, {}) for name in NODES}
+    def announcements(self) -> dict[str, Any]:
+        return {name: self._world.announcements.get(name, {}) for name in NODES}
 
     async def propose(self, command: bytes, timeout: float) -> bytes:
         if not self._world.quorum:
@@ -195,7 +194,7 @@ def test_without_a_quorum_it_stands_still_and_no_time_passes(world: World) -> No
 def test_a_node_that_has_just_started_does_not_look_like_one_without_pods(world: World) -> None:
     world.put(b"two", canary=True)
     pods, world.pods = world.pods, {}
-    world.words.clear()
+    world.announcements.clear()
     world.drivers = {name: world.driver(name) for name in NODES}  # all start at once, and the pods take their time
     for _ in range(int(SETTLED) - 2):
         world.step()
@@ -215,21 +214,8 @@ def test_a_deleted_one_waits(world: World) -> None:
 
 
 def test_nothing_is_said_while_nothing_is_tried(world: World) -> None:
-    assert world.words == {}
+    assert world.announcements == {}
     world.put(b"two", canary=True)
     world.until(lambda: world.record.canary is None)
     world.step()
-    assert all(word == {"canaries": {}} for word in world.words.values())
-
-
-def test_what_one_part_says_does_not_silence_another() -> None:
-    said: list[Any] = []
-    spoken = Spoken(said.append)
-    spoken.say(keys=1, files=2)
-    spoken.say(canaries={})
-    spoken.say(keys=3, files=2)
-    assert said == [
-        {"keys": 1, "files": 2},
-        {"keys": 1, "files": 2, "canaries": {}},
-        {"keys": 3, "files": 2, "canaries": {}},
-    ]
+    assert all(parts == {"canaries": {}} for parts in world.announcements.values())

@@ -288,3 +288,18 @@ async def test_a_size_that_cannot_be_reached_is_refused(trio: Trio) -> None:
             await node.resize(size, 1.0)
     with pytest.raises(Rejected, match="address of safe-3 is not known"):
         await node.resize(5, 1.0)
+
+
+async def test_what_one_part_announces_does_not_silence_another(trio: Trio) -> None:
+    await trio.start_all()
+    await trio.leader()
+    first = trio.nodes["safe-0"]
+    await trio.eventually(lambda: {"safe-1", "safe-2"} <= set(first.status().connected))
+    first.announce(keys=1, files=2)
+    first.announce(canaries={})
+    first.announce(keys=3)
+    expected = {"safe-0": {"keys": 3, "files": 2, "canaries": {}}, "safe-1": {}, "safe-2": {}}
+    await trio.eventually(lambda: all(node.announcements() == expected for node in trio.nodes.values()))
+
+    await trio.stop("safe-0")
+    await trio.eventually(lambda: trio.nodes["safe-1"].announcements()["safe-0"] == {})

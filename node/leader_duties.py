@@ -24,7 +24,7 @@ KEYLESS: Final = 0.2
 TIMEOUT: Final = 2.0
 
 
-class Upkeep:
+class LeaderDuties:
     """`name`: of this node. What is proposed twice, by two leaders, changes nothing the second time."""
 
     def __init__(self, raft: RaftNode, store: Store, keyring: Keyring, clock: Clock, name: str) -> None:

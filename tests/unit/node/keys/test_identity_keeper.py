@@ -13,14 +13,14 @@ from node.clock import SystemClock
 from node.crypto import rings
 from node.crypto.identity import create_identity, load
 from node.errors import Retry
-from node.identity_keeper import NAME, IdentityKeeper, ours
-from node.node_keys import NodeKeys
+from node.keys.identity_keeper import NAME, IdentityKeeper, ours
+from node.keys.node_keys import NodeKeys
 from node.tokens.kube_api import KubeApi
 from statefulset import installation, manifests
 from statefulset.identity import decide, start
 
-from ...fakes.apiserver import ApiServer
-from ...fakes.cluster import Cluster
+from ....fakes.apiserver import ApiServer
+from ....fakes.cluster import Cluster
 
 SECRET, MARK = ("", "secrets", "raftsafe", NAME), ("", "configmaps", "raftsafe", NAME)
 

@@ -1,10 +1,10 @@
-"""Turns the keys of a store while it runs. Every node does its own part; whoever leads takes the next step for all.
+"""Rotates the keys of a store while it runs. Every node does its own part; whoever leads takes the next step for all.
 
 There is no plan anywhere but in what is stored: the rings of the identity, and the replicated data keys. So a node that
 ends in the middle, or a new leader, goes on from there.
 
 1. Somebody begins: the ring has a `next` key (rings.py, Rings.begun).
-2. Every node has it, and says so: it becomes the current one.
+2. Every node has it, and announces that: it becomes the current one.
 3. What the old key protects is wrapped or sealed anew.
 4. Nothing needs the old key: `safe keys retire` may remove it.
 """
@@ -26,10 +26,9 @@ from node.crypto.keyring import Keyring
 from node.crypto.primitives import NotAuthentic
 from node.crypto.rings import KINDS, ROOT, SEALING, Key, Rings
 from node.errors import Rejected, Retry
-from node.node_keys import Keeper, NodeKeys, Step
+from node.keys.node_keys import Keeper, NodeKeys, Step
+from node.keys.resealer import Resealer
 from node.raft.node import RaftNode
-from node.resealer import Resealer
-from node.spoken import Spoken
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.command_checks import RID_SIZE
@@ -41,26 +40,16 @@ log = logging.getLogger("node.keys")
 DATA: Final = "data"
 """The one kind that is not in the identity but in the replicated state."""
 LEVEL: Final = 3
-"""Of a store whose nodes all know how to turn keys."""
+"""Of a store whose nodes all know how to rotate keys."""
 TRIES: Final = 5
 """To change the identity while others do."""
 TIMEOUT: Final = 5.0
 """Seconds for one command."""
 REFRESH: Final = 2.0
 """Seconds for a look at the keys before this process ends."""
-Words = Mapping[str, Mapping[str, Any]]
 
 
-def behind(words: Words, what: str, revision: int) -> list[str]:
-    """The nodes that have not said that they are as far: pure. `words` are those of all members."""
-    return sorted(name for name, word in words.items() if not _at_least(word.get(what), revision))
-
-
-def _at_least(said: object, revision: int) -> bool:
-    return type(said) is int and said >= revision
-
-
-class KeyTurner:
+class KeyRotator:
     """`run` ends with its task. The API asks for `view`, `begin` and `retire`. `retire_after`: seconds for which an old
     key is kept at least."""
 
@@ -74,11 +63,10 @@ class KeyTurner:
         clock: Clock,
         name: str,
         retire_after: float,
-        spoken: Spoken,
     ) -> None:
         self._keys, self._keeper, self._raft, self._store = keys, keeper, raft, store
         self._keyring, self._clock, self._name = keyring, clock, name
-        self._retire_after, self._spoken = retire_after, spoken
+        self._retire_after = retire_after
         self._trouble = ""
         self._files = 0  # the revision whose root key has wrapped the keys of all files here
         self._resealer = Resealer(store, keyring, clock, self._propose, self._origin)
@@ -113,7 +101,7 @@ class KeyTurner:
             return
         await self._renew_files()
         await self._count()
-        self._spoken.say(keys=self._keys.rings.revision, files=self._files)
+        self._raft.announce(keys=self._keys.rings.revision, files=self._files)
         if self._raft.leading:
             await self._lead()
 
@@ -147,12 +135,18 @@ class KeyTurner:
             self._resealing = asyncio.ensure_future(self._reseal())
         for kind in KINDS:
             ring = self._keys.rings[kind]
-            if ring.next is not None and not behind(self._raft.words(), "keys", self._keys.rings.revision):
+            if ring.next is not None and not self._lacking("keys"):
                 await self._keeper.change(functools.partial(Rings.turned, kind=kind, now_ms=self._clock.wall_ms()))
                 log.warning("the %s key is %s now; the one before is kept", kind, self._keys.rings[kind].current.id)
                 return  # the others have to hear of it first
         for generation, (was, wrapped) in self._keyring.outdated().items():
             await self._propose(commands.ReplaceKey(generation=generation, was=was, wrapped=wrapped, **self._origin()))
+
+    def _lacking(self, part: str) -> list[str]:
+        """The members that have not announced this node's revision, or a newer one, for their `keys` or `files`."""
+        own = self._keys.rings.revision
+        theirs = {name: announced.get(part) for name, announced in self._raft.announcements().items()}
+        return sorted(name for name, revision in theirs.items() if type(revision) is not int or revision < own)
 
     async def _propose(self, command: commands.Command) -> dict[str, Any]:
         packed = encode(command, self._store.level)
@@ -215,14 +209,14 @@ class KeyTurner:
         }
 
     def _waits_for(self, kind: str) -> list[str]:
-        ring, words, revision = self._keys.rings[kind], self._raft.words(), self._keys.rings.revision
+        ring = self._keys.rings[kind]
         if ring.next is None and (not ring.older or kind == SEALING):
             return []
-        waits = [f"{name} does not have the newest keys yet" for name in behind(words, "keys", revision)]
+        waits = [f"{name} does not have the newest keys yet" for name in self._lacking("keys")]
         if ring.next is not None:
             return waits
         if kind == ROOT:
-            waits += [f"{name} has files of the old key" for name in behind(words, "files", revision)]
+            waits += [f"{name} has files of the old key" for name in self._lacking("files")]
             waits += [f"data key {generation} is of the old key" for generation in self._keyring.outdated()]
         return waits + self._kept(ring.current.since_ms)
 

@@ -1,6 +1,6 @@
 """The keys of a store's identity as one running node uses them, and the folder that it keeps them in.
 
-They are turned while the node runs: `take` puts new rings in force everywhere at once.
+They are rotated while the node runs: `take` puts new rings in force everywhere at once.
 """
 
 from __future__ import annotations

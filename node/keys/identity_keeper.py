@@ -4,7 +4,7 @@ root key it is. Without them no pod starts, and a running node has both in its m
 A Secret is replaced only where the ConfigMap says that ours is the right one, and what was there is kept beside it: it
 may be the last copy of another store's keys.
 
-The Secret is also how the nodes hear that a key is turned: rings of a higher revision are taken from it.
+The Secret is also how the nodes hear that a key is rotated: rings of a higher revision are taken from it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from node.crypto import rings, rootkey
 from node.crypto.rings import ROOT, SERVER_CA, Rings
 from node.crypto.rootkey import RootKey
 from node.errors import Fatal, Retry
-from node.node_keys import CHANGED, NodeKeys, Step
+from node.keys.node_keys import CHANGED, NodeKeys, Step
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 log = logging.getLogger("node.identity")
