@@ -125,12 +125,18 @@ def _template(peers: Mapping[str, Address]) -> str:
     return found.pop() if fits and len(found) == 1 else ""
 
 
+def pod_names(one: str, count: int) -> list[str]:
+    """The first `count` pods of the StatefulSet that has the pod `one`."""
+    prefix = one.rpartition("-")[0]
+    return [f"{prefix}-{ordinal}" for ordinal in range(count)]
+
+
 def _below(name: str, template: str) -> dict[str, Address]:
     """This pod and those of lower ordinals, whom it has to dial, also where SAFE_PEERS was written for fewer pods."""
     prefix, _, ordinal = name.rpartition("-")
     if not template or not prefix or not re.fullmatch(r"0|[1-9]\d{0,2}", ordinal):
         return {}
-    names = [f"{prefix}-{number}" for number in range(int(ordinal) + 1)]
+    names = pod_names(name, int(ordinal) + 1)
     return {each: Address.parse(template.replace("{name}", each)) for each in names}
 
 

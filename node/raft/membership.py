@@ -15,6 +15,7 @@ from node.errors import Fatal
 from node.raft import codec
 from node.raft.interfaces import MEMBERSHIP, SnapshotMeta
 from node.raft.state import RaftState
+from node.settings import pod_names
 
 
 def name_of(member: str) -> str:
@@ -48,10 +49,7 @@ class Config:
 
     def wanted(self, configured: Iterable[str]) -> frozenset[str]:
         """Names of the pods the cluster is to have: what was decided by the log, else those configured."""
-        if not self.size:
-            return frozenset(configured)
-        prefix = name_of(self.voters[0]).rpartition("-")[0]
-        return frozenset(f"{prefix}-{ordinal}" for ordinal in range(self.size))
+        return frozenset(pod_names(name_of(self.voters[0]), self.size) if self.size else configured)
 
     def with_(
         self, voters: set[str] | None = None, learners: set[str] | None = None, size: int | None = None

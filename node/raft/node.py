@@ -26,7 +26,7 @@ from node.raft.proposer import Proposer
 from node.raft.state import Ready
 from node.raft.status import Headlines, RaftStatus, status_of
 from node.raft.transport import PeerTransport, encode
-from node.settings import Address, Settings
+from node.settings import Address, Settings, pod_names
 
 log = logging.getLogger("raft")
 
@@ -301,10 +301,9 @@ class RaftNode:
     async def resize(self, size: int, timeout: float) -> int:
         """The cluster is to have the pods PREFIX-0 to PREFIX-(size-1): the leader brings the membership there by single
         committed steps, whoever leads. Returns the log index of the decision. Raises Rejected, Retry."""
-        prefix = self.settings.name.rpartition("-")[0]
         if not 1 <= size <= MAX_SIZE:
             raise Rejected(f"a cluster has 1 to {MAX_SIZE} members, not {size}", hint="3 and 5 are the usual sizes")
-        for name in (f"{prefix}-{ordinal}" for ordinal in range(size)):
+        for name in pod_names(self.settings.name, size):
             if self._peers.address_of(name) is None:
                 raise Rejected(
                     f"the address of {name} is not known to this node",

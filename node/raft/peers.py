@@ -13,7 +13,7 @@ from node.raft.membership import MAX_SIZE, Config, name_of
 from node.raft.membership_manager import MembershipManager
 from node.raft.survivor import MARK
 from node.raft.transport import PeerTransport, encode
-from node.settings import Address, Settings
+from node.settings import Address, Settings, pod_names
 
 log = logging.getLogger("raft")
 
@@ -104,8 +104,7 @@ class Peers:
 
     def _unnamed(self) -> set[str]:
         """Pods there may be although SAFE_PEERS names this one alone: it was written before the cluster grew."""
-        prefix = self._settings.name.rpartition("-")[0]
-        names = {f"{prefix}-{ordinal}" for ordinal in range(MAX_SIZE)} if len(self.configured) == 1 else set()
+        names = set(pod_names(self._settings.name, MAX_SIZE)) if len(self.configured) == 1 else set()
         return {name for name in names - self.configured.keys() if self.address_of(name) is not None}
 
     def greeting(self) -> Message:
