@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Any, Final
+import functools
+from typing import Final
 
 from node.clock import Clock
 from node.crypto.keyring import Keyring
@@ -13,7 +14,6 @@ from node.errors import Retry
 from node.raft.node import RaftNode
 from node.store import commands
 from node.store.command_bytes import encode
-from node.store.command_checks import RID_SIZE
 from node.store.levels import RELEASES
 from node.store.store import Store
 
@@ -28,8 +28,8 @@ class LeaderDuties:
     """`name`: of this node. What is proposed twice, by two leaders, changes nothing the second time."""
 
     def __init__(self, raft: RaftNode, store: Store, keyring: Keyring, clock: Clock, name: str) -> None:
-        self._raft, self._store, self._keyring, self._clock = raft, store, keyring, clock
-        self._actor = f"node {name}"
+        self._raft, self._store, self._keyring = raft, store, keyring
+        self._origin = functools.partial(commands.node_origin, clock, name)
 
     async def run(self) -> None:
         while True:
@@ -45,6 +45,3 @@ class LeaderDuties:
         if keyless:
             return commands.AddKey(generation=1, wrapped=self._keyring.new_key(1), **self._origin())
         return None
-
-    def _origin(self) -> dict[str, Any]:
-        return {"rid": self._clock.token(RID_SIZE), "t": self._clock.wall_ms(), "actor": self._actor}

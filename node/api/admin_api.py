@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypedDict
+from typing import Any, Final
 
 import msgpack
 from aiohttp import web
@@ -20,6 +20,7 @@ from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.command_checks import RID_SIZE, Keep
+from node.store.commands import Origin
 from node.store.records import Record
 
 STALE: Final = "Raftsafe-Stale"
@@ -32,14 +33,6 @@ JSON: Final = {"Content-Type": "application/json; charset=utf-8"}
 _encode: Final = json.JSONEncoder(check_circular=False).encode
 UNCHANGED: Final = {"ok": True, "index": 0, "changed": []}
 """The answer of the store to a batch without a change, which is not proposed."""
-
-
-class Origin(TypedDict):
-    """What every command has: the id of its request, the proposer's time in ms, and who asked."""
-
-    rid: bytes
-    t: int
-    actor: str
 
 
 class AdminApi:

@@ -15,12 +15,13 @@ from typing import Any
 from aiohttp import web
 
 from node.api import auth, bodies, context
-from node.api.admin_api import AdminApi, Origin, accepted
+from node.api.admin_api import AdminApi, accepted
 from node.api.bodies import DeclaredSecret
 from node.api.values import opened
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_checks import KEEP
+from node.store.commands import Origin
 from node.store.records import Record
 from sidecar.wire import names
 

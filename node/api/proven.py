@@ -11,11 +11,12 @@ from typing import Any, Final
 from aiohttp import web
 
 from node.api import bodies, context
-from node.api.admin_api import AdminApi, Origin
+from node.api.admin_api import AdminApi
 from node.api.interfaces import Services
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected, Retry
 from node.store import commands
+from node.store.commands import Origin
 from node.store.records import Record
 
 NAME: Final = "raftsafe/proven-backup"

@@ -17,7 +17,7 @@ import msgpack
 from aiohttp import web
 
 from node.api import bodies, context, problems
-from node.api.admin_api import AdminApi, Origin
+from node.api.admin_api import AdminApi
 from node.api.audit import AdminAudit
 from node.api.backup import reading, received
 from node.backup.header import RECOVERY_KEY, Header
@@ -26,7 +26,7 @@ from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_bytes import encode
-from node.store.command_checks import RID_SIZE
+from node.store.commands import Origin
 from node.store.records import Record
 from sidecar.wire import names
 
@@ -222,7 +222,7 @@ class Restore:
     def _origin(self) -> Origin:
         clock, subject = self._api.services.clock, context.current().subject
         assert subject is not None
-        return {"rid": clock.token(RID_SIZE), "t": clock.wall_ms(), "actor": subject}
+        return commands.new_origin(clock, subject)
 
     async def _propose(self, command: commands.Command) -> dict[str, Any]:
         """The store's answer. A repeat has the same id, so it is applied once. Raises Retry after a while."""

@@ -11,9 +11,10 @@ from typing import Any, Final
 from aiohttp import web
 
 from node.api import auth, bodies, context
-from node.api.admin_api import AdminApi, Origin, accepted
+from node.api.admin_api import AdminApi, accepted
 from node.errors import Rejected, Retry
 from node.store import commands
+from node.store.commands import Origin
 from node.store.records import Record
 from sidecar.wire import names
 

@@ -11,9 +11,10 @@ import base64
 from aiohttp import web
 
 from node.api import bodies, context
-from node.api.admin_api import AdminApi, Origin, accepted
+from node.api.admin_api import AdminApi, accepted
 from node.errors import Rejected, Retry
 from node.store import commands
+from node.store.commands import Origin
 from node.store.records import Version
 
 

@@ -19,7 +19,7 @@ from node.errors import Retry
 from node.raft.node import RaftNode
 from node.store import commands
 from node.store.command_bytes import encode
-from node.store.command_checks import RID_SIZE, one_line
+from node.store.command_checks import one_line
 from node.store.records import Record
 from node.store.store import Store
 
@@ -106,13 +106,14 @@ class CanaryDriver:
         step = self._courses[record.name].decide(record, heard, self._clock.now())
         if step is None or record is not self._store.get(record.name):
             return
-        origin: dict[str, Any] = {"rid": self._clock.token(RID_SIZE), "t": self._clock.wall_ms()}
-        origin |= {"actor": f"node {self._name}", "name": record.name}
+        name, origin = record.name, commands.node_origin(self._clock, self._name)
         command: commands.Command
         if isinstance(step, Admission):
-            command = commands.Admit(index=record.index, wave=step.wave, pod=step.pod, bound=step.bound, **origin)
+            command = commands.Admit(
+                name=name, index=record.index, wave=step.wave, pod=step.pod, bound=step.bound, **origin
+            )
         else:
-            command = commands.Undo(if_version=record.version, why=one_line(step.why), **origin)
+            command = commands.Undo(name=name, if_version=record.version, why=one_line(step.why), **origin)
         answer = msgpack.unpackb(await self._raft.propose(encode(command, self._store.level), TIMEOUT))
         if answer["ok"]:
             self._tell(record, step, answer)

@@ -35,10 +35,10 @@ Propose = Callable[[commands.Command], Awaitable[dict[str, Any]]]
 
 
 class Resealer:
-    """`origin`: rid, t and actor of a command."""
+    """`origin`: a new one for each command."""
 
     def __init__(
-        self, store: Store, keyring: Keyring, clock: Clock, propose: Propose, origin: Callable[[], dict[str, Any]]
+        self, store: Store, keyring: Keyring, clock: Clock, propose: Propose, origin: Callable[[], commands.Origin]
     ) -> None:
         self._store, self._keyring, self._clock = store, keyring, clock
         self._propose, self._origin = propose, origin

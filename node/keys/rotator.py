@@ -31,7 +31,6 @@ from node.keys.resealer import Resealer
 from node.raft.node import RaftNode
 from node.store import commands
 from node.store.command_bytes import encode
-from node.store.command_checks import RID_SIZE
 from node.store.store import Store
 from node.tokens.kube_api import ApiUnavailable
 
@@ -65,7 +64,8 @@ class KeyRotator:
         retire_after: float,
     ) -> None:
         self._keys, self._keeper, self._raft, self._store = keys, keeper, raft, store
-        self._keyring, self._clock, self._name = keyring, clock, name
+        self._keyring, self._clock = keyring, clock
+        self._origin = functools.partial(commands.node_origin, clock, name)
         self._retire_after = retire_after
         self._trouble = ""
         self._files = 0  # the revision whose root key has wrapped the keys of all files here
@@ -153,13 +153,6 @@ class KeyRotator:
         answer: dict[str, Any] = msgpack.unpackb(await self._raft.propose(packed, TIMEOUT))
         await self._raft.wait_applied(answer.get("index", 0), TIMEOUT)
         return answer
-
-    def _origin(self) -> dict[str, Any]:
-        return {
-            "rid": self._clock.token(RID_SIZE),
-            "t": self._clock.wall_ms(),
-            "actor": f"node {self._name}",
-        }
 
     # -- for the API ---------------------------------------------------------------------------------------------
     def view(self) -> list[dict[str, Any]]:

@@ -8,8 +8,9 @@ in transitions.py.
 from __future__ import annotations
 
 import dataclasses
-from typing import ClassVar, Final, TypeAlias, get_args
+from typing import ClassVar, Final, TypeAlias, TypedDict, get_args
 
+from node.clock import Clock
 from node.store.canary import NUMBERS, OVER
 from node.store.command_checks import (
     KEEP,
@@ -39,10 +40,29 @@ _set: Final = object.__setattr__
 """In a frozen command's own checks, which put it into its one form."""
 
 
+class Origin(TypedDict):
+    """What every command has. `rid`: 16 bytes, the same for every retry of one request; `t`: the proposer's wall time
+    in ms; `actor`: who asked."""
+
+    rid: bytes
+    t: int
+    actor: str
+
+
+def new_origin(clock: Clock, actor: str) -> Origin:
+    """Drawn once by whoever proposes, so that no node needs a clock to apply the command."""
+    return {"rid": clock.token(RID_SIZE), "t": clock.wall_ms(), "actor": actor}
+
+
+def node_origin(clock: Clock, node: str) -> Origin:
+    """Of a command that nobody has asked for."""
+    return new_origin(clock, f"node {node}")
+
+
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class _Base:
-    """What every command has. `rid`: 16 bytes, the same for every retry of one request; `t`: the proposer's wall time
-    in ms; `actor`: who asked. `since`: the level that brings it. Building one raises Rejected (invalid, too_large)."""
+    """An Origin, checked. `since`: the level that brings the command. Building one raises Rejected (invalid,
+    too_large)."""
 
     op: ClassVar[str] = ""
     since: ClassVar[int] = 1
