@@ -1,7 +1,7 @@
 """Every reason why something is refused, withheld or missing: one entry each, for node, sidecar and `safe`.
 
 Scripts and dashboards match on the codes, so a code is never changed. docs/troubleshooting.md has a row for each,
-and for the failures of `safe` itself, which no other program meets.
+and for what one program alone knows: the failures of `safe` itself, and the Events of SafeSecrets and canaries.
 """
 
 from typing import Any, Final, NamedTuple
@@ -29,6 +29,8 @@ class Reason(NamedTuple):
     """What `safe rollout status` says of a pod without the newest version."""
     event: str = ""
     """Reason of the pod's Event in Kubernetes, if it is not made of the code; see `event`."""
+    note: str = ""
+    """What that Event says; {detail} is what the sidecar has reported, {node} the one that serves the pod."""
 
 
 TABLE: Final[list[Reason]] = []
@@ -37,6 +39,10 @@ TABLE: Final[list[Reason]] = []
 def _reason(code: str, status: int = 0, title: str = "", hint: str = "", **more: Any) -> str:
     TABLE.append(Reason(code, status, title, hint, **more))
     return code
+
+
+def _event(word: str, note: str) -> str:
+    return _reason(word, event=word, note=note)
 
 
 # fmt: off
@@ -112,16 +118,40 @@ NODE_BEHIND: Final = _reason("behind")
 store was restored from an older backup. Spelled like POD_BEHIND."""
 
 # -- a pod: what a sidecar says of its files, and how far a roll-out has come --
-NO_SPACE: Final = _reason("no_space", rollout="its volume is full", event="VolumeFull")
-WRITE_FAILED: Final = _reason("write_failed", rollout="its volume cannot be written", event="VolumeNotWritable")
-RENDER_FAILED: Final = _reason("render_failed", rollout="rendering failed", event="RenderFailed")
+NO_SPACE: Final = _reason(
+    "no_space", rollout="its volume is full", event="VolumeFull",
+    note="the memory volume is full, the last good files are in place; annotation raftsafe.io/size makes it larger")
+WRITE_FAILED: Final = _reason(
+    "write_failed", rollout="its volume cannot be written", event="VolumeNotWritable",
+    note="the sidecar cannot write its volume, the last good files are in place; its log says why")
+RENDER_FAILED: Final = _reason(
+    "render_failed", rollout="rendering failed", event="RenderFailed",
+    note="a file could not be rendered, the last good files are in place: {detail}")
 NOT_PLACED: Final = _reason("not_placed")  # the secret came, and is not in the files yet
 POD_BEHIND: Final = _reason("behind", rollout="has not got it yet")
 """The pod has an older version than the store. Spelled like NODE_BEHIND."""
 AHEAD: Final = _reason(
     "ahead", rollout="has what this store does not know, of another store or from before a restore: recreate the pod")
-STALE: Final = _reason("stale", rollout="its node has no quorum", event="Stale")
-DISCONNECTED: Final = _reason("disconnected", rollout="not connected", event="SidecarNotConnected")
+STALE: Final = _reason(
+    "stale", rollout="its node has no quorum", event="Stale",
+    note="{node}, which serves this pod, has no quorum: its files may not be the newest; `safe status`")
+DISCONNECTED: Final = _reason(
+    "disconnected", rollout="not connected", event="SidecarNotConnected",
+    note="no node has the sidecar of this pod; the files it has stay as they are. Its log says why (kubectl logs -n "
+    "{namespace} {pod} -c raftsafe-sidecar): a token that is refused, no way to port 8400 of the nodes, another "
+    "store's CA")
+
+# -- a pod: what is said by an Event alone --
+NOT_INJECTED: Final = _event(
+    "NotInjected",
+    "this pod asks for raftsafe.io/inject and was made without the sidecar; delete it to have it made anew")
+RESTARTS_OFF: Final = _event(
+    "RestartsOff", "this pod asks to be restarted after a change of its secrets, and safe-control has no right to do "
+    "it: `safe install --restart-workloads`, with all other options of the installation")
+RESTART_DUE: Final = _event(
+    "RestartDue", "its secrets have changed, and it still runs with the old ones: see the roll-out of its workload")
+NOTIFY_FAILED: Final = _event("NotifyFailed", "new files are in place and the application could not be told: {detail}")
+NOT_WELL: Final = _event("NotWell", "the application says that it is not well since its files have changed: {detail}")
 
 # fmt: on
 
@@ -134,6 +164,7 @@ DENIED: Final = {reason.code: reason.denied for reason in TABLE if reason.denied
 REMEDIES: Final = {reason.code: reason.remedy for reason in TABLE if reason.remedy}
 ROLLOUT: Final = {reason.code: reason.rollout for reason in TABLE if reason.rollout}
 EVENTS: Final = {reason.code: reason.event for reason in TABLE if reason.event}
+NOTES: Final = {reason.code: reason.note for reason in TABLE if reason.note}
 
 
 def event(code: str) -> str:

@@ -10,7 +10,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.settings import notify_rule
 from sidecar.wire import reasons
 from statefulset.client import merge
 from statefulset.injector import restart, vault
@@ -57,11 +57,7 @@ def not_injected(pods: Iterable[Metadata], own_namespace: str) -> Iterator[Troub
         except PodDenied:
             asks = True
         if asks:
-            yield _trouble_of(
-                metadata,
-                "NotInjected",
-                "this pod asks for raftsafe.io/inject and was made without the sidecar; delete it to have it made anew",
-            )
+            yield _trouble_of(metadata, reasons.NOT_INJECTED)
 
 
 def troubles_of_sidecars(
@@ -84,66 +80,41 @@ def troubles_of_sidecars(
         if restart.is_asked(metadata.get("annotations")) and not may_restart(metadata["namespace"]):
             # Said here and not at admission. To deny the pod would turn an option that was forgotten in an upgrade into
             # an outage, and nobody sees the warnings of a Deployment's pods.
-            yield _trouble_of(
-                metadata,
-                "RestartsOff",
-                "this pod asks to be restarted after a change of its secrets, and safe-control has no right to do it: "
-                "`safe install --restart-workloads`, with all other options of the installation",
-            )
+            yield _trouble_of(metadata, reasons.RESTARTS_OFF)
         found = known.get((metadata["namespace"], metadata["name"]))
         if found is not None and found["connected"]:
             yield from _troubles_of_sidecar(metadata, found, stale)
         elif whole and _sidecar_stays(metadata):
-            yield _trouble_of(
-                metadata,
-                reasons.event(reasons.DISCONNECTED),
-                "no node has the sidecar of this pod; the files it has stay as they are. Its log says why "
-                f"(kubectl logs -n {metadata['namespace']} {metadata['name']} -c raftsafe-sidecar): a token that is "
-                "refused, no way to port 8400 of the nodes, another store's CA",
-                LATER,
-            )
+            yield _trouble_of(metadata, reasons.DISCONNECTED, LATER)
 
 
 def _troubles_of_sidecar(metadata: Metadata, receipt: Receipt, stale: Collection[str]) -> Iterator[Trouble]:
     lacks = tuple(sorted(set(receipt.get("want") or ()) - receipt["placed"].keys()))
     if lacks:
         account = f"{receipt['namespace']}/{receipt['serviceaccount']}"
-        yield _trouble_of(metadata, "SecretMissing", "", SOON, account, lacks)
-    if receipt["error"] == reasons.NO_SPACE:
-        yield _trouble_of(
-            metadata,
-            reasons.event(reasons.NO_SPACE),
-            "the memory volume is full, the last good files are in place; annotation raftsafe.io/size makes it larger",
-            SOON,
-        )
-    elif receipt["error"] == reasons.WRITE_FAILED:
-        yield _trouble_of(
-            metadata,
-            reasons.event(reasons.WRITE_FAILED),
-            "the sidecar cannot write its volume, the last good files are in place; its log says why",
-            SOON,
-        )
+        yield Trouble(*_pod(metadata), "SecretMissing", "", SOON, account, lacks)
+    if receipt["error"] in (reasons.NO_SPACE, reasons.WRITE_FAILED):
+        yield _trouble_of(metadata, receipt["error"], SOON)
     if receipt["render"]:
-        text = f"a file could not be rendered, the last good files are in place: {receipt['render']}"
-        yield _trouble_of(metadata, reasons.event(reasons.RENDER_FAILED), text, SOON)
-    if receipt["notify"] == RESTART_DUE:
-        text = "its secrets have changed, and it still runs with the old ones: see the roll-out of its workload"
-        yield _trouble_of(metadata, "RestartDue", text, LATER)
+        yield _trouble_of(metadata, reasons.RENDER_FAILED, SOON, detail=receipt["render"])
+    if receipt["notify"] == notify_rule.RESTART_DUE:
+        yield _trouble_of(metadata, reasons.RESTART_DUE, LATER)
     elif receipt["notify"]:
-        text = f"new files are in place and the application could not be told: {receipt['notify']}"
-        yield _trouble_of(metadata, "NotifyFailed", text, SOON)
+        yield _trouble_of(metadata, reasons.NOTIFY_FAILED, SOON, detail=receipt["notify"])
     if unwell := merge.unwell(receipt):
-        text = f"the application says that it is not well since its files have changed: {unwell}"
-        yield _trouble_of(metadata, "NotWell", text, SOON)
+        yield _trouble_of(metadata, reasons.NOT_WELL, SOON, detail=unwell)
     if receipt["node"] in stale:
-        text = (
-            f"{receipt['node']}, which serves this pod, has no quorum: its files may not be the newest; `safe status`"
-        )
-        yield _trouble_of(metadata, reasons.event(reasons.STALE), text, LATER)
+        yield _trouble_of(metadata, reasons.STALE, LATER, node=receipt["node"])
 
 
-def _trouble_of(metadata: Metadata, reason: str, message: str, patience: float = 0.0, *asks: Any) -> Trouble:
-    return Trouble(metadata["namespace"], metadata["name"], metadata.get("uid") or "", reason, message, patience, *asks)
+def _trouble_of(metadata: Metadata, code: str, patience: float = 0.0, **words: str) -> Trouble:
+    namespace, pod, uid = _pod(metadata)
+    message = reasons.NOTES[code].format(namespace=namespace, pod=pod, **words)
+    return Trouble(namespace, pod, uid, reasons.event(code), message, patience)
+
+
+def _pod(metadata: Metadata) -> tuple[str, str, str]:
+    return metadata["namespace"], metadata["name"], metadata.get("uid") or ""
 
 
 def _sidecar_stays(metadata: Metadata) -> bool:

@@ -156,7 +156,7 @@ def _pod(each: Any) -> str:
 
 def _refused(each: Any) -> bool:
     """By the node, since it has seen more than this store has."""
-    return each.get("error") == "behind" and not each.get("connected")
+    return each.get("error") == reasons.NODE_BEHIND and not each.get("connected")
 
 
 def _behind(each: Any, known: Any, now_ms: int) -> list[str]:

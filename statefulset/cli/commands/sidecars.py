@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sidecar.wire import reasons
 from statefulset import output
 from statefulset.cli import answers, arguments, options, parsing
 from statefulset.client import canaries
@@ -21,7 +22,7 @@ def _state(receipt: dict[str, Any]) -> str:
     """What is wrong with it, the first thing first, or "ok". Of a sidecar too old to say, what is known."""
     from statefulset.client import merge
 
-    if not receipt["connected"] and receipt["error"] == "behind":
+    if not receipt["connected"] and receipt["error"] == reasons.NODE_BEHIND:
         return f"refused {output.when(receipt['since_ms'])}: it has seen more than this store has; recreate the pod"
     if not receipt["connected"]:
         return f"{'ended' if receipt['left'] else 'left'} {output.when(receipt['since_ms'])}"

@@ -19,6 +19,7 @@ def test_the_words_are_what_others_match_on():
         "token_signature", "token_key_unknown", "token_subject", "token_revoked", "version", "no_space", "write_failed", "render_failed",
         "not_placed", "behind",
         "method_not_allowed", "key_reused", "internal", "token_rejected", "ahead", "stale", "disconnected",
+        "NotInjected", "RestartsOff", "RestartDue", "NotifyFailed", "NotWell",
     }  # fmt: skip
 
 
@@ -33,6 +34,10 @@ def test_one_word_alone_has_two_meanings():
 def test_an_answer_of_the_api_has_all_its_words():
     assert reasons.TITLES.keys() == reasons.STATUS.keys()
     assert reasons.HINTS.keys() == reasons.STATUS.keys() - {reasons.INTERNAL}
+
+
+def test_an_event_has_its_note():
+    assert reasons.NOTES.keys() == reasons.EVENTS.keys()
 
 
 def test_what_keeps_a_secret_from_a_workload_is_said_to_all_who_ask():
