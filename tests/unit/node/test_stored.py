@@ -39,12 +39,12 @@ from node.raft.membership import Config
 from node.raft.snapshot import SnapshotFolder
 from node.raft.wal import Wal
 from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST
+from node.store.levels import NEWEST, RELEASES
 from node.store.records import Limits
 from node.store.store import Store
 
 VECTORS = Path(__file__).parents[2] / "vectors"
-STORES = [(f"store_v{level}", name) for level in (1, 2, 3, 4) for name in ("log-only", "with-snapshot")]
+STORES = [(f"store_v{level}", name) for level in RELEASES for name in ("log-only", "with-snapshot")]
 STORES.append(("store_v2_names", "with-snapshot"))
 COMMAND, MEMBERSHIP = b"\0", b"\2"
 """First bytes of log entries."""
