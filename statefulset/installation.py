@@ -31,7 +31,7 @@ PEER_PORT: Final = 8300
 DELIVERY_PORT: Final = 8400
 ADMIN_PORT: Final = 8500
 WEBHOOK_PORT: Final = 9443
-"""Of a safe-control that is told no other. The manifests have another one since 0.2.0."""
+"""Of a safe-control that is told no other. The manifests name another one."""
 
 NODE_LABELS: Final = {"app.kubernetes.io/name": "raftsafe", "app.kubernetes.io/component": "node"}
 NODE_SELECTOR: Final = ",".join(f"{key}={value}" for key, value in NODE_LABELS.items())

@@ -139,7 +139,6 @@ class Metrics(Collector):
             (((name,), end) for name, end in ends.items()),
         )
         made = {ring["kind"]: ring["made_ms"] / 1000 for ring in self._services.keys.view() if ring["made_ms"]}
-        made |= {ring["kind"]: ring["made_ms"] / 1000 for ring in self._services.keys.view() if ring["made_ms"]}
         if (recovery := self._services.store.get(RECOVERY_KEY)) is not None and not recovery.deleted:
             made["recovery"] = recovery.written_ms / 1000
         yield _gauge(

@@ -1,7 +1,7 @@
 """The handlers that open stored values: a patch of single fields, and reading a value back.
 
-Only `opened` opens one; node.api.apply uses it to compare. A patch never answers with a value, and it loses nobody's
-update: a merge is proposed for exactly the version it was made from.
+A patch never answers with a value, and it loses nobody's update: a merge is proposed for exactly the version it was
+made from. docs/security.md lists where a value is in the clear; whoever opens one elsewhere adds to that list.
 """
 
 from __future__ import annotations

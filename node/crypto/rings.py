@@ -220,5 +220,5 @@ def _new(kind: str, before: Key, now_ms: int) -> Key:
         return _key(kind, rootkey.new_root_key(), b"", now_ms, 0)
     if kind == SEALING:
         return _key(kind, sealing.new_seal_key(), b"", now_ms, 0)
-    # The same name: whoever trusts the old one believes its word about the new one (Authority.vouch).
+    # The same name: whoever trusts the old one believes its word about the new one (Authority._vouch).
     return _key(kind, *new_authority(Authority("", before.private, before.certificate).name), now_ms, 0)

@@ -1,6 +1,6 @@
 """The SECRET frame of each version: opened and encoded once, however many sidecars it goes to.
 
-Only here does the node turn a sealed value into plaintext. A value that cannot be opened (a key that has not arrived, a
+Only here does delivery turn a sealed value into plaintext. A value that cannot be opened (a key that has not arrived, a
 damaged blob) concerns that secret alone: nothing is raised, and the text of the error is not shown, since it may quote
 what it worked on.
 """

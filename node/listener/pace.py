@@ -1,7 +1,7 @@
 """How many handshakes may be under way at once: as many as keep the loop for WORK seconds, by what they cost lately.
 
-The client chooses the curve. With X25519 a handshake takes this process half a millisecond, with P-384 and OpenSSL 3.0
-ten times as long.
+The client chooses the curve. With P-384 and OpenSSL 3.0 a handshake takes this process ten times as long as with
+X25519.
 """
 
 from __future__ import annotations

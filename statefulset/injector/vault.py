@@ -72,7 +72,7 @@ def translate(
         ours[PREFIX + "secrets"] = ",".join(dict.fromkeys(name for rule in rules for name in rule["secrets"]))
         ours[PREFIX + "render"] = json.dumps(rules)
     warnings = [_warning(key) for key in sorted(theirs.keys() - SILENT - SAME.keys() - RESOURCES.keys() - read)]
-    if theirs["agent-inject"] != "true":  # in 0.1.0 Vault's annotations did not count then
+    if theirs["agent-inject"] != "true":  # 0.1.0 reads no other spelling, and has the files elsewhere
         warnings.append(f"{VAULT}agent-inject is {theirs['agent-inject']!r}: the files are in {ours[PREFIX + 'path']}")
     if DEFAULT_TEMPLATE not in theirs and any(rule["format"] == "template" for rule in rules):
         warnings.append(
@@ -106,7 +106,7 @@ def _rules(theirs: Mapping[str, str], namespace: str) -> tuple[list[dict[str, An
         kept = theirs.get(f"preserve-secret-case-{word}", theirs.get("preserve-secret-case")) in TRUE
         if not kept and f"agent-inject-file-{word}" not in theirs:
             lower[path.lower()] = rule
-    # Vault writes the name of an annotation in lower case. As it is written it stays too: that was its place in 0.1.0.
+    # Vault writes the name of an annotation in lower case. Programs written for 0.1.0 read it as it is spelled.
     for path, rule in lower.items():
         if len(files) < MAX_RULES:
             files.setdefault(path, rule)

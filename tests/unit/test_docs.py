@@ -1,4 +1,5 @@
-"""README.md and the pages under docs/ name only what exists: files, functions, links, tox environments."""
+"""README.md and the pages under docs/ name only what exists: files, functions, links, tox environments.
+So do the comments of the product, as far as files go."""
 
 from __future__ import annotations
 
@@ -99,6 +100,14 @@ def test_a_page_names_what_exists_and_tells_no_history(page: Path) -> None:
     assert wrong_links(page, text) == []
     assert wrong_environments(text) == []
     assert HISTORY.findall(text) == []
+
+
+def test_comments_name_files_that_exist() -> None:
+    files = [path for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).rglob("*")]
+    texts = {str(path): path.read_text("utf-8") for path in files if path.suffix in (".py", ".yaml")}
+    named = {(path, source) for path, text in texts.items() for source, _ in SOURCE.findall(text)}
+    assert named
+    assert [(path, source) for path, source in sorted(named) if not (ROOT / source).is_file()] == []
 
 
 def test_the_page_about_testing_has_every_environment() -> None:

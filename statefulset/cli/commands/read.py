@@ -1,5 +1,5 @@
-"""`safe get` and `safe list`. With --reveal `get` receives a value, as no other command does: it goes nowhere but to
-standard output, and to a terminal only if told to."""
+"""`safe get` and `safe list`. With --reveal `get` receives a value: it goes nowhere but to standard output, and to a
+terminal only if told to."""
 
 from __future__ import annotations
 
