@@ -9,32 +9,12 @@ import contextlib
 import fcntl
 import os
 import stat
-from typing import Final
 
 from sidecar.files.generations import GENERATION
 from sidecar.files.status import STATUS_TMP
 from sidecar.files.tree import FOLDER_MODE
 from sidecar.settings.environment import ALLOW_DISK, SettingsError
-
-MEMORY: Final = frozenset({"tmpfs", "ramfs"})
-"""tmpfs may be swapped out; the kubelet refuses swap, or mounts tmpfs `noswap` where it allows it."""
-
-
-def file_system(path: str, mounts: str = "/proc/self/mountinfo") -> str:
-    """The type of the file system that holds `path`, "" if the kernel does not say. Raises OSError.
-
-    By device number rather than by the longest path: bind mounts and mounts on top of mounts cannot mislead that.
-    Format: proc(5), field 3 is major:minor and the type is the first field after the lone "-".
-    """
-    device = os.stat(path).st_dev
-    wanted = f"{os.major(device)}:{os.minor(device)}"
-    with open(mounts, encoding="utf-8", errors="surrogateescape") as file:
-        for line in file:
-            before, dash, after = line.partition(" - ")
-            words = before.split(" ")
-            if dash and len(words) > 2 and words[2] == wanted:
-                return after.split(" ")[0]
-    return ""
+from sidecar.settings.mounts import MEMORY, file_system
 
 
 def prepare(target: str, allow_disk: bool) -> None:

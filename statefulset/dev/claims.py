@@ -17,10 +17,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from sidecar.settings.mounts import MEMORY, MOUNTS, file_system
 from statefulset.client import discovery
 from statefulset.dev.errors import DevError
 
-MEMORY: Final = frozenset({"tmpfs", "ramfs"})
 ROOM: Final = 16 << 20
 """Bytes free at least: four logs of at most 2 MiB, and a few generations of the secrets of one workload. A check fills
 4 MiB. Twice this is well below the 64 MiB of a container's /dev/shm, so that a check runs beside a `safe dev`."""
@@ -29,23 +29,6 @@ PAUSE: Final = 0.02
 DATA_PREFIX: Final = "raftsafe-dev-data-"
 SCARCE: Final = "has only"
 CHOSEN: Final = discovery.MEMORY_VARIABLE
-MOUNTS: Final = "/proc/self/mountinfo"
-
-
-def file_system(path: Path, mounts: str = MOUNTS) -> str:
-    """The type of the file system that holds `path`, "" if the kernel does not say. Raises OSError.
-
-    By device number, which bind mounts cannot mislead. proc(5): field 3 is major:minor, the type follows the lone "-".
-    """
-    device = os.stat(path).st_dev
-    wanted = f"{os.major(device)}:{os.minor(device)}"
-    with open(mounts, encoding="utf-8", errors="surrogateescape") as file:
-        for line in file:
-            before, dash, after = line.partition(" - ")
-            words = before.split(" ")
-            if dash and len(words) > 2 and words[2] == wanted:
-                return after.split(" ")[0]
-    return ""
 
 
 def _unfit(path: Path, mounts: str) -> str:

@@ -20,7 +20,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from statefulset.dev import claims
+from sidecar.settings import mounts
 from statefulset.dev.processes import bound
 
 HERE = Path(__file__).parent
@@ -107,7 +107,7 @@ def end(process: subprocess.Popen[bytes], timeout: float = 20.0) -> None:
 def disk() -> Iterator[Path]:
     """A folder of our own that is not in memory, so that an fsync means something; removed at the end."""
     usual = tempfile.gettempdir()
-    places = [place for place in (usual, "/var/tmp") if claims.file_system(Path(place)) not in claims.MEMORY]
+    places = [place for place in (usual, "/var/tmp") if mounts.file_system(Path(place)) not in mounts.MEMORY]
     with tempfile.TemporaryDirectory(prefix="raftsafe-bench-", dir=(places or [usual])[0]) as path:
         yield Path(path)
 

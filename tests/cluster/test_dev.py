@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from sidecar.settings import mounts
 from statefulset.dev import claims, programs
 from statefulset.dev.harness import DevCluster, Options
 
@@ -156,7 +157,7 @@ def test_a_port_in_use_is_one_line(memory: Path) -> None:
 
 
 def test_no_tmpfs_is_one_line(tmp_path: Path) -> None:
-    if claims.file_system(tmp_path) in claims.MEMORY:
+    if mounts.file_system(tmp_path) in mounts.MEMORY:
         tmp_path = Path("/proc")
     assert "there is no tmpfs to write secrets to" in one_line(run(tmp_path, "--port", "0"))
 

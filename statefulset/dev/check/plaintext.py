@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from sidecar.settings import mounts
 from statefulset.client.errors import USAGE
-from statefulset.dev import claims
 from statefulset.dev.check.context import Context, StepError, StepResult
 from statefulset.dev.check.refusals import values_in
 from statefulset.installation import DELIVERY_AUDIENCE
@@ -102,7 +102,7 @@ def _disk_refused(context: Context) -> None:
     """A sidecar whose target is not in memory writes nothing. Where all of this machine is memory, /proc is not."""
     cluster = context.cluster
     places = [cluster.folders.data, Path(tempfile.gettempdir()), Path("/var/tmp"), Path.home()]  # noqa: S108
-    disks = [place for place in places if place.is_dir() and claims.file_system(place) not in claims.MEMORY]
+    disks = [place for place in places if place.is_dir() and mounts.file_system(place) not in mounts.MEMORY]
     target = (disks[0] if disks else Path("/proc")) / f"raftsafe-not-memory-{os.getpid()}"
     token = cluster.issuer.token("demo", "web", audience=DELIVERY_AUDIENCE, pod="disk")
     done = cluster.init_sidecar("disk", token, target)

@@ -8,11 +8,12 @@ import pytest
 
 from sidecar.files import volume
 from sidecar.settings.environment import SettingsError
+from sidecar.settings.mounts import file_system
 
 
 def test_memory_is_told_from_disk(memory):
-    assert volume.file_system(str(memory)) == "tmpfs"
-    assert volume.file_system("/proc") == "proc"
+    assert file_system(str(memory)) == "tmpfs"
+    assert file_system("/proc") == "proc"
 
 
 def test_the_device_number_decides(memory, tmp_path):
@@ -20,9 +21,9 @@ def test_the_device_number_decides(memory, tmp_path):
     line = f"36 35 {os.major(device)}:{os.minor(device)} / /other\\040place rw,noatime master:1 - ramfs none rw\n"
     mounts = tmp_path / "mountinfo"
     mounts.write_text("broken line\n36 35 0:9999 / /x rw - ext4 none rw\n" + line)
-    assert volume.file_system(str(memory), str(mounts)) == "ramfs"
+    assert file_system(str(memory), str(mounts)) == "ramfs"
     mounts.write_text("")
-    assert volume.file_system(str(memory), str(mounts)) == ""
+    assert file_system(str(memory), str(mounts)) == ""
 
 
 def test_a_folder_in_memory_is_made(memory):

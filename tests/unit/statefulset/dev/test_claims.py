@@ -26,11 +26,6 @@ def mounts(tmp_path: Path, kind: str) -> str:
     return str(file)
 
 
-def test_the_kernel_is_believed_about_the_kind(memory: Path) -> None:
-    assert claims.file_system(memory) in claims.MEMORY
-    assert claims.file_system(Path("/proc")) == "proc"
-
-
 def test_the_first_place_that_is_memory_is_taken(tmp_path: Path) -> None:
     missing = tmp_path / "missing"
     assert claims.find_memory([missing, tmp_path], mounts(tmp_path, "tmpfs")) == tmp_path
