@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 import msgpack
+from fakes.records import ClearOpener, DictSource
 
 from node.clock import Clock
 from node.delivery.connection import Connection
@@ -29,52 +30,23 @@ TURNS: Final = 6
 """Turns of the loop after each piece: a greeting takes two or three, a pass of the hub one or two."""
 
 
-class Record:
-    def __init__(self, name: str, version: int, index: int, grants: tuple[str, ...], deleted: bool = False) -> None:
-        self.name, self.version, self.index, self.grants, self.deleted = name, version, index, grants, deleted
-        self.not_before_ms: int | None = None
-        self.expires_ms: int | None = None
-        self.trying = None
-        self.generation, self.write_id = 1, b"w"
-        values = {"value": b"v" * 20} if name != "shop/api" else {"user": b"u", "password": b"p"}
-        self.fields, self.sealed = tuple((field, len(value)) for field, value in values.items()), msgpack.packb(values)
-
-
-class Change:
-    def __init__(self, name: str, index: int) -> None:
-        self.name, self.index = name, index
-
-
-class Store:
-    """What a hub reads. `put` is one applied command."""
+class Store(DictSource):
+    """Four secrets, of which one has two fields and one is of another namespace."""
 
     def __init__(self) -> None:
-        self.index = 4
-        self.records = {name: Record(name, 2, 2, ("shop/*",)) for name in NAMES[:3]}
-        self.records["other/db"] = Record("other/db", 1, 3, ("other/*",))
-        self.changes: list[Change] = []
+        super().__init__()
+        for name in NAMES:
+            values = {"user": b"u", "password": b"p"} if name == "shop/api" else {"value": b"v" * 20}
+            fields = tuple((field, len(value)) for field, value in values.items())
+            grants, version = (("other/*",), 1) if name == "other/db" else (("shop/*",), 2)
+            self.put(name, version=version, grants=grants, fields=fields, sealed=msgpack.packb(values))
+        self.drain_changes()
 
-    def get(self, name: str) -> Record | None:
-        return self.records.get(name)
-
-    def list(self, namespace: str | None = None, prefix: str = "", after: str = "", limit: int = 100) -> list[Record]:
-        return [self.records[name] for name in sorted(self.records) if name > after][:limit]
-
-    def drain_changes(self) -> list[Change]:
-        taken, self.changes = self.changes, []
-        return taken
-
-    def open_value(self, name: str, generation: int, write_id: bytes, sealed: bytes) -> dict[str, bytes]:
-        opened: dict[str, bytes] = msgpack.unpackb(sealed)
-        return opened
-
-    def put(self, rng: random.Random) -> None:
+    def change(self, rng: random.Random) -> None:
+        """One applied command."""
         name = rng.choice(NAMES)
-        self.index += 1
-        old = self.records[name]
         grants = rng.choice((("shop/*",), ("*/*",), ("other/web",), ()))
-        self.records[name] = Record(name, old.version + 1, self.index, grants, rng.random() < 0.2)
-        self.changes.append(Change(name, self.index))
+        self.put(name, version=self.records[name].version + 1, grants=grants, deleted=rng.random() < 0.2)
 
 
 class Time(Clock):
@@ -164,7 +136,7 @@ class NodeEnd:
             context=self._context,
             host="127.0.0.1",
             port=0,
-            hub=Hub(store, store, "safe-0"),  # type: ignore[arg-type]
+            hub=Hub(store, ClearOpener(), "safe-0"),  # type: ignore[arg-type]
             verify=lambda token: self._verify(token, time, rng),
             applied_index=lambda: store.index,
             wait_applied=self._wait,
@@ -198,7 +170,7 @@ class NodeEnd:
         self, server: DeliveryServer, store: Store, time: Time, rng: random.Random, transports: list[Transport]
     ) -> None:
         if rng.random() < 0.3:
-            store.put(rng)
+            store.change(rng)
             server.changed()
         if rng.random() < 0.3:
             time.at += rng.choice((0.06, 0.3, 2.0, 7.0))

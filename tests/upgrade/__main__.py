@@ -19,29 +19,19 @@ from typing import Final
 sys.path.insert(0, str(Path(__file__).parent))
 
 import builds
-import readback
-import verdict
 import yaml
 from api import Client
-from cluster import PATIENCE, Cluster
+from cluster import Cluster
 from course import Course
 from inheritance import Inheritance
-from load import Load
-from watch import Watch
+from trial import conclude, said, under_load
 
-from statefulset.chaos import lags
 from statefulset.dev.errors import DevError
 
 RELEASE: Final = "c4a5339"
 MISSING: Final = 3
-PODS: Final = ("web", "api", "jobs", "mail")
 REST: Final = 12.0
 """Seconds between two steps; one with --quick."""
-SHOWN: Final = 20
-
-
-def said(text: str) -> None:
-    print(f"[{time.strftime('%H:%M:%S')}] {text}", flush=True)
 
 
 def main() -> int:
@@ -63,41 +53,18 @@ def main() -> int:
         data.mkdir()
         try:
             with Cluster(old, data, said) as cluster:
-                wrong = campaign(cluster, old, options.seed, quick=options.quick)
+                wrong = upgrade(cluster, old, options.seed, quick=options.quick)
         except DevError as error:
             wrong = [*error.details, error.message]
-    for line in wrong[:SHOWN]:
-        print(f"WRONG  {line}")
-    if len(wrong) > SHOWN:
-        print(f"... and {len(wrong) - SHOWN} more")
-    print(f"{'FAILED' if wrong else 'passed'} in {time.monotonic() - began:.0f} s; --seed {options.seed} runs it again")
-    return 1 if wrong else 0
+    return conclude(wrong, began, options.seed)
 
 
-def campaign(cluster: Cluster, old: builds.Build, seed: int, *, quick: bool) -> list[str]:
+def upgrade(cluster: Cluster, old: builds.Build, seed: int, *, quick: bool) -> list[str]:
     """Everything; returns what was wrong."""
     sealed = yaml.safe_load(cluster.tool(old, "seal", "kept/sealed", stdin=b"sealed by the old version").out)
     inheritance = Inheritance(Client(cluster.access()), int(time.time() * 1000), sealed["spec"]["sealed"]["value"])
-    load = Load(cluster.access(), PODS, seed)
-    cluster.add_pods(PODS)
     course = Course(cluster, old, inheritance, seed, 1.0 if quick else REST, said)
-    with Watch(cluster) as watch:
-        with load:
-            course.run(thorough=not quick)
-        lags.end_phases(course.phases, time.time())
-        problems = [*course.problems, *load.problems(), *watch.settle(load.newest()), *cluster.died()]
-    final: dict[str, int] | None = None
-    if not course.broken:
-        said("reading back")
-        cluster.wait_applied(PATIENCE)
-        final = readback.versions(cluster, load)
-        problems += [*readback.lost(cluster, load), *readback.differences(cluster)]
-    run = verdict.Run(**load.record(), final=final, reader_logs=watch.found(), problems=problems)
-    wrong = verdict.judge(run, course.phases)
-    print(verdict.table(run, course.phases))
-    for line in verdict.slow(run, course.phases):
-        print(f"slow   {line}")
-    return wrong
+    return under_load(cluster, seed, lambda: course.run(thorough=not quick), course)
 
 
 if __name__ == "__main__":

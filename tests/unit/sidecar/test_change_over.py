@@ -5,50 +5,12 @@ from __future__ import annotations
 import pytest
 
 from sidecar.actions import ChangeOver, Close, Dismiss, Greet, Look, Send
-from sidecar.files.inventory import FilesUpdate, SavedState
+from sidecar.files.inventory import FilesUpdate
 from sidecar.link import lookout
-from sidecar.link.schedule import Route, dial_order
-from sidecar.session import Session
-from sidecar.settings.environment import Node, Settings
+from sidecar.link.schedule import dial_order
 from sidecar.wire import messages as m
 
-NODES = tuple(Node(f"safe-{n}", 8400) for n in range(3))
-ROUTES = [Route(node, f"10.0.0.{n}") for n, node in enumerate(NODES)]
-ROUTE = ROUTES[1]
-CHANCE = 0.5
-
-
-def of(kind, actions):
-    return [action for action in actions if isinstance(action, kind)]
-
-
-def made():
-    return Session(Settings("run", "/x", NODES, pod="web-0"), "i", SavedState())
-
-
-def live(session, stale=False):
-    session.start(0, CHANCE)
-    session.connected(0, ROUTE, "token", None)
-    session.received(0, CHANCE, m.Welcome(1, "safe-1", 10, 2000, stale))
-    return session
-
-
-def secret(name="a/b", version=1, index=5):
-    return m.Secret(name, version, index, {"value": b"canary"})
-
-
-def deliver(session, *messages, now=1.0):
-    actions = []
-    for message in messages:
-        for action in session.received(now, CHANCE, message):
-            actions.append(action)
-            if isinstance(action, FilesUpdate):
-                actions += session.written(now, 1000, action)
-    return actions
-
-
-def sync(index=10, full=True):
-    return m.Sync(index, False, full)
+from .session_steps import CHANCE, ROUTE, ROUTES, deliver, live, made, of, secret, sync
 
 
 def looking():

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import subprocess
-import sys
 import threading
 from pathlib import Path
 from typing import Any
@@ -17,69 +15,45 @@ from node.errors import Fatal
 from node.raft.files import Folder
 from node.raft.wal import Wal
 
-from ....fakes.namespaces import unshare
+from .mount_namespace import assert_nothing_is_lost
 
 Trio = Any  # conftest.Trio
 
 FULL_DISK = """
-import asyncio, os, pathlib, subprocess, sys, tempfile, traceback
-sys.path.insert(0, {here!r})
-from conftest import Trio
-
-async def main():
-    with tempfile.TemporaryDirectory() as place:
-        trio = Trio(pathlib.Path(place))
-        small = pathlib.Path(place) / "safe-0"
-        small.mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "none", str(small)], check=True)
-        await trio.start_all()
-        await trio.leader()
-        first = trio.nodes["safe-0"]
-        while not first.core.state.leading:
-            (await trio.leader()).core.handover.begin(first.core.member)
-            await asyncio.sleep(0.3)
-        other = trio.nodes["safe-1"]
-        done = []
-        while first.core.state.disk_ok:
-            command = b"%06d" % len(done) + bytes(20000)
-            await other.propose(command, 20.0)
-            done.append(command)
-            await asyncio.sleep(0.01)
-            assert len(done) < 2000, "2 MiB took 40 MB"
-        assert not first.status().ready
-        await trio.eventually(lambda: not first.core.state.leading)
-        for number in range(20):
-            await other.propose(b"later %d" % number, 20.0)
-            done.append(b"later %d" % number)
-        assert not first.failed.done(), "a full disk is no reason to die"
-        subprocess.run(["mount", "-o", "remount,size=64m", str(small)], check=True)
-        await trio.eventually(lambda: first.core.state.disk_ok and first.status().ready)
-        for node in trio.nodes.values():
-            await node.read_barrier(20.0)
-            assert set(done) <= node.machine.seen.keys(), node.settings.name
-        await trio.stop("safe-0")
-        back = await trio.start("safe-0")
-        await trio.eventually(lambda: set(done) <= back.machine.seen.keys())
-        for name in list(trio.nodes):
-            await trio.nodes.pop(name).stop(0.1)
-        subprocess.run(["umount", str(small)], check=True)
-    print("nothing lost, all by itself")
-
-try:
-    asyncio.run(main())
-except BaseException:
-    # A writer may be waiting for room; do not wait for it.
-    traceback.print_exc()
-    sys.stderr.flush()
-    os._exit(1)
+async def scenario(trio, volume):
+    mount("-t", "tmpfs", "-o", "size=2m", "none", str(volume))
+    await trio.start_all()
+    await trio.leader()
+    first = trio.nodes["safe-0"]
+    while not first.core.state.leading:
+        (await trio.leader()).core.handover.begin(first.core.member)
+        await asyncio.sleep(0.3)
+    other = trio.nodes["safe-1"]
+    done = []
+    while first.core.state.disk_ok:
+        command = b"%06d" % len(done) + bytes(20000)
+        await other.propose(command, 20.0)
+        done.append(command)
+        await asyncio.sleep(0.01)
+        assert len(done) < 2000, "2 MiB took 40 MB"
+    assert not first.status().ready
+    await trio.eventually(lambda: not first.core.state.leading)
+    for number in range(20):
+        await other.propose(b"later %d" % number, 20.0)
+        done.append(b"later %d" % number)
+    assert not first.failed.done(), "a full disk is no reason to die"
+    mount("-o", "remount,size=64m", str(volume))
+    await trio.eventually(lambda: first.core.state.disk_ok and first.status().ready)
+    for node in trio.nodes.values():
+        await node.read_barrier(20.0)
+        assert set(done) <= node.machine.seen.keys(), node.settings.name
+    return done
 """
 
 
-def test_a_full_disk_costs_the_leadership_and_nothing_else(request: pytest.FixtureRequest) -> None:
+def test_a_full_disk_costs_the_leadership_and_nothing_else() -> None:
     """On a real small file system, in a mount namespace of its own."""
-    program = [sys.executable, "-c", FULL_DISK.format(here=str(request.path.parent))]
-    done = subprocess.run([*unshare("--mount"), *program], capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0 and "nothing lost" in done.stdout, done.stderr[-3000:]
+    assert_nothing_is_lost(FULL_DISK)
 
 
 class Stuck(Folder):

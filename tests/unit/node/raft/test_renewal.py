@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 import resource
 import shutil
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -19,7 +17,7 @@ from node.raft.interfaces import DiskTrouble, SnapshotMeta
 from node.raft.log import ADD, COMMIT, HARD, RESET, Log
 from node.raft.wal import Wal
 
-from ....fakes.namespaces import unshare
+from .mount_namespace import assert_nothing_is_lost
 from .rig import append
 
 LOST = DiskTrouble("gone", "", lost=True)
@@ -228,73 +226,47 @@ def test_a_folder_with_another_log_is_left_alone(tmp_path: Path) -> None:
 
 
 VOLUMES = """
-import asyncio, os, pathlib, subprocess, sys, tempfile, traceback
-sys.path.insert(0, {here!r})
-from conftest import Trio
+async def scenario(trio, volume):
+    mount("-t", "tmpfs", "none", str(volume))
+    await trio.start_all()
+    await trio.leader()
+    first, other = trio.nodes["safe-0"], trio.nodes["safe-1"]
+    await trio.eventually(lambda: first.status().ready)
+    done = []
 
-def mount(*arguments):
-    subprocess.run(["mount", *arguments], check=True)
+    async def write(word):
+        done.append(word)
+        await other.propose(word, 20.0)
 
-async def main():
-    with tempfile.TemporaryDirectory() as place:
-        trio = Trio(pathlib.Path(place))
-        volume = pathlib.Path(place) / "safe-0"
-        volume.mkdir()
-        mount("-t", "tmpfs", "none", str(volume))
-        await trio.start_all()
-        await trio.leader()
-        first, other = trio.nodes["safe-0"], trio.nodes["safe-1"]
-        await trio.eventually(lambda: first.status().ready)
-        done = []
+    async def while_ill(words):
+        await trio.eventually(lambda: words in first.status().disk.trouble)
+        assert not first.status().ready and first.status().disk.remedy
+        await trio.eventually(lambda: not first.core.state.leading)
+        await write(words.encode())
+        durable = first.core.log.durable_index
+        await write(words.encode() + b" again")
+        assert first.core.log.durable_index == durable
 
-        async def write(word):
-            done.append(word)
-            await other.propose(word, 20.0)
+    async def well():
+        await trio.eventually(lambda: first.status().ready and not first.status().disk.trouble)
+        await first.read_barrier(20.0)
+        assert set(done) <= first.machine.seen.keys() and first.status().disk.losses == 0
 
-        async def while_ill(words):
-            await trio.eventually(lambda: words in first.status().disk.trouble)
-            assert not first.status().ready and first.status().disk.remedy
-            await trio.eventually(lambda: not first.core.state.leading)
-            await write(words.encode())
-            durable = first.core.log.durable_index
-            await write(words.encode() + b" again")
-            assert first.core.log.durable_index == durable
-
-        async def well():
-            await trio.eventually(lambda: first.status().ready and not first.status().disk.trouble)
-            await first.read_barrier(20.0)
-            assert set(done) <= first.machine.seen.keys() and first.status().disk.losses == 0
-
-        await write(b"before")
-        mount("--bind", str(volume), str(volume))  # as a whole it cannot be, with files that are being written
-        mount("-o", "remount,bind,ro", str(volume))
-        await while_ill("read-only")
-        subprocess.run(["umount", str(volume)], check=True)
-        await well()
-        mount("-t", "tmpfs", "none", str(volume))
-        await while_ill("not mounted")
-        assert not list(volume.iterdir()), "it would be gone with the next start, and the former log be back"
-        subprocess.run(["umount", str(volume)], check=True)
-        await well()
-        await trio.stop("safe-0")
-        back = await trio.start("safe-0")
-        await trio.eventually(lambda: set(done) <= back.machine.seen.keys())
-        for name in list(trio.nodes):
-            await trio.nodes.pop(name).stop(0.1)
-        subprocess.run(["umount", str(volume)], check=True)
-    print("nothing lost, all by itself")
-
-try:
-    asyncio.run(main())
-except BaseException:
-    traceback.print_exc()
-    sys.stderr.flush()
-    os._exit(1)
+    await write(b"before")
+    mount("--bind", str(volume), str(volume))  # as a whole it cannot be, with files that are being written
+    mount("-o", "remount,bind,ro", str(volume))
+    await while_ill("read-only")
+    subprocess.run(["umount", str(volume)], check=True)
+    await well()
+    mount("-t", "tmpfs", "none", str(volume))
+    await while_ill("not mounted")
+    assert not list(volume.iterdir()), "it would be gone with the next start, and the former log be back"
+    subprocess.run(["umount", str(volume)], check=True)
+    await well()
+    return done
 """
 
 
-def test_a_volume_that_is_read_only_or_away_is_waited_for(request: pytest.FixtureRequest) -> None:
+def test_a_volume_that_is_read_only_or_away_is_waited_for() -> None:
     """On real mounts, in a mount namespace of its own."""
-    program = [sys.executable, "-c", VOLUMES.format(here=str(request.path.parent))]
-    done = subprocess.run([*unshare("--mount"), *program], capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0 and "nothing lost" in done.stdout, done.stderr[-3000:]
+    assert_nothing_is_lost(VOLUMES)

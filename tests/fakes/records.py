@@ -1,0 +1,93 @@
+"""What delivery reads, in memory: a store of records, and a keyring for values that are not encrypted."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+
+import msgpack
+
+from node.store.canary import Canary
+
+
+@dataclasses.dataclass(frozen=True)
+class Record:
+    name: str
+    version: int = 1
+    index: int = 1
+    deleted: bool = False
+    not_before_ms: int | None = None
+    expires_ms: int | None = None
+    grants: tuple[str, ...] = ()
+    generation: int = 1
+    write_id: bytes = b"w"
+    sealed: bytes = b""
+    fields: tuple[tuple[str, int], ...] = (("value", 1),)
+    trying: Canary | None = None
+    older: Record | None = None
+
+    def former(self) -> Record:
+        assert self.older is not None
+        return dataclasses.replace(self.older, grants=self.grants, index=self.index, deleted=self.deleted)
+
+
+@dataclasses.dataclass(frozen=True)
+class Change:
+    name: str
+    index: int
+
+
+class DictSource:
+    """The applied state as a dict."""
+
+    def __init__(self) -> None:
+        self.index = 0
+        self.records: dict[str, Record] = {}
+        self.changes: list[Change] = []
+
+    def get(self, name: str) -> Record | None:
+        return self.records.get(name)
+
+    def list(self, namespace: str | None = None, prefix: str = "", after: str = "", limit: int = 100) -> list[Record]:
+        return [self.records[name] for name in sorted(self.records) if name > after][:limit]
+
+    def drain_changes(self) -> list[Change]:
+        taken, self.changes = self.changes, []
+        return taken
+
+    def put(self, name: str, value: bytes | None = None, **more: object) -> Record:
+        """One log entry: the record with these attributes changed; a value makes a new version."""
+        self.index += 1
+        old = self.records.get(name, Record(name, version=0))
+        if value is not None:
+            more |= {"version": old.version + 1, "sealed": msgpack.packb({"value": value})}
+        record = dataclasses.replace(old, index=self.index, **more)
+        self.records[name] = record
+        self.changes.append(Change(name, self.index))
+        return record
+
+    def tried(self, name: str, value: bytes, *pods: str) -> Record:
+        """A new version that only these pods (namespace/name) get."""
+        old = self.records[name]
+        canary = Canary(old.version + 1, old.version, old.not_before_ms, old.expires_ms, self.index + 1, 0)
+        return self.put(name, value, older=old, trying=canary._replace(pods=tuple((pod, 1) for pod in pods)))
+
+    def purge(self, name: str) -> None:
+        self.index += 1
+        del self.records[name]
+        self.changes.append(Change(name, self.index))
+
+
+class ClearOpener:
+    """Opens what DictSource "sealed"; `broken` names cannot be opened. Counts how often it was asked."""
+
+    def __init__(self) -> None:
+        self.broken: set[str] = set()
+        self.opened: list[str] = []
+
+    def open_value(self, name: str, generation: int, write_id: bytes, sealed: bytes) -> Mapping[str, bytes]:
+        self.opened.append(name)
+        if name in self.broken:
+            raise ValueError(f"cannot open {sealed!r}")
+        fields: dict[str, bytes] = msgpack.unpackb(sealed)
+        return fields
