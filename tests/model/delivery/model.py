@@ -12,22 +12,14 @@ from node.store.canary import NUMBERS, Canary, number
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import ClientProtocol
 
+from ...fakes import records
+
 
 @dataclasses.dataclass(frozen=True)
-class Record:
-    name: str
+class Record(records.Record):
+    """Version 0 until it is written. What the others have while a version is tried has the window of the canary."""
+
     version: int = 0
-    index: int = 0
-    deleted: bool = False
-    not_before_ms: int | None = None
-    expires_ms: int | None = None
-    grants: tuple[str, ...] = ()
-    generation: int = 1
-    write_id: bytes = b""
-    sealed: bytes = b""
-    fields: tuple[tuple[str, int], ...] = (("value", 0),)
-    trying: Canary | None = None
-    older: Record | None = None
 
     def former(self) -> Record:
         begin, end = self.trying.not_before_ms, self.trying.expires_ms
