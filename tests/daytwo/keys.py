@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from typing import Any, Final
 
@@ -9,23 +10,18 @@ from api import Client
 from cluster import PATIENCE
 from scene import COMMAND, Scene, Step
 
-LEVEL: Final = 3
-"""Of a store whose keys can be turned."""
+from node.store.levels import NEWEST
 
 
 def turn(scene: Scene, kind: str, victim: str = "") -> None:
     """The new key comes into use whoever dies, the leader if `victim` does not say, and then the old one can go."""
     store = scene.store
-    store.wait_level(LEVEL)
+    store.wait_level(NEWEST)
     client = Client(store.access())
-
-    def ring() -> dict[str, Any]:
-        return next(each for each in client.call("GET", "/v1/keys")["keys"] if each["kind"] == kind)
-
-    before = ring()["id"]
+    before = _ring(client, kind)["id"]
 
     def begun() -> bool:
-        now = ring()
+        now = _ring(client, kind)
         return now["next"] is not None or now["id"] != before
 
     if victim == COMMAND:
@@ -36,14 +32,28 @@ def turn(scene: Scene, kind: str, victim: str = "") -> None:
         store.kill(leader)
         store.restart(leader)
     deadline = time.monotonic() + PATIENCE
-    while (now := ring())["id"] == before or now["waits_for"]:
+    while (now := _ring(client, kind))["id"] == before or now["waits_for"]:
         if time.monotonic() > deadline:
             return scene.check(False, f"after {PATIENCE:g} s it still waits: {now['waits_for']}")
         time.sleep(0.2)
     if kind != "sealing":
         scene.safe("keys", "retire", kind)
-        scene.check(ring()["older"] == [], "the old key is still there")
+        for name in store.names:
+            scene.check(_forgets(Client(store.access(name)), kind), f"the old key is still there on {name}")
     client.close()
+
+
+def _ring(client: Client, kind: str) -> dict[str, Any]:
+    return next(each for each in client.call("GET", "/v1/keys")["keys"] if each["kind"] == kind)
+
+
+def _forgets(client: Client, kind: str) -> bool:
+    """A node answers with the keys that it has, and hears of a change by another at its next look."""
+    deadline = time.monotonic() + PATIENCE
+    with contextlib.closing(client):
+        while (older := _ring(client, kind)["older"]) and time.monotonic() < deadline:
+            time.sleep(0.2)
+    return not older
 
 
 STEPS: Final = (
