@@ -23,7 +23,6 @@ from typing import Final
 
 HERE: Final = Path(__file__).parent
 sys.path.insert(0, str(HERE))
-sys.path.append(str(HERE.parent))  # for `fakes`
 
 import seeded  # noqa: E402
 from targets import TARGETS  # noqa: E402
