@@ -14,7 +14,7 @@ from sidecar.settings import environment as of_sidecar
 from sidecar.wire import reasons
 from statefulset import manifests
 from statefulset.cli import group
-from statefulset.client import discovery
+from statefulset.client import connection, discovery
 from statefulset.controller import secrets, trouble
 from statefulset.controller import settings as of_control
 from statefulset.doctor import backups, installation, nodes, workloads
@@ -38,7 +38,11 @@ def text(module: ModuleType) -> str:
 
 @pytest.mark.parametrize(
     ("title", "sources"),
-    [("Sidecar", [of_sidecar]), ("safe-control", [of_control, start]), ("Command line", [discovery, group])],
+    [
+        ("Sidecar", [of_sidecar]),
+        ("safe-control", [of_control, start]),
+        ("Command line", [connection, discovery, group]),
+    ],
 )
 def test_every_variable_is_a_row(title: str, sources: list[ModuleType]) -> None:
     shown = [name.removeprefix("_") for name in names("settings.md", title)]
