@@ -34,5 +34,5 @@ spec:
       containers:
         - name: web
           # Any image will do. This one is in the cluster already.
-          image: localhost/raftsafe/node:0.2.0
+          image: localhost/raftsafe/node:0.3.0
           command: [sleep, infinity]

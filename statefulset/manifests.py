@@ -98,7 +98,7 @@ class Options:
             ("--sidecar-image", self.sidecar_image),
         ):
             if image is not None and (len(image) > MAX_IMAGE or not IMAGE.fullmatch(image)):
-                raise ManifestError(f"{option} must be an image name, for example registry.example/raftsafe/node:0.2.0")
+                raise ManifestError(f"{option} must be an image name, for example registry.example/raftsafe/node:0.3.0")
         _check_storage("--storage", self.storage_class, self.storage_size)
         _check_storage("--backup-storage", self.backup_storage_class, self.backup_storage_size)
         if self.monitor is not None and not ACCOUNT.fullmatch(self.monitor):

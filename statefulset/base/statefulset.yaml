@@ -78,7 +78,7 @@ spec:
       initContainers:
         # Makes the identity of the store once for all pods, or fetches the one there is, into memory.
         - name: identity
-          image: localhost/raftsafe/node:0.2.0
+          image: localhost/raftsafe/node:0.3.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, identity]
           env:
@@ -111,7 +111,7 @@ spec:
               readOnly: true
       containers:
         - name: node
-          image: localhost/raftsafe/node:0.2.0
+          image: localhost/raftsafe/node:0.3.0
           imagePullPolicy: IfNotPresent
           env:
             - name: SAFE_NAME

@@ -81,7 +81,7 @@ spec:
                     app.kubernetes.io/component: control
       containers:
         - name: control
-          image: localhost/raftsafe/control:0.2.0
+          image: localhost/raftsafe/control:0.3.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, run]
           env:
@@ -94,7 +94,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: SAFE_SIDECAR_IMAGE
-              value: localhost/raftsafe/sidecar:0.2.0
+              value: localhost/raftsafe/sidecar:0.3.0
             - name: SAFE_CA_FILE
               value: /run/raftsafe/store/ca.crt
             - name: SAFE_TOKEN_FILE
