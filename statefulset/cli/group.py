@@ -28,7 +28,7 @@ COMMANDS = {
     "get": "statefulset.cli.commands.read:get",
     "list": "statefulset.cli.commands.read:list_",
     "history": "statefulset.cli.commands.versions:history",
-    "rollback": "statefulset.cli.commands.versions:rollback",
+    "rollback": "statefulset.cli.commands.rollback:rollback",
     "delete": "statefulset.cli.commands.delete:delete",
     "undelete": "statefulset.cli.commands.delete:undelete",
     "purge": "statefulset.cli.commands.delete:purge",

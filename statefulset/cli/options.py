@@ -48,6 +48,10 @@ local_option = click.option(
 if_version_option = click.option(
     "--if-version", type=click.IntRange(min=1), metavar="N", help="Only if the version is N now."
 )
+key_option = click.option(
+    "--key", "key_file", type=arguments.PATH, metavar="PATH",
+    help="File with the recovery key. Without it the store that made the backup has to open it.",
+)  # fmt: skip
 yes_option = click.option("--yes", is_flag=True, help="Do not ask. Needed where there is no terminal to ask at.")
 
 
