@@ -2,7 +2,7 @@
 
 Whatever ends `safe dev` or `safe chaos`, the same clean-up runs, and to its end: a second Ctrl-C does not interrupt it.
 A signal between the start of a process and the moment we remember it would leave that process to itself, so such places
-are shielded.
+are shielded. Other commands use `as_interrupt` around what has to be cleaned up or reported.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ class _State:
     pending = 0
     raised = False
     leaving = False
+    interrupted_by = 0
 
 
 def _deliver() -> None:
@@ -53,6 +54,40 @@ def installed() -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, signal.SIG_IGN if _State.leaving else handler)
+
+
+def _interrupt(number: int, _: FrameType | None) -> None:
+    if not _State.interrupted_by:
+        _State.interrupted_by = number
+        raise KeyboardInterrupt
+
+
+@contextlib.contextmanager
+def as_interrupt() -> Iterator[None]:
+    """Within the block, SIGTERM and SIGHUP act like Ctrl-C, so `finally` clauses run. Only the first signal is raised.
+    A signal that is ignored (nohup) or has another handler is left alone."""
+    usual = (signal.SIG_DFL, signal.default_int_handler)
+    main = threading.current_thread() is threading.main_thread()
+    before = {number: handler for number in STOPPING if main and (handler := signal.getsignal(number)) in usual}
+    if before:
+        _State.interrupted_by = 0
+    try:
+        for number in before:
+            signal.signal(number, _interrupt)
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def exit_code(code: int) -> int:
+    """`code`, unless `as_interrupt` caught SIGTERM or SIGHUP: then that signal ends the process now, as its sender
+    expects. Process 1 of a container survives it, and gets the code that a shell would report."""
+    number, _State.interrupted_by = _State.interrupted_by, 0
+    if number in (0, signal.SIGINT):
+        return code
+    signal.raise_signal(number)
+    return 128 + number
 
 
 def leave() -> None:

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from aiohttp import web
 
 from node.api import bodies, context, proven
-from node.api.admin_api import AdminApi
+from node.api.admin_api import STALE, AdminApi
 from node.api.cluster import VERSION
 from node.api.values import opened
 from node.backup import header as head
@@ -36,14 +36,17 @@ _T = TypeVar("_T")
 
 
 async def save(api: AdminApi, request: web.Request) -> web.StreamResponse:
-    """The state of one moment, which holds every write acknowledged before the request."""
-    bodies.query(request)
+    """The state of one moment, which holds every write acknowledged before the request. With consistency=local it
+    is this node's own copy, which needs no quorum."""
+    query = bodies.query(request, "consistency")
     with api.limits.backup():
-        await api.consistent({})
+        stale = await api.consistent(query)
+        if stale.get(STALE) == "true" and not len(api.services.store):  # a new disk; another node may have the data
+            hint = "start a node whose volume survived; `safe recover --dry-run` shows what each node has"
+            raise Retry("this node has no quorum and no data to back up", code="no_quorum", hint=hint)
         pieces = _captured(api)
-        response = web.StreamResponse(
-            headers={"Content-Type": TYPE, "X-Request-Id": context.current().request_id, "Cache-Control": "no-store"}
-        )
+        headers = {"Content-Type": TYPE, "X-Request-Id": context.current().request_id, "Cache-Control": "no-store"}
+        response = web.StreamResponse(headers=headers | stale)
         response.force_close()
         await _moving(response.prepare(request))
         try:

@@ -61,7 +61,7 @@ _CONSISTENCY: Final = _query(
 )
 _STALE: Final[Json] = {
     "Raftsafe-Stale": {
-        "description": "this node has no quorum now; for secrets with consistency=local only",
+        "description": "this node has no quorum now; for secrets and backups with consistency=local only",
         "schema": {"enum": ["true", "false"]},
     }
 }
@@ -356,7 +356,8 @@ DOCUMENT: Final[Json] = {
                 "summary": "The whole store at one moment, sealed. docs/backup.md describes the file.",
                 "description": "It is whole only if its last piece is there: verify it. A store without a recovery key "
                 "is not backed up (409).",
-                "responses": {**_answers("", {}, "conflict", *_AWAY), "200": _file("the backup")},
+                "parameters": [_CONSISTENCY],
+                "responses": {**_answers("", {}, "conflict", *_AWAY), "200": _file("the backup") | {"headers": _STALE}},
             }
         },
         "/v1/backup/verify": {

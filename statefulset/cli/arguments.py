@@ -14,6 +14,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from sidecar.wire import names
+from statefulset import reader
 from statefulset.client import discovery
 from statefulset.client.connection import ClusterOptions
 
@@ -113,7 +114,7 @@ class Context(TextType):
 
 
 class InputPath(PathType):
-    """The path of a file or folder that is read, or `-`. An empty one would be the folder one is in."""
+    """The path of a file that is read, or `-`. An empty one would be the current folder."""
 
     name = "path"
 
@@ -123,7 +124,28 @@ class InputPath(PathType):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
         if not str(value):
             self.fail(EMPTY, param, ctx)
-        return Path(value)
+        return path_of(value)
+
+
+class OutputPath(InputPath):
+    """The path of a file that is written, or `-`."""
+
+
+class Folder(InputPath):
+    """The path of a folder. `-` would create or read a folder of that name."""
+
+    name = "folder"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
+        if str(value) == reader.STDIN:
+            self.fail("expected a folder, not a pipe; for a folder named - write ./-", param, ctx)
+        return super().convert(value, param, ctx)
+
+
+def path_of(word: str | Path) -> Path:
+    """Keeps `./-` the name of a file: pathlib would shorten it to `-`, which is standard input."""
+    path = Path(word)
+    return path.absolute() if str(path) == reader.STDIN and str(word) != reader.STDIN else path
 
 
 class FieldFile(FieldFileType):
@@ -139,7 +161,7 @@ class FieldFile(FieldFileType):
             self.fail(f"the part before '=' cannot be a field: {FIELD_NAME}", param, ctx)
         if not equals or not path or not field:
             self.fail("it is not FIELD=PATH. Write for example tls.key=/path/to/key.pem", param, ctx)
-        return field, Path(path)
+        return field, path_of(path)
 
 
 class FieldPattern(FieldPatternType):
@@ -159,6 +181,8 @@ class FieldPattern(FieldPatternType):
 
 
 PATH = InputPath()
+OUTPUT = OutputPath()
+FOLDER = Folder()
 SECRET = SecretName()
 WORKLOAD = Workload()
 NAMESPACE = Namespace()

@@ -7,12 +7,14 @@ goes; click quotes every word it refuses.
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import click
 
-from statefulset.cli import habits
+from statefulset import reader
+from statefulset.cli import arguments, habits
+from statefulset.client.errors import ClientError, reading
 
 LAST_COUNTS = ("timeout",)
 """Options of which the last one counts, so that an alias may have one and its user another."""
@@ -89,7 +91,29 @@ class Command(click.Command):
             form = " ".join((ctx.command_path, *self.collect_usage_pieces(ctx)))
             how = self.reminder or self.surplus or f"; it is: {form}"
             raise click.UsageError(f"there is an argument too much{how}", ctx)
+        if not ctx.resilient_parsing:
+            with reading(""):
+                reader.require_distinct(list(self._inputs(ctx)))
         return rest
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """A node without a quorum suggests --local for any read, also for one that a command makes before a change."""
+        try:
+            return super().invoke(ctx)
+        except ClientError as error:
+            has_local = any("--local" in one.opts for one in self.params)
+            if error.code == "no_quorum" and error.hint.startswith("add --local") and not has_local:
+                error.hint = "this works again when a majority of the nodes is back; `safe status` shows each node"
+            raise
+
+    def _inputs(self, ctx: click.Context) -> Iterator[tuple[reader.Source, str]]:
+        """Each path that the command is going to read, and the option or argument that names it."""
+        for one in self.params:
+            value = ctx.params.get(one.name or "")
+            if value is not None and (one.type is arguments.PATH or isinstance(one.type, arguments.FieldFile)):
+                label = max(one.opts, key=len) if isinstance(one, click.Option) else f"the {one.name}"
+                for each in value if one.multiple else [value]:
+                    yield each[1] if isinstance(each, tuple) else each, label
 
     def _refuse_repeated(self, ctx: click.Context, args: list[str]) -> list[str]:
         """An option that is taken once and given twice: click keeps the last one, and what the other said is lost."""

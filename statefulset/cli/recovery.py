@@ -1,4 +1,4 @@
-"""Recovery keys and the heads of backups: the half of node/backup/header.py that people have.
+"""Recovery keys: the half of node/backup/header.py that people have.
 
 The private key is a text file that never goes to a node. It opens the key of one backup at a time.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import base64
 import binascii
-import json
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,9 +21,7 @@ from statefulset.client.errors import REFUSED, ClientError, usage
 NAME: Final = "raftsafe/recovery-key"
 """Where the public half is, in the store."""
 MARK: Final = "raftsafe-recovery-key-1:"
-MAGIC: Final = b"raftsafe backup 1\n"
 BINDING: Final = b"raftsafe backup 1"
-MAX_HEADER: Final = 16 << 10
 
 
 def new() -> tuple[str, bytes, str]:
@@ -39,30 +37,11 @@ def new() -> tuple[str, bytes, str]:
     return text, public, name
 
 
-def header(path: Path) -> dict[str, Any]:
-    """What the first two lines of a backup say. Raises ClientError if it is none."""
-    try:
-        with path.open("rb") as file:
-            magic, line = file.readline(len(MAGIC)), file.readline(MAX_HEADER)
-    except OSError as error:
-        raise usage(f"the backup cannot be read: {error.strerror}", "give the path of its file") from None
-    found: Any = None
-    if magic == MAGIC and line.endswith(b"\n"):
-        try:
-            found = json.loads(line)
-        except (ValueError, RecursionError):
-            found = None
-    if not isinstance(found, dict):
-        hint = "it begins with the line `raftsafe backup 1`, and a readable one after it"
-        raise ClientError("this is no backup, or its header is damaged", code="invalid", exit_code=REFUSED, hint=hint)
-    return found
-
-
-def backup_key(path: Path, key_file: Path) -> bytes:
-    """The key of a backup, by a recovery key. Raises ClientError."""
+def backup_key(header: Mapping[str, Any], key_file: Path) -> bytes:
+    """The key of the backup with this header, by a recovery key. Raises ClientError."""
     private = _private(key_file)
     name = key_id(private.public_key().public_bytes_raw(), b"recovery id").hex()
-    sealed = header(path).get("key_for_recovery")
+    sealed = header.get("key_for_recovery")
     try:
         return SUITE.decrypt(base64.b64decode(sealed[name]), private, info=BINDING)  # type: ignore[index]
     except (KeyError, TypeError, ValueError, binascii.Error, InvalidTag):
@@ -80,7 +59,7 @@ def for_store(key: bytes, public: str) -> str:
 
 
 def _private(path: Path) -> X25519PrivateKey:
-    text = files.text(files.read(path, None, "--key", limit=4096), "the file with the recovery key")
+    text = files.key_text(path, "the file with the recovery key")
     lines = [line.strip() for line in text.splitlines() if line.strip().startswith(MARK)]
     try:
         raw = base64.b64decode(lines[0].removeprefix(MARK), validate=True) if len(lines) == 1 else b""

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import click
 
-from statefulset import output
+from statefulset import output, reader, signals
 from statefulset.cli import habits
 from statefulset.cli.group import safe
 from statefulset.cli.options import Changes
@@ -38,6 +38,11 @@ def print_error(error: ClientError, *, as_json: bool) -> None:
 
 def run(args: Sequence[str]) -> int:
     """The exit code of `safe ARGS`."""
+    reader.reset()
+    return signals.exit_code(_run(args))
+
+
+def _run(args: Sequence[str]) -> int:
     as_json = habits.wants_json(args)
     try:
         result = safe.main(args=list(args), prog_name="safe", standalone_mode=False)

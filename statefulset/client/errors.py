@@ -5,8 +5,12 @@ None of them holds a value or a token: they are printed and logged.
 
 from __future__ import annotations
 
+import contextlib
 import re
+from collections.abc import Iterator
 from typing import Final
+
+from statefulset import reader
 
 DONE: Final = 0
 REFUSED: Final = 1
@@ -30,6 +34,11 @@ class ClientError(Exception):
         self.exit_code = exit_code
         self.hint = hint
         self.request_id = request_id
+
+    @property
+    def is_unknown_query(self) -> bool:
+        """Whether a node refused a query parameter because its release does not have it."""
+        return self.code == "invalid" and self.message.startswith("the query has a key that does not exist")
 
     def as_json(self) -> dict[str, object]:
         """What --json prints on standard error."""
@@ -65,3 +74,14 @@ def in_words_of_options(text: str, prefix: str = "--") -> str:
 
 def usage(message: str, hint: str = "") -> ClientError:
     return ClientError(message, code="usage", exit_code=USAGE, hint=hint)
+
+
+@contextlib.contextmanager
+def reading(hint: str) -> Iterator[None]:
+    """Turns what statefulset/reader.py refuses into a usage error."""
+    try:
+        yield
+    except reader.SharedPipeError as error:
+        raise usage(str(error), "a pipe can be read only once; give one of them as a file, or as <(COMMAND)") from None
+    except reader.ReadError as error:
+        raise usage(str(error), hint) from None

@@ -118,10 +118,12 @@ class Client:
         self._on_change()
         return answer
 
-    def download(self, path: str, take: Callable[[Iterator[bytes]], None]) -> None:
+    def download(
+        self, path: str, take: Callable[[Iterator[bytes]], None], params: Mapping[str, str] | None = None
+    ) -> Answer:
         """GET of what is too long to be held. `take` is called with its bytes, and anew from the start when the
         connection breaks. Raises ClientError as read does."""
-        self._transfer("GET", path, None, None, take)
+        return self._transfer("GET", path, params, None, take)
 
     def upload(self, path: str, body: Upload, params: Mapping[str, str] | None = None) -> Answer:
         """POST of the same, begun anew when the connection breaks, so a repeat must do no harm. Raises ClientError as
@@ -229,7 +231,7 @@ class Client:
             status, found = response.status, response.headers
             if take is not None and status == 200:
                 take(response.pieces())
-                return Answer(None, False, shown)
+                return Answer(None, found.get("raftsafe-stale") == "true", shown)
             data = response.read()
         except OSError as error:
             return failure_of(error, shown, connected=link is not None)

@@ -5,20 +5,21 @@ from __future__ import annotations
 import base64
 import json
 import os
+import stat
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import click
 
-from statefulset import output
-from statefulset.cli import options, parsing
-from statefulset.cli.backup_file import disk_errors, new_file, part_of, shown, upload
+from statefulset import output, signals
+from statefulset.cli import arguments, backup_file, options, parsing
+from statefulset.cli.backup_file import Backup, disk_errors, new_file, shown
 from statefulset.cli.commands.restore import restore
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -40,11 +41,11 @@ def backup() -> None:
 
 
 @backup.command("keygen", short_help="Make the recovery key.")
-@click.argument("file", type=click.Path(path_type=Path), metavar="FILE")
+@click.argument("file", type=arguments.OUTPUT, metavar="FILE|-")
 @click.option("--replace", is_flag=True, help="Though there is one. Older backups open with the older key only.")
 @options.timeout_option
 def keygen(file: Path, replace: bool, timeout: float) -> None:
-    """Make the key that opens backups when the store is lost, and write it to FILE.
+    """Make the key that opens backups when the store is lost, and write it to FILE or a pipe.
 
     The store gets the public half only, as the secret raftsafe/recovery-key. Keep FILE away from the cluster and from
     the backups, in two places: without it a backup is worth as much as the store that made it.
@@ -52,28 +53,56 @@ def keygen(file: Path, replace: bool, timeout: float) -> None:
     from statefulset.cli import recovery
 
     text, public, name = recovery.new()
+    path, piped = f"/v1/secrets/{recovery.NAME}", backup_file.is_pipe(file)
     body = {"fields": {"value": base64.b64encode(base64.b64encode(public)).decode()}}
     body |= {} if replace else {"if_version": 0}  # type: ignore[dict-item]
     with options.client(timeout) as client:
-        with new_file(file) as out:
-            out.write(text.encode())
+        # The key is written first: the store must never use a key that nobody holds.
+        if piped:
+            _key_to_pipe(client, file, text, "" if replace else path)
+        else:
+            with new_file(file) as out, disk_errors():
+                out.write(text.encode())
         try:
-            client.change("PUT", f"/v1/secrets/{recovery.NAME}", body=body)
+            client.change("PUT", path, body=body)
         except ClientError as error:
-            if error.exit_code != UNAVAILABLE:  # else the store may have it, and this file alone opens what follows
-                file.unlink()
-            if error.code == "conflict":
-                error.message = "this store has a recovery key already"
-                error.hint = "--replace makes another one; keep the old file as long as the backups it opens"
-            raise
-    output.say(f"recovery key {name} is in {file}; take it away from here, to two safe places")
+            failed = _has_key() if error.code == "conflict" else error
+            if error.exit_code not in (UNAVAILABLE, INTERRUPTED):  # else the store may have it, and needs this file
+                if piped:
+                    failed.message += "; discard the key that was written to the pipe, it opens nothing"
+                else:
+                    file.unlink()
+            raise failed from None
+    if piped:
+        output.note(f"recovery key {name} was written to the pipe; keep it in two safe places, away from the cluster")
+    else:
+        output.say(f"recovery key {name} is in {file}; take it away from here, to two safe places")
+
+
+def _has_key() -> ClientError:
+    hint = "--replace makes another one; keep the old file as long as the backups it opens"
+    return ClientError("this store has a recovery key already", code="conflict", exit_code=REFUSED, hint=hint)
+
+
+def _key_to_pipe(client: Client, file: Path, text: str, absent: str) -> None:
+    """What went into a pipe cannot be taken back, so the secret at the path `absent`, if given, is checked first."""
+    with backup_file.pipe(file) as write:
+        if backup_file.is_stdout(file) and stat.S_ISCHR(os.fstat(sys.stdout.fileno()).st_mode):
+            raise usage("standard output is a device, where the key would be lost", "name a file, or use a pipe")
+        try:
+            if absent and not client.read(absent, patient=True).data["deleted"]:
+                raise _has_key()
+        except ClientError as error:
+            if error.code not in ("not_found", "forbidden"):
+                raise
+        write(text.encode())
 
 
 @backup.command("save", short_help="Save the whole store.")
-@click.argument("file", type=click.Path(path_type=Path, allow_dash=True), metavar="FILE|-", required=False)
+@click.argument("file", type=arguments.OUTPUT, metavar="FILE|-", required=False)
 @click.option(
     "--into",
-    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    type=arguments.FOLDER,
     metavar="FOLDER",
     help="Instead of FILE: a new file in this folder, named by the time.",
 )
@@ -81,8 +110,11 @@ def keygen(file: Path, replace: bool, timeout: float) -> None:
 @click.option(
     "--keep", type=click.IntRange(min=1), metavar="N", help="Then remove all but the newest N backups in FOLDER."
 )
+@options.local_option
 @options.json_and_timeout
-def save(file: Path | None, into: Path | None, prove: bool, keep: int | None, as_json: bool, timeout: float) -> None:
+def save(
+    file: Path | None, into: Path | None, prove: bool, keep: int | None, local: bool, as_json: bool, timeout: float
+) -> None:
     """Save all secrets as they are at one moment, with their history and grants, to FILE or a pipe.
 
     FILE appears when it is whole, and only its owner can read it. The values in it are sealed: the store opens it, and
@@ -91,12 +123,14 @@ def save(file: Path | None, into: Path | None, prove: bool, keep: int | None, as
     \b
     For a nightly job:
       safe backup save --into /backups --prove --keep 14
+    From the last node, before `safe recover`; it may lack the latest changes:
+      safe backup save last.backup --local --prove
     """
     file = _target(file, into, prove=prove, keep=keep)
-    if str(file) == "-":
-        _save_to_pipe(timeout)
+    if backup_file.is_pipe(file):
+        _save_to_pipe(file, timeout, local=local)
         return
-    from statefulset.cli import backup_folder, recovery
+    from statefulset.cli import backup_folder
 
     with new_file(file) as out, options.client(timeout) as client:
 
@@ -108,20 +142,23 @@ def save(file: Path | None, into: Path | None, prove: bool, keep: int | None, as
                 with disk_errors():
                     out.write(piece)
 
-        client.download("/v1/backup", take)
+        stale = _download(client, take, local=local)
+        saved = _from_disk(out)
         if prove:
-            _prove(client, out, part_of(file))
+            _prove(client, saved, local=local)
     removed: list[str] = []
-    if keep is not None:
+    if keep is not None and stale:
+        output.note("note: no older backup was removed, because this one may be out of date")
+    elif keep is not None:
         with disk_errors("removed"):
             removed = backup_folder.tidy(file.parent, file, keep, time.time())
-    size, found = file.stat().st_size, recovery.header(file)
     if as_json:
-        facts = {key: found[key] for key in ("made_ms", "cluster", "store", "index", "secrets", "release")}
-        output.say_json({"file": str(file), "bytes": size, **facts, "proved": prove, "removed": removed})
+        facts = {key: saved.header[key] for key in ("made_ms", "cluster", "store", "index", "secrets", "release")}
+        more = {"proved": prove, "removed": removed, "stale": stale}
+        output.say_json({"file": str(file), "bytes": saved.size, **facts, **more})
     else:
         proof = "every value in it opens" if prove else f"`safe backup verify {file}` proves it"
-        output.say(f"{file}: {found['secrets']} secrets, {output.size(size)}; {proof}")
+        output.say(f"{file}: {saved.header['secrets']} secrets, {output.size(saved.size)}; {proof}")
         if removed:
             output.say(f"removed {first_few(removed)}")
 
@@ -137,53 +174,79 @@ def _target(file: Path | None, into: Path | None, *, prove: bool, keep: int | No
     if into is not None:
         from statefulset.cli import backup_folder
 
+        if not os.path.isdir(into):
+            raise usage("--into does not name a folder", "create the folder first")
         return backup_folder.next_file(into, time.time())
     assert file is not None
-    if prove and str(file) == "-":
+    if prove and backup_file.is_pipe(file):
         raise usage(
             "what went into a pipe cannot be read again", "`safe backup verify FILE` proves what came out of it"
         )
     return file
 
 
-def _prove(client: Client, out: BinaryIO, part: Path) -> None:
-    """Has the store read the file from the disk and open every value. Raises ClientError."""
+def _download(client: Client, take: Callable[[Iterator[bytes]], None], *, local: bool) -> bool:
+    """Whether the backup is from a node without a quorum. Raises ClientError."""
+    try:
+        answer = client.download("/v1/backup", take, options.consistency(local))
+    except ClientError as error:
+        if not (local and error.is_unknown_query):
+            raise
+    else:
+        if answer.stale:
+            output.note(
+                f"warning: {answer.server} has no quorum, so this backup may be stale: it may lack recent changes"
+            )
+        elif local:
+            output.note(f"note: this is the copy on {answer.server}; it may lack the most recent changes")
+        return answer.stale
+    try:
+        return client.download("/v1/backup", take).stale
+    except ClientError as error:
+        if error.code == "no_quorum":
+            error.hint = "a node older than 0.3.0 cannot save a backup without a quorum; copy its volume instead"
+        raise
+
+
+def _from_disk(out: BinaryIO) -> Backup:
+    """What was written, to be read back from the disk and not from the page cache. Raises ClientError."""
     with disk_errors():
         out.flush()
         os.fsync(out.fileno())
-        if hasattr(os, "posix_fadvise"):  # or it would be read from memory
+        if hasattr(os, "posix_fadvise"):
             os.posix_fadvise(out.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    if not client.upload("/v1/backup/verify", upload(part)).data.get("noted"):
+    return Backup(out)
+
+
+def _prove(client: Client, saved: Backup, *, local: bool) -> None:
+    """Has the store open every value. Recording that needs a quorum, which --local does without. Raises ClientError."""
+    if client.upload("/v1/backup/verify", saved.upload()).data.get("noted"):
+        return
+    if not local:
         hint = "run it again; `safe status` shows whether there is a quorum"
         message = "the backup is whole, but the store could not note it"
         raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint=hint)
+    output.note("note: the backup is verified, but the store cannot record that without a quorum")
 
 
-def _save_to_pipe(timeout: float) -> None:
-    if sys.stdout is None or sys.stdout.isatty():
-        raise usage("a backup is nothing for a terminal", "name a file, or a pipe behind this command")
+def _save_to_pipe(file: Path, timeout: float, *, local: bool) -> None:
     begun = False
+    with backup_file.pipe(file) as write, options.client(timeout) as client:
 
-    def take(pieces: Iterator[bytes]) -> None:
-        nonlocal begun
-        if begun:
-            hint = "begin again: what came out of the pipe so far is no backup, as `safe backup verify` would say"
-            raise ClientError("the connection broke", code="unavailable", exit_code=UNAVAILABLE, hint=hint)
-        for piece in shown(pieces):
-            begun = True
-            try:
-                output.say_bytes(piece)
-            except output.OutputLostError:  # none of the connection's: it would be tried again
-                hint = "is there room, and does the program behind the pipe read to its end?"
-                message = "standard output cannot be written"
-                raise ClientError(message, code="output", exit_code=REFUSED, hint=hint) from None
+        def take(pieces: Iterator[bytes]) -> None:
+            nonlocal begun
+            if begun:
+                hint = "begin again: what came out of the pipe so far is no backup, as `safe backup verify` would say"
+                raise ClientError("the connection broke", code="unavailable", exit_code=UNAVAILABLE, hint=hint)
+            for piece in shown(pieces):
+                begun = True
+                write(piece)
 
-    with options.client(timeout) as client:
-        client.download("/v1/backup", take)
+        _download(client, take, local=local)
 
 
 @backup.command("verify", short_help="Is a backup whole, and what is in it?")
-@click.argument("file", type=click.Path(path_type=Path), metavar="FILE")
+@click.argument("file", type=arguments.PATH, metavar="FILE|-")
 @options.key_option
 @options.json_and_timeout
 def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> None:
@@ -194,13 +257,13 @@ def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> 
     """
     from statefulset.cli import recovery
 
-    recovery.header(file)  # what is no backup at all is not sent
+    given = click.get_current_context().with_resource(backup_file.opened(file))
     if key_file is not None:
-        found = _proved(file, recovery.backup_key(file, key_file))
+        found = _proved(given, recovery.backup_key(given.header, key_file))
     else:
         with options.client(timeout) as client:
             try:
-                found = client.upload("/v1/backup/verify", upload(file)).data
+                found = client.upload("/v1/backup/verify", given.upload()).data
             except ClientError as error:
                 if error.exit_code == UNAVAILABLE:
                     error.hint = f"{error.hint}; with the recovery key no store is needed: --key FILE".lstrip("; ")
@@ -209,7 +272,7 @@ def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> 
         output.say_json({"ok": True, "file": str(file), **found})
         return
     spaces = ", ".join(f"{name} {count}" for name, count in found["namespaces"].items())
-    output.say(f"{file} is whole, and every value in it opens")
+    output.say(f"{'the backup' if str(file) == '-' else file} is whole, and every value in it opens")
     rows = [
         ("made", f"{output.when(found['made_ms'])}, {output.ago(time.time() - found['made_ms'] / 1000)}"),
         ("by", f"store {found['store']} ({found['cluster']}), version {found['release']}, at index {found['index']}"),
@@ -223,10 +286,13 @@ def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> 
 backup.add_command(restore)
 
 
-def _proved(file: Path, key: bytes) -> dict[str, Any]:
+def _proved(given: Backup, key: bytes) -> dict[str, Any]:
     """By the node's own code, in a process of its own. Raises ClientError."""
-    command = [sys.executable, "-m", "node", "verify-backup", str(file)]
-    done = subprocess.run(command, input=key.hex(), capture_output=True, text=True, check=False)
+    handle = given.file.fileno()
+    os.lseek(handle, 0, os.SEEK_SET)  # on macOS, /dev/fd shares the position
+    command = [sys.executable, "-m", "node", "verify-backup", f"/dev/fd/{handle}"]
+    with signals.as_interrupt():  # so that the process ends with this one
+        done = subprocess.run(command, input=key.hex(), capture_output=True, text=True, check=False, pass_fds=[handle])
     if done.returncode == 0:
         found: dict[str, Any] = json.loads(done.stdout)
         return found

@@ -9,15 +9,14 @@ from typing import Any, Final
 import click
 
 from statefulset import output
-from statefulset.cli import arguments, options, parsing
-from statefulset.cli.backup_file import upload
+from statefulset.cli import arguments, backup_file, options, parsing
 
 NAMED: Final = 10
 """Names in one line."""
 
 
 @parsing.command(short_help="Put back what a backup holds.")
-@click.argument("file", type=click.Path(path_type=Path), metavar="FILE")
+@click.argument("file", type=arguments.PATH, metavar="FILE|-")
 @options.key_option
 @click.option(
     "--secret", "secrets", multiple=True, type=arguments.SECRET, metavar="NAMESPACE/NAME", help="Only this one."
@@ -49,16 +48,16 @@ def restore(
     """
     from statefulset.cli import recovery
 
-    recovery.header(file)
+    backup = click.get_current_context().with_resource(backup_file.opened(file))
     params = {"replace": "true"} if replace else {}
     if secrets or spaces:
         params["only"] = ",".join([*secrets, *(f"{space}/*" for space in spaces)])
     with options.client(timeout) as client:
         if key_file is not None:
             params["key"] = recovery.for_store(
-                recovery.backup_key(file, key_file), client.read("/v1/sealing-key", patient=True).data["key"]
+                recovery.backup_key(backup.header, key_file), client.read("/v1/sealing-key", patient=True).data["key"]
             )
-        found = client.upload("/v1/backup/restore", upload(file), {**params, "dry_run": "true"}).data
+        found = client.upload("/v1/backup/restore", backup.upload(), {**params, "dry_run": "true"}).data
         found["replace"] = replace
         loses = found["replaced"] + found["removed"] > 0
         if not as_json and (dry_run or (loses and not yes)):
@@ -68,7 +67,7 @@ def restore(
                 question = f"Replace {found['replaced']} secrets and delete {found['removed']}?"
                 options.confirm(question, "secrets would be replaced or deleted,", "nothing was changed")
             # What was changed since the plan was made is in nobody's plan.
-            client.upload("/v1/backup/restore", upload(file), {**params, "as_of": str(found["as_of"])})
+            client.upload("/v1/backup/restore", backup.upload(), {**params, "as_of": str(found["as_of"])})
             options.Changes.record()
             # The plan says what was done: a node that died in the middle has done some, which the next one found.
             found["dry_run"] = False

@@ -12,12 +12,15 @@ from typing import BinaryIO
 
 from sidecar.settings import saved_text
 from sidecar.wire import names
+from statefulset import reader
 from statefulset.cli.arguments import FIELD_NAME
-from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.client.errors import REFUSED, ClientError, reading, usage
 
 LIMIT = names.MAX_SECRET_BYTES
 BODY = 2 << 20
 """Bytes that a node takes as one body."""
+KEY_FILE = 64 << 10
+"""Bytes of a file with one key and comments."""
 FILE = 64 << 20
 """Bytes of a file that declares many. The releases of Helm, which stay out, are most of what kubectl prints."""
 
@@ -94,6 +97,12 @@ def _file(what: str, path: Path, limit: int = LIMIT) -> bytes:
         reason = error.strerror if isinstance(error, OSError) else "not a path"
         hint = "--file, --from-file and their like take the path of a file; a value itself goes to standard input"
         raise usage(f"the file given for {what} cannot be read: {reason}", hint) from None
+
+
+def key_text(path: Path, what: str) -> str:
+    """The text of the file that --key names. Raises ClientError (usage)."""
+    with reading("--key takes the path of the file that holds the key; - is standard input"):
+        return text(reader.read(path, KEY_FILE, what), what)
 
 
 def text(data: bytes, what: str) -> str:

@@ -146,8 +146,8 @@ async def test_a_few_at_a_time(api: Any) -> None:
     assert (await transfer(api, "GET", "/v1/backup"))[0] == 200
 
 
-@pytest.mark.parametrize("query", ["?consistency=local", "?x=1"])
-async def test_it_takes_no_query(api: Any, query: str) -> None:
+@pytest.mark.parametrize("query", ["?consistency=other", "?x=1"])
+async def test_an_unknown_query_is_refused(api: Any, query: str) -> None:
     assert (await transfer(api, "GET", f"/v1/backup{query}"))[0] == 400
 
 

@@ -98,4 +98,5 @@ async def test_queries_that_are_described_are_taken(api):
         for one in operation.get("parameters", []):
             if one["in"] == "query" and method == "get":
                 real = path.replace("{namespace}", "a").replace("{name}", "b").replace("{serviceaccount}", "x")
-                assert (await api.call("GET", f"{real}?{one['name']}={samples[one['name']]}")).status == 200
+                answer = await api.call("GET", f"{real}?{one['name']}={samples[one['name']]}")
+                assert answer.status == 200 or (path == "/v1/backup" and b"no recovery key" in answer.body)

@@ -1,0 +1,109 @@
+"""`safe backup` as a process: pipes in both directions, a node without a quorum, and signals."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+
+from node.api import bodies
+
+
+@pytest.fixture
+def saved(safe, tmp_path):
+    """The recovery key and a backup of one secret, both taken from standard output."""
+    safe("put", "a/b", stdin=b"hunter2")
+    key, data = safe("backup", "keygen", "-"), safe("backup", "save", "-")
+    assert key.code == data.code == 0, key.error + data.error
+    (tmp_path / "key").write_bytes(key.out)
+    (tmp_path / "backup").write_bytes(data.out)
+    return key.out, data.out
+
+
+def test_a_backup_and_its_key_are_read_from_pipes(safe, server, saved, tmp_path):
+    key, data = saved
+    for args, stdin in (
+        (("-",), data),
+        (("/dev/stdin", "--key", str(tmp_path / "key")), data),
+        ((str(tmp_path / "backup"), "--key", "-"), key),
+    ):
+        result = safe("backup", "verify", *args, stdin=stdin)
+        assert result.code == 0 and "a 1" in result.text, result.error
+    safe("purge", "a/b", "--yes")
+    result = safe("backup", "restore", "-", "--key", str(tmp_path / "key"), stdin=data)
+    assert result.code == 0 and server.node.value("a/b") == {"value": b"hunter2"}, result.error
+    assert safe("backup", "verify", "-", stdin=data[:-1]).code == 1
+    assert "is empty" in safe("backup", "verify", "-").error
+    twice = safe("backup", "verify", "/dev/stdin", "--key", "-", stdin=key)
+    assert twice.code == 2 and "standard input is used twice: for the file and for --key" in twice.error
+
+
+def test_a_key_that_the_store_will_not_use_is_not_written_to_the_pipe(safe, saved):
+    again = safe("backup", "keygen", "/dev/stdout")
+    assert (again.code, again.out) == (1, b"") and "has a recovery key already" in again.error
+
+
+def test_a_backup_is_written_to_a_fifo(safe, saved, tmp_path):
+    os.mkfifo(fifo := tmp_path / "fifo")
+    results = []
+    saving = threading.Thread(target=lambda: results.append(safe("backup", "save", str(fifo))))
+    saving.start()
+    verified = safe("backup", "verify", str(fifo))
+    saving.join()
+    assert results[0].code == verified.code == 0, results[0].error + verified.error
+
+
+def test_a_node_without_a_quorum_is_backed_up_with_local(safe, server, saved, tmp_path):
+    folder = tmp_path / "backups"
+    folder.mkdir()
+    (older := folder / "raftsafe-20200101T000000Z.backup").touch()
+    server.node.raft.quorum = False
+    refused = safe("backup", "save", str(tmp_path / "last"))
+    assert refused.code == 3 and "add --local" in refused.error
+    result = safe("backup", "save", "--into", str(folder), "--local", "--prove", "--keep", "1", "--json")
+    found = json.loads(result.text)
+    assert (found["stale"], found["proved"], found["secrets"]) == (True, True, 2)
+    assert "may be stale" in result.error and older.exists()
+    assert "may be stale" in safe("backup", "save", "-", "--local").error
+
+
+def test_an_empty_node_without_a_quorum_leaves_it_to_the_next(make_server, make_safe, server, saved):
+    empty = make_server()
+    empty.node.raft.quorum = server.node.raft.quorum = False
+    assert make_safe(empty.url, server.url)("backup", "save", "-", "--local").code == 0
+
+
+def test_a_node_that_lacks_local_backups_is_asked_without(safe, server, saved, monkeypatch):
+    query = bodies.query
+    monkeypatch.setattr(bodies, "query", lambda request, *_: query(request))  # as in 0.2.0
+    assert safe("backup", "save", "-", "--local").code == 0
+    server.node.raft.quorum = False
+    assert "older than 0.3.0" in safe("backup", "save", "-", "--local").error
+
+
+@pytest.mark.parametrize("args", [("rollback", "a/b"), ("apply", "-f", "-", "--dry-run"), ("patch", "a/b")])
+def test_local_is_suggested_only_where_it_exists(safe, server, args):
+    server.node.raft.quorum = False
+    result = safe(*args, stdin=b"secrets: {a/b: {value: x}}")
+    assert result.code == 3 and "hint: " in result.error and "--local" not in result.error
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, -15), (signal.SIGHUP, -1), (signal.SIGINT, 130)])
+def test_a_signal_leaves_no_unfinished_file(make_safe, tmp_path, number, code):
+    folder = tmp_path / "backups"
+    folder.mkdir()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        env = make_safe(f"https://127.0.0.1:{silent.getsockname()[1]}").env
+        command = [sys.executable, "-m", "statefulset.cli", "backup", "save", str(folder / "x"), "--timeout", "200"]
+        with subprocess.Popen(command, env=env, preexec_fn=lambda: signal.signal(number, signal.SIG_DFL)) as saving:
+            while not any(folder.iterdir()) and saving.poll() is None:
+                time.sleep(0.01)
+            saving.send_signal(number)
+    assert saving.returncode == code and not any(folder.iterdir())
