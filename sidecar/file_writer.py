@@ -19,6 +19,7 @@ from sidecar.render.renderer import Renderer, RenderPlan, render_templates
 from sidecar.settings.environment import Settings
 
 if TYPE_CHECKING:
+    from sidecar.files.plain_view import PlainView
     from sidecar.notify.run import Notifier
     from sidecar.wire import messages as m
 
@@ -50,13 +51,21 @@ class Owner(Protocol):
         """For tasks that may end by a mistake of ours."""
 
 
+def _plain_view(settings: Settings) -> PlainView | None:
+    if not settings.plain_view:
+        return None
+    from sidecar.files.plain_view import PlainView  # few pods have one
+
+    return PlainView(settings.target, settings.optional_files, settings.file_group)
+
+
 class FileWriter:
     """The files of one pod. Call recover() first. `chance`: a number from 0 to 1, for what is spread over time."""
 
     def __init__(self, owner: Owner, settings: Settings, chance: Callable[[], float]) -> None:
         self._owner = owner
-        self.files = Generations(settings.target, settings.file_mode, settings.file_group)
-        self._renderer = Renderer(settings.render, self.files)
+        self.files = Generations(settings.target, settings.file_mode, settings.file_group, _plain_view(settings))
+        self._renderer = Renderer(settings.render, self.files, settings.optional_files)
         self._rendering: asyncio.Task[None] | None = None
         self._notifier: Notifier | None = None
         if (settings.notify or settings.verify) and settings.mode == "run":
@@ -126,6 +135,8 @@ class FileWriter:
             self._swapped(update)
         if self._notifier is not None:
             self._notifier.placed(update.index, swapped and self.files.changed, notify)
+        for warning in self._renderer.news(plan):
+            log(f"warning: {warning}")
         hidden = self._renderer.hidden(own_namespace)
         unrendered = self._renderer.unrendered(plan)
         self._owner.written(update, "; ".join(plan.dropped.values()), swapped, failed, hidden, unrendered)

@@ -24,7 +24,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from sidecar.files import links, manifest, tree
 from sidecar.files.inventory import FilesUpdate
@@ -34,6 +34,9 @@ from sidecar.files.status import STATUS_TMP
 from sidecar.files.tree import WriteError, write_error
 from sidecar.wire import reasons
 from sidecar.wire.messages import Secret
+
+if TYPE_CHECKING:
+    from sidecar.files.plain_view import PlainView
 
 DATA_TMP: Final = "..data_tmp"
 GENERATION: Final = re.compile(r"\.\.g([0-9]{1,18})")
@@ -54,8 +57,11 @@ class RenderedFile:
 class Generations:
     """The folder of one pod. Not for two writers: hold volume.lock() first. Call recover() before anything else."""
 
-    def __init__(self, root: str, file_mode: int = 0o444, file_group: int | None = None) -> None:
+    def __init__(
+        self, root: str, file_mode: int = 0o444, file_group: int | None = None, view: PlainView | None = None
+    ) -> None:
         self._root = root
+        self.view = view
         self._mode = file_mode
         self._group = file_group
         self._current = ""  # name of the generation in force
@@ -83,6 +89,7 @@ class Generations:
         self.manifest = replace(found, secrets=secrets, rendered=rendered, former=found.former & secrets.keys())
         self.notification_pending = bool(self._current) and self._is_file(manifest.NOTIFICATION_PENDING)
         self._mark_complete()
+        self._show_again()
         with contextlib.suppress(OSError, WriteError):
             for _ in links.make(self._root, self.manifest.tops(), []):
                 pass
@@ -176,6 +183,8 @@ class Generations:
         if something of it cannot be removed."""
         swept = [name for name in self._superseded if only in ("", name)]
         self._superseded = [name for name in self._superseded if name not in swept]
+        if self.view is not None:
+            self.view.sweep(swept)
         left = [name for name in swept if not tree.remove(self._path(name))]
         return not left
 
@@ -239,6 +248,8 @@ class Generations:
                 tree.write(f"{self._path(generation)}/{manifest.NOTIFICATION_PENDING}", b"", 0o444)
                 yield
             yield from links.make(self._root, after.tops(), made)
+            if self.view is not None:  # first, since the application may start as soon as DATA is there
+                self.view.show(generation, after)
             os.symlink(generation, self._path(DATA_TMP))
             yield
             os.rename(self._path(DATA_TMP), self._path(DATA))
@@ -247,6 +258,7 @@ class Generations:
                 with contextlib.suppress(OSError):
                     os.unlink(self._path(name))
             tree.remove(self._path(generation))
+            self._show_again()
             raise write_error(error, self._root) from None
         # From here on the new generation is in force, and nothing may raise.
         if self._current:
@@ -308,8 +320,12 @@ class Generations:
         """Links to what is no longer there, and generations nobody can still be reading."""
         yield from links.remove_others(self._root, self.manifest.tops())
         while len(self._superseded) > MAX_SUPERSEDED:
-            tree.remove(self._path(self._superseded.pop(0)))
+            self.sweep(self._superseded[0])
             yield
+
+    def _show_again(self) -> None:
+        if self.view is not None:
+            self.view.reset(self._current, self.manifest)
 
     # -- taking away without room ------------------------------------------------------------------------------------
 
@@ -330,6 +346,7 @@ class Generations:
         rendered = {path: each for path, each in self.manifest.rendered.items() if path not in paths}
         former = self.manifest.former & secrets.keys()
         self.manifest = replace(self.manifest, secrets=secrets, rendered=rendered, former=former)
+        self._show_again()
         if notify and not self.notification_pending:
             self.notification_pending = True
             with contextlib.suppress(OSError):

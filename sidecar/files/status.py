@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from sidecar.files import tree
+from sidecar.settings.environment import PLAIN_VIEW
 
 STATUS: Final = "..status.json"
 STATUS_TMP: Final = "..status.json_tmp"
@@ -26,5 +27,9 @@ def write(root: str, status: Mapping[str, Any]) -> None:
             raise
         tree.discard(temporary)
         tree.discard(path)
+        tree.discard(f"{root}/{PLAIN_VIEW}/{STATUS}")
         tree.write(temporary, data, 0o444)
     os.rename(temporary, path)
+    if os.path.isdir(view := f"{root}/{PLAIN_VIEW}"):
+        os.link(path, temporary)
+        os.rename(temporary, f"{view}/{STATUS}")

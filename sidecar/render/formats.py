@@ -18,17 +18,15 @@ import binascii
 import contextlib
 import json
 import re
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from sidecar.settings.render_rules import ENVIRON, RenderRule
+from sidecar.settings.render_rules import ENVIRON, MAX_VARIABLE, RenderRule
 from sidecar.wire import names
 
 MAX_RENDERED: Final = 1 << 20
-"""Bytes of one rendered file, as of one secret."""
-MAX_VARIABLE: Final = 128 << 10
-"""Bytes of `NAME=value` with the NUL behind it: Linux starts no program with more in one (MAX_ARG_STRLEN, execve(2)).
-All together may have a quarter of the stack's limit, 2 MiB as a rule, which MAX_RENDERED stays below."""
+"""Bytes of one rendered file, as of one secret. It stays below what Linux allows for all variables of a program
+together: a quarter of the stack's limit, 2 MiB as a rule."""
 _TAKEN: Final = (
     "BASHOPTS BASHPID BASH_ARGC BASH_ARGV BASH_COMMAND BASH_ENV BASH_LINENO BASH_SOURCE BASH_SUBSHELL BASH_VERSINFO "
     "CDPATH DIRSTACK EPOCHREALTIME EPOCHSECONDS EUID GROUPS HISTCMD IFS LINENO OLDPWD OPTIND PPID PWD RANDOM SECONDS "
@@ -80,13 +78,33 @@ def needed(rule: RenderRule, own_namespace: str, present: Iterable[str], removed
 def render(rule: RenderRule, secrets: Secrets, own_namespace: str) -> bytes:
     """The content of one file of a built-in format from the secrets it needs. Raises RenderError."""
     try:
-        made = _FORMATS[rule.format](list(_values(rule, secrets, own_namespace)))
+        values = list(_values(rule, secrets, own_namespace))
+        made = _FORMATS[rule.format](values)
+        if rule.format == "env" and not rule.secrets:
+            # Anybody may grant a large value to a pod that takes everything. Its `set -a; . FILE; exec app` must work.
+            made += "".join(f"case $- in *a*) unset {key} ;; esac\n" for key in _oversized(_variables(values)))
     except RenderError as error:
         raise RenderError(f"{rule.path}: {error}") from None
     data = made.encode("utf-8")
     if len(data) > MAX_RENDERED:
         raise RenderError(f"{rule.path}: {len(data)} bytes, the limit is {MAX_RENDERED}")
     return data
+
+
+def warnings(rule: RenderRule, secrets: Secrets, own_namespace: str) -> Iterator[str]:
+    """What may not work for whoever reads a file that render() has made. Names, never a value."""
+    if rule.format not in ("env", "docker-env"):
+        return
+    variables = _variables(list(_values(rule, secrets, own_namespace)))
+    for key in _oversized(variables):
+        unset = ", so `set -a` leaves it unset" if rule.format == "env" and not rule.secrets else ""
+        yield f"{rule.path}: {_too_large(key)}{unset}; read it from its own file"
+    for key, text in variables.items():
+        if rule.format == "env" and (key in _OF_THE_SHELL or _useless(key, text)):
+            yield (
+                f"{rule.path}: shells use {key} themselves, so one that sources this file may ignore the value or "
+                "fail; rename the field, or name the variable in a template"
+            )
 
 
 def fitting(rule: RenderRule, secrets: Secrets, own_namespace: str) -> Secrets:
@@ -190,14 +208,15 @@ def properties(text: str) -> str:
 
 
 def _variables(values: list[Value]) -> dict[str, str]:
-    found = _flat(values, lambda path: _variable("_".join(path)))
-    for key, text in found.items():
-        if (size := len(key) + len(text.encode("utf-8")) + 2) > MAX_VARIABLE:
-            raise RenderError(
-                f"{key} has {size} bytes, and Linux starts no program with a variable of more than {MAX_VARIABLE}; "
-                "name the secrets of this file without it"
-            )
-    return found
+    return _flat(values, lambda path: _variable("_".join(path)))
+
+
+def _oversized(variables: Mapping[str, str]) -> list[str]:
+    return [key for key, text in variables.items() if len(f"{key}={text}\0".encode()) > MAX_VARIABLE]
+
+
+def _too_large(key: str) -> str:
+    return f"{key} has more than {MAX_VARIABLE} bytes, and Linux starts no program with such a variable"
 
 
 def _variable(text: str) -> str:
@@ -217,10 +236,6 @@ def _flat(values: list[Value], key_of: Callable[[tuple[str, ...]], str]) -> dict
 
 
 def _env(values: list[Value]) -> str:
-    for path, text in values:
-        key = _variable("_".join(path))
-        if key in _OF_THE_SHELL or _useless(key, text):
-            raise RenderError(f"{'.'.join(path)} would be {key}, which shells use themselves; name it by a template")
     return "".join(f"{key}={sh(text)}\n" for key, text in _variables(values).items())
 
 
@@ -238,6 +253,8 @@ def _useless(key: str, text: str) -> bool:
 
 def _environ(values: list[Value]) -> str:
     variables = _variables(values)
+    if large := _oversized(variables):
+        raise RenderError(f"{_too_large(large[0])}; read it from its own file")
     for key, text in variables.items():
         if "\0" in text:
             raise RenderError(

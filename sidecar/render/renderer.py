@@ -4,7 +4,8 @@ Only what has changed is rendered again. Values are not kept in memory, so those
 files in force. The built-in formats are rendered here, at once; templates by a child process (template.py).
 
 A file that fails stays as it was, and is tried again with each change; the others go on. It does not stay if a secret
-was taken away that it may hold: then it is left out until it can be made.
+was taken away that it may hold: then it is left out until it can be made. An optional file that was never made is no
+failure: it is left out with a warning.
 """
 
 from __future__ import annotations
@@ -40,10 +41,13 @@ class RenderPlan:
     `failures`: files that could not be made, path -> why; `partly`: those of them that hold what they can, path -> the
     secrets that they are without. `dropped`: files that are not there, path -> why. `stay`: files in force; `unsafe`:
     those that may hold what is taken away, and do not stay if they fail. `removed`: names that the node took away.
-    `behind`: path -> the secrets that are not in the file, or not as they are now, if it fails."""
+    `behind`: path -> the secrets that are not in the file, or not as they are now, if it fails. `optional`: files
+    that the pod can do without. `warnings`: for the log."""
 
     stay: frozenset[str] = frozenset()
     removed: frozenset[str] = frozenset()
+    optional: frozenset[str] = frozenset()
+    warnings: tuple[str, ...] = ()
     rendered: dict[str, RenderedFile] = field(default_factory=dict)
     templates: list[tuple[str, str, list[str]]] = field(default_factory=list)
     secrets: dict[str, Mapping[str, bytes]] = field(default_factory=dict, repr=False)
@@ -54,8 +58,11 @@ class RenderPlan:
     behind: dict[str, set[str]] = field(default_factory=dict)
 
     def failed(self, path: str, error: str) -> None:
-        self.failures[path] = error
         self.rendered.pop(path, None)
+        if path in self.optional and path not in self.stay:
+            self.warnings += (f"{error}; the pod runs without {path}",)
+            return
+        self.failures[path] = error
         if path in self.unsafe:
             self.dropped[path] = f"{error}; {path} is removed, as it may hold what was taken away"
         elif path in self.stay:
@@ -72,8 +79,10 @@ class RenderPlan:
 class Renderer:
     """The rules of one pod over its files."""
 
-    def __init__(self, rules: tuple[RenderRule, ...], files: Generations) -> None:
+    def __init__(self, rules: tuple[RenderRule, ...], files: Generations, optional: Iterable[str] = ()) -> None:
         self._rules = rules
+        self._optional = frozenset(optional)
+        self._warned: tuple[str, ...] = ()
         self._files = files
         self._behind: dict[str, set[str]] = {}  # files that stay as they were -> secrets that have changed since
 
@@ -86,7 +95,8 @@ class Renderer:
         Raises WriteError if a value in force cannot be read.
         """
         present = {*self._files.manifest.secrets, *changes} - {name for name, each in changes.items() if each is None}
-        plan = RenderPlan(frozenset(self._files.manifest.rendered), frozenset({*known, *changes} - present))
+        removed = frozenset({*known, *changes} - present)
+        plan = RenderPlan(frozenset(self._files.manifest.rendered), removed, self._optional)
         for rule in self._rules:
             try:
                 self._add(plan, rule, changes, own_namespace, present, partial)
@@ -132,6 +142,7 @@ class Renderer:
             secrets = {name: plan.secrets[name] for name in names}
             try:
                 data = formats.render(rule, secrets, own_namespace)
+                plan.warnings += tuple(formats.warnings(rule, secrets, own_namespace))
             except RenderError as error:
                 if rule.secrets or self._files.manifest.complete:
                     raise
@@ -149,6 +160,11 @@ class Renderer:
         self._behind = {path: names for path, names in plan.behind.items() if path in failed} | plan.partly
         return frozenset[str]().union(*self._behind.values())
 
+    def news(self, plan: RenderPlan) -> list[str]:
+        """The warnings of a plan that is in force, except those that the plan before it had too."""
+        before, self._warned = self._warned, plan.warnings
+        return [each for each in plan.warnings if each not in before]
+
     def hidden(self, own_namespace: str) -> dict[str, str]:
         """Secrets in force whose own files nobody can reach, and that are not in the rendered file that took the place:
         name -> why, in words."""
@@ -158,6 +174,8 @@ class Renderer:
                 continue
             own = entry.path.removeprefix(f"{RAW}/")
             taking = [rule for rule in self._rules if collide(rule.path, own)]
+            if self._files.view and taking and all(rule.path in self._optional for rule in taking):
+                continue  # the plain view has its files
             if not any(rule.path == own and _holds(rule, name, own_namespace) for rule in taking):
                 found[name] = (
                     f"{name} has no file: the rendered file {taking[0].path if taking else own} is in its place"
@@ -188,7 +206,8 @@ async def render_templates(plan: RenderPlan, own_namespace: str) -> RenderPlan:
         [(path, _, _)] = plan.templates
         done.failed(path, f"{path}: {error}")
         return done
-    found, removed, failures = msgpack.unpackb(answer)
+    found, removed, failures, *warnings = msgpack.unpackb(answer)
+    done.warnings += tuple(warnings[0] if warnings else ())
     for path, why in failures.items():
         done.failed(path, why)
     for path, data in found.items():
@@ -202,9 +221,8 @@ async def render_templates(plan: RenderPlan, own_namespace: str) -> RenderPlan:
 async def _one_by_one(plan: RenderPlan, own_namespace: str) -> RenderPlan:
     """One of the templates ended the process for all, and the files of the others are not to suffer for that."""
     for source in plan.templates:
-        done = await render_templates(replace(plan, templates=[source]), own_namespace)
-        plan = replace(plan, rendered=done.rendered, failures=done.failures, dropped=done.dropped)
-    return replace(plan, templates=[])
+        plan = await render_templates(replace(plan, templates=[source]), own_namespace)
+    return plan
 
 
 def request_checksum(rule: RenderRule, template: str, own_namespace: str) -> int:

@@ -8,7 +8,7 @@ in the template itself or is one of Jinja2's own.
 
 In: msgpack [own namespace, {name: {field: bytes}}, [[path, template, [names]]], [names taken away]]. Out: msgpack
 [{path: bytes}, {path: name}, {path: error}]: the files, those that failed and asked for a secret that was taken away,
-and those that failed otherwise, each with one line.
+and those that failed otherwise, each with one line. A fourth element, [warning], follows if there are any.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ _PART: Final = re.compile(r"""['"(]?(.*?)(?:\(\))?['")]?[.,:;]?""")
 
 NOT_TEXT: Final = "a value is not UTF-8 text; use the filter b64encode, or bytes"
 NO_QUOTES: Final = "only text and numbers can be quoted; for a list, a map, true or none use the filter tojson"
+PYTHON_FORM: Final = "a list, a map, true or none is quoted in Python's notation; the filter tojson writes JSON"
 NO_BASE64: Final = "a value is not base64"
 NO_JSON: Final = "a value is not JSON"
 UNRESERVED: Final = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
@@ -186,6 +187,18 @@ def text(value: object) -> str:
     return found
 
 
+def quoting(quote: Callable[[str], str], warn: Callable[[], object]) -> Callable[[object], str]:
+    """A filter that quotes text. Other data is quoted as Python prints it, with a warning: applications read that."""
+
+    def filtered(value: object) -> str:
+        if value is None or isinstance(value, bool | list | tuple | dict):
+            warn()
+            value = str(value)
+        return quote(text(value))
+
+    return filtered
+
+
 def guarded(value: object) -> object:
     return Binary(value) if type(value) is bytes else value
 
@@ -235,8 +248,8 @@ def repeatable(message: str, template: str) -> bool:
     return all(part is not None and (part[1] in _JINJA or part[1] in template) for part in parts)
 
 
-def environment() -> Any:
-    """The sandbox. Raises ImportError without jinja2."""
+def environment(warn: Callable[[], object] = lambda: None) -> Any:
+    """The sandbox. `warn`: as for quoting(). Raises ImportError without jinja2."""
     import jinja2
     from jinja2.sandbox import ImmutableSandboxedEnvironment
 
@@ -250,10 +263,10 @@ def environment() -> Any:
 
     found = Sandbox(undefined=jinja2.StrictUndefined, autoescape=False, keep_trailing_newline=True, finalize=finalize)
     filters: dict[str, Callable[[Any], Any]] = {
-        "sh": lambda value: formats.sh(text(value)),
-        "json": lambda value: formats.quoted_json(text(value)),
-        "yaml": lambda value: formats.quoted_yaml(text(value)),
-        "properties": lambda value: formats.properties(text(value)),
+        "sh": quoting(formats.sh, warn),
+        "json": quoting(formats.quoted_json, warn),
+        "yaml": quoting(formats.quoted_yaml, warn),
+        "properties": quoting(formats.properties, warn),
         "b64encode": b64encode,
         "b64decode": b64decode,
         "fromjson": fromjson,
@@ -331,11 +344,16 @@ def one(sandbox: Any, template: str, visible: Visible, own_namespace: str) -> by
 
 
 def render_all(
-    own_namespace: str, secrets: formats.Secrets, templates: list[Source], removed: Container[str] = ()
+    own_namespace: str,
+    secrets: formats.Secrets,
+    templates: list[Source],
+    removed: Container[str] = (),
+    warn: Callable[[str], object] = lambda _: None,
 ) -> tuple[dict[str, bytes], dict[str, str], dict[str, str]]:
     """({path: content}, {path: the secret of `removed` for want of which it failed}, {path: why not})."""
+    path = ""
     try:
-        sandbox = environment()
+        sandbox = environment(lambda: warn(f"{path}: {PYTHON_FORM}"))
     except ImportError:
         lacking = "a template needs jinja2, which this installation lacks: install raftsafe[template]"
         return {}, {}, {path: f"{path}: {lacking}" for path, _, _ in templates}
@@ -370,7 +388,9 @@ def main() -> None:
     data = sys.stdin.buffer.read()
     confine(len(data))
     request: tuple[str, Mapping[str, Mapping[str, bytes]], list[Source], list[str]] = msgpack.unpackb(data)
-    sys.stdout.buffer.write(msgpack.packb(render_all(*request)))
+    warnings: set[str] = set()
+    answer = render_all(*request, warn=warnings.add)
+    sys.stdout.buffer.write(msgpack.packb((*answer, sorted(warnings)) if warnings else answer))
     sys.stdout.buffer.flush()
 
 

@@ -20,6 +20,8 @@ ALLOW_DISK: Final = "write-plaintext-to-disk"
 """The only value of SAFE_ALLOW_DISK that means anything: whoever sets it has read what it does."""
 MODES: Final = ("run", "init", "check")
 MAX_NODES: Final = 64
+PLAIN_VIEW: Final = "..plain"
+"""The folder in SAFE_TARGET that SAFE_PLAIN_VIEW asks for, see sidecar/files/plain_view.py."""
 
 
 class SettingsError(Exception):
@@ -39,7 +41,8 @@ class Node(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Settings:
     """What one sidecar needs to know. Times in seconds; `secrets` empty: everything granted to this pod; `file_group`
-    None: what the folder gives (its own group if it is setgid, as the kubelet makes it for fsGroup)."""
+    None: what the folder gives (its own group if it is setgid, as the kubelet makes it for fsGroup);
+    `optional_files`: paths of rendered files that the pod does not wait for."""
 
     mode: str
     target: str
@@ -56,6 +59,8 @@ class Settings:
     verify: "VerifyRule | None" = None
     allow_disk: bool = False
     max_staleness: float = 0.0
+    optional_files: tuple[str, ...] = ()
+    plain_view: bool = False
 
 
 def _node(text: str) -> Node:
@@ -147,6 +152,12 @@ def _verify(text: str) -> "VerifyRule | None":
         raise SettingsError(f"SAFE_VERIFY: {error}") from None
 
 
+def _flag(env: Mapping[str, str], key: str) -> bool:
+    if env.get(key, "") not in ("", "true", "false"):
+        raise SettingsError(f"{key} must be true or false")
+    return env.get(key) == "true"
+
+
 def _pod(text: str) -> str:
     from sidecar.wire import messages  # not for `check`, a probe that runs every second while a pod starts
 
@@ -200,4 +211,6 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         verify=_verify(env.get("SAFE_VERIFY", "")),
         allow_disk=allow == ALLOW_DISK,
         max_staleness=_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
+        optional_files=_words(env.get("SAFE_OPTIONAL_FILES", "")),
+        plain_view=_flag(env, "SAFE_PLAIN_VIEW"),
     )

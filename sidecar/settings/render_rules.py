@@ -8,6 +8,7 @@ A wrong text is never repaired. It is a ValueError of one line, which quotes onl
 
 import json
 import re
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from sidecar.wire import names
@@ -20,6 +21,10 @@ MAX_RULES: Final = 32
 """Rendered files a pod may ask for: each is written anew with each generation."""
 MAX_TEMPLATE: Final = 256 << 10
 """Bytes of one template's text."""
+MAX_VARIABLE: Final = 128 << 10
+"""Bytes of `NAME=value` and its NUL: Linux starts no program with more in one (MAX_ARG_STRLEN, execve(2))."""
+FILTERS: Final = ("sh", "json", "yaml", "properties", "b64encode", "b64decode", "fromjson", "percentencode", "bytes")
+"""What templates have besides the filters of Jinja2."""
 MAX_DEPTH: Final = 4
 """Parts of a rendered file's path."""
 _PART: Final = re.compile(r"\.?[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}")
@@ -66,6 +71,12 @@ def parse(text: str) -> tuple[RenderRule, ...]:
         rules = tuple(_short(word) for part in re.split(r"[;\n]", text) if (word := part.strip()))
     check_paths(rules)
     return rules
+
+
+def unparse(rules: Iterable[RenderRule]) -> str:
+    """The text that parse() reads as these rules."""
+    bodies = (rule._asdict() | {"mode": f"{rule.mode:04o}" if rule.mode else ""} for rule in rules)
+    return json.dumps([{key: value for key, value in body.items() if value} for body in bodies], ensure_ascii=False)
 
 
 def check_paths(rules: tuple[RenderRule, ...]) -> None:
@@ -139,5 +150,7 @@ def _check_template(rule: RenderRule) -> None:
         raise ValueError(f"{rule.path}: {rule.template_file[:100]!r} is not an absolute path")
     if len(rule.template) > MAX_TEMPLATE:
         raise ValueError(f"{rule.path}: the template has more than {MAX_TEMPLATE} characters")
+    if re.search(r"[\ud800-\udfff]", rule.template + rule.template_file):
+        raise ValueError(f"{rule.path}: the template has an escape such as \\ud800 that is not a character")
     if rule.base64:
         raise ValueError(f"{rule.path}: base64 is for the other formats; a template has the filter b64encode")

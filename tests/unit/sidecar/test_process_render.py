@@ -392,3 +392,20 @@ async def test_a_rendered_file_in_the_place_of_a_secret(rig, wait_until):
     await process.wait()
     await rig.start("run")  # without it: the secret is where it belongs again
     await wait_until(lambda: value(rig, "db/user") == b"u1")
+
+
+async def test_warnings_are_logged_and_keep_no_pod_from_starting(rig):
+    node = await rig.node("safe-0")
+    node.put("shop/odbc", 1, {"uid": CANARY, "pwd": CANARY})
+    rules = [
+        {"path": "app.env", "format": "env", "secrets": ["odbc"]},
+        {"path": "flag", "format": "template", "template": "{{ true|json }}"},
+        {"path": "left-over", "format": "json", "secrets": ["absent"]},
+    ]
+    process = await rig.start("init", SAFE_RENDER=json.dumps(rules), SAFE_OPTIONAL_FILES="left-over")
+    log = (await process.communicate())[1]
+    assert process.returncode == 0 and CANARY not in log
+    assert (value(rig, "app.env"), value(rig, "flag")) == (b"PWD=%s\nUID=%s\n" % (CANARY, CANARY), b'"True"')
+    for words in (b"app.env: shells use UID", b"flag: a list, a map, true", b"left-over: shop/absent is not in place"):
+        assert log.count(b"warning: " + words) == 1
+    assert not last_receipt(node).error and not rig.status()["unwell"]

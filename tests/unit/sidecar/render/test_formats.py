@@ -95,22 +95,41 @@ def test_what_a_format_cannot_hold_is_said_without_the_value():
         assert "canary" not in str(caught.value) and str(caught.value).startswith("f: ")
 
 
+def warned(kind, secrets, names=()):
+    return list(module.warnings(RenderRule("f", kind, tuple(names)), secrets, "shop"))
+
+
 @pytest.mark.parametrize("kind", ["env", "docker-env"])
-def test_a_variable_is_no_larger_than_a_program_can_have(kind):
+def test_a_variable_larger_than_a_program_can_have_is_written_with_a_warning(kind):
     for data in (b"x" * (131072 - 4), "\u00fc".encode() * (65536 - 2)):
         line = made(kind, {"shop/ca": {"value": data}}).encode()
         assert subprocess.run(["env", "-i", line.strip().replace(b"'", b""), "true"], check=True).returncode == 0
-        with pytest.raises(RenderError, match=r"f: CA has 13107[34] bytes, and Linux starts no program"):
-            made(kind, {"shop/ca": {"value": data + b"y"}})
+        assert warned(kind, {"shop/ca": {"value": data}}) == []
+        larger = {"shop/ca": {"value": data + b"y"}}
+        assert made(kind, larger, ["ca"]).replace("'", "") == f"CA={data.decode()}y\n"
+        (warning,) = warned(kind, larger, ["ca"])
+        assert warning.startswith("f: CA has more than 131072 bytes, and Linux starts no program")
 
 
-def test_no_field_becomes_a_variable_of_the_shell():
-    for field in ("uid", "path", "Home", "IFS", "_", "seconds", "bash-env"):
-        with pytest.raises(RenderError, match=f"f: {field} would be [A-Z_]+, which shells use themselves"):
-            made("env", {"shop/ldap": {field: b"x", "user": b"u"}}, ["ldap"])
-        assert made("env", {"shop/ldap": {field: b"x", "user": b"u"}}).count("LDAP_") == 2
-        assert made("docker-env", {"shop/ldap": {field: b"x", "user": b"u"}}, ["ldap"])
-        assert made("json", {"shop/ldap": {field: b"x", "user": b"u"}}, ["ldap"])
+def test_a_large_value_among_all_secrets_keeps_no_program_from_starting(tmp_path):
+    secrets = {"shop/ca": {"value": b"x" * 200_000}, "shop/db": {"value": b"p"}}
+    (tmp_path / "f").write_text(made("env", secrets))
+
+    def shell(script):
+        return subprocess.run(["sh", "-ec", script], cwd=tmp_path, capture_output=True, check=True).stdout
+
+    assert shell("set -a; . ./f; exec printenv DB") == b"p\n"
+    assert shell(". ./f; echo ${#CA}") == b"200000\n"
+    assert "`set -a` leaves it unset" in warned("env", secrets)[0]
+
+
+@pytest.mark.parametrize("field", ["uid", "pwd", "path", "Home", "groups", "IFS", "_", "seconds", "bash-env"])
+def test_a_field_that_shells_use_themselves_is_written_with_a_warning(field):
+    secrets, key = {"shop/ldap": {field: b"canary", "user": b"u"}}, field.upper().replace("-", "_")
+    assert f"{key}=canary" in made("env", secrets, ["ldap"]).splitlines()
+    (warning,) = warned("env", secrets, ["ldap"])
+    assert warning.startswith(f"f: shells use {key} themselves") and "canary" not in warning
+    assert warned("env", secrets) == warned("docker-env", secrets, ["ldap"]) == warned("json", secrets, ["ldap"]) == []
 
 
 def test_a_shell_can_have_a_home_and_a_path():

@@ -5,11 +5,13 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import jinja2
 import msgpack
 import pytest
 
 from sidecar.render import template as module
 from sidecar.render.template import render_all
+from sidecar.settings.render_rules import FILTERS
 
 SECRETS = {
     "shop/db": {"user": b"u", "password": b"canary-1"},
@@ -128,12 +130,28 @@ def test_a_field_is_text_everywhere_or_refused_with_the_way(form):
     assert "r\u00fcn" in written and "b'" not in written
 
 
-@pytest.mark.parametrize("value", ["['a']", "{'a': 1}", "none", "true", "secret", "secrets|map('upper')"])
+@pytest.mark.parametrize(
+    ("text", "made"),
+    [
+        ("true|json", '"True"'), ("none|yaml", '"None"'), ("(1 > 2)|sh", "False"), ("['a', 1]|json", "\"['a', 1]\""),
+        ("{'a': 1}|properties", "{'a'\\: 1}"), ("secrets['shop/key']|json", "\"{'value': 'canary-2'}\""),
+    ],
+)  # fmt: skip
+def test_other_data_is_quoted_as_python_prints_it_with_a_warning(text, made):
+    warnings = []
+    templates = [("e", "{{ 'a'|json }}", []), ("f", "{{ " + text + " }}", ["shop/key"])]
+    assert render_all("shop", SECRETS, templates, warn=warnings.append) == ({"e": b'"a"', "f": made.encode()}, {}, {})
+    assert set(warnings) == {f"f: {module.PYTHON_FORM}"}
+
+
+def test_admission_knows_the_filters():
+    assert module.environment().filters.keys() - jinja2.Environment().filters.keys() == set(FILTERS)
+
+
+@pytest.mark.parametrize("value", ["secret", "secrets|map('upper')"])
 @pytest.mark.parametrize("name", ["json", "sh", "yaml", "properties", "b64encode"])
-def test_a_quoting_filter_takes_text_and_numbers(name, value):
-    assert "only text and numbers can be quoted; for a list, a map, true or none use" in rendered(
-        f"{{{{ {value}|{name} }}}}"
-    )
+def test_a_quoting_filter_takes_no_objects(name, value):
+    assert module.NO_QUOTES in rendered(f"{{{{ {value}|{name} }}}}")
     assert rendered("{{ 5|json }} {{ 1.5|yaml }} {{ secret('key')|length|sh }}") == '"5" "1.5" 8'
 
 
