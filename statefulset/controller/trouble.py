@@ -15,7 +15,7 @@ from sidecar.wire import reasons
 from statefulset.client import merge
 from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM
-from statefulset.injector.annotations import PodDenied, asks_for_injection, read_options
+from statefulset.injector.annotations import PREFIX, PodDenied, asks_for_injection
 from statefulset.injector.patch import INJECTED
 
 SOON: Final = 45.0
@@ -119,11 +119,9 @@ def _pod(metadata: Metadata) -> tuple[str, str, str]:
 
 def _sidecar_stays(metadata: Metadata) -> bool:
     """Whether the pod's sidecar runs as long as the pod; one that fetches once is gone when it is done."""
-    given, namespace = metadata.get("annotations") or {}, metadata["namespace"]
-    try:
-        return read_options(vault.translate(given, namespace)[0] | dict(given), namespace).mode != "init"
-    except PodDenied:
-        return True
+    given = metadata.get("annotations") or {}
+    mode: str = given.get(f"{PREFIX}mode", "init" if vault.may_fetch_once(given) else "")
+    return mode.strip() != "init"
 
 
 def explained(trouble: Trouble, verdicts: Sequence[Mapping[str, Any]]) -> Trouble | None:

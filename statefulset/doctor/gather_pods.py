@@ -11,7 +11,8 @@ from statefulset.controller import trouble
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import account_of, lacks
 from statefulset.doctor.network import closed_by
-from statefulset.injector.patch import INIT, INJECTED, SIDECAR
+from statefulset.injector.patch import INJECTED
+from statefulset.injector.pods import INIT, SIDECAR
 from statefulset.installation import delivery_address
 
 if TYPE_CHECKING:

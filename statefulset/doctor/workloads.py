@@ -11,7 +11,7 @@ from statefulset.client import merge
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, account_of, few, lacks, ms, of_installation
-from statefulset.injector.patch import SIDECAR
+from statefulset.injector.pods import SIDECAR
 from statefulset.kube import pod_status
 
 SETTLED: Final = 10_000

@@ -12,16 +12,17 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from statefulset.injector import vault
-from statefulset.injector.annotations import PodDenied, asks_for_injection, read_options
-from statefulset.injector.patch import InjectorSettings, patch, tag, warnings
+from statefulset.injector import merge, needs, pods, vault
+from statefulset.injector.annotations import PodDenied, asks_for_injection
+from statefulset.injector.patch import InjectorSettings, Operation, patch, tag
+from statefulset.injector.warnings import warnings
 
 API: Final = "admission.k8s.io/v1"
 SYSTEM: Final = frozenset({"kube-system", "kube-public", "kube-node-lease"})
 MAX_WARNING: Final = 256
 """Characters: the API server cuts single warnings here."""
-MAX_WARNINGS: Final = 12
-"""The API server drops all that goes beyond 4096 characters together."""
+MAX_WARNINGS: Final = 4096
+"""Characters: the API server drops all that goes beyond this together."""
 
 
 def review(body: Mapping[str, Any], injector: InjectorSettings, own_namespace: str) -> dict[str, Any]:
@@ -47,17 +48,49 @@ def _injected(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings
     given = metadata.get("annotations") or {}
     if not asks_for_injection(metadata.get("labels") or {}, given):
         return {}
-    translated, notes = vault.translate(given, namespace, _first_user(pod))
-    options = read_options(translated | dict(given), namespace)
-    operations = patch({**pod, "metadata": metadata}, options, injector)
-    if translated and vault.stands_aside(given):
-        operations += tag({**pod, "metadata": metadata}, "annotations", vault.STATUS, "injected")
-    notes += warnings(pod, options)
+    pod = {**pod, "metadata": metadata}
+    try:
+        operations, notes = _changes(pod, given, namespace, injector)
+    except PodDenied as denied:
+        if not vault.is_loose(given):
+            raise
+        # Under 0.1.0 such a pod runs, since Vault's annotations are not read.
+        ours = {key: text for key, text in given.items() if not key.startswith(vault.VAULT)}
+        operations, notes = _changes(pod, ours, namespace, injector)
+        notes.insert(0, f"Vault's annotations are ignored, and its files not written: {denied}")
     out: dict[str, Any] = {}
     if operations:
         out = {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
     if notes:
-        out["warnings"] = [text[:MAX_WARNING] for text in notes[:MAX_WARNINGS]]
+        out["warnings"] = _fitted(notes)
+    return out
+
+
+def _changes(
+    pod: pods.Pod, given: Mapping[str, str], namespace: str, injector: InjectorSettings
+) -> tuple[list[Operation], list[str]]:
+    """The patch and the warnings, those about missing files first. Raises PodDenied."""
+    theirs, of_vault = vault.translate(given, namespace, _first_user(pod), injector.vault_json)
+    options, of_merge = merge.merged(pod, given, theirs, namespace)
+    try:
+        options, of_needs = needs.complete(options, namespace)
+    except PodDenied:
+        if pods.sidecar(pod) is None:
+            raise
+        of_needs = []  # the container that is there has settings of its own
+    operations = patch(pod, options, injector)
+    if theirs and vault.stands_aside(given):
+        operations += tag(pod, "annotations", vault.STATUS, "injected")
+    return operations, [*of_merge, *of_needs, *warnings(pod, options), *of_vault]
+
+
+def _fitted(notes: list[str]) -> list[str]:
+    """As the API server passes them on. It drops a warning with a control character in it."""
+    out: list[str] = []
+    for text in notes:
+        if sum(map(len, out)) > MAX_WARNINGS - 2 * MAX_WARNING:
+            return [*out, f"and {len(notes) - len(out)} more warnings, which are shown when these are resolved"]
+        out.append("".join(char if char.isprintable() else " " for char in text[:MAX_WARNING]))
     return out
 
 

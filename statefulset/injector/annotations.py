@@ -7,6 +7,7 @@ starts without its secrets, or with others than it was meant to have, is found o
 from __future__ import annotations
 
 import difflib
+import functools
 import math
 import re
 from collections.abc import Callable, Mapping
@@ -14,7 +15,8 @@ from dataclasses import dataclass, field, fields
 from fractions import Fraction
 from typing import Final
 
-from sidecar.settings import env_rules
+from sidecar.settings import env_rules, render_rules
+from sidecar.settings.render_rules import RenderRule
 
 PREFIX: Final = "raftsafe.io/"
 INJECT: Final = PREFIX + "inject"
@@ -23,6 +25,7 @@ MODES: Final = ("native", "init", "classic")
 DEFAULT_PATH: Final = "/run/secrets/raftsafe"
 DEFAULT_SIZE: Final = "16Mi"
 """Room for two generations of some hundred ordinary secrets; kubelet makes the tmpfs that large and no larger."""
+DEFAULT_REQUESTS: Final[Mapping[str, str]] = {"cpu": "5m", "memory": "32Mi"}
 MIN_SIZE: Final = 64 << 10
 """And the step of sizes: the largest page of a kernel. It rounds a volume up to whole pages, and the kubelet evicts a
 pod whose volume holds more than was asked for."""
@@ -47,10 +50,11 @@ class PodDenied(Exception):
     """The pod is denied with this one line, which names what is wrong in it and what would be right."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Options:
     """One pod's wishes. `environment` holds SAFE_* variables, to be checked by the sidecar's own settings; sizes are
-    Kubernetes quantities; `containers` empty: all of them; `user` None: the pod's, or the image's own."""
+    Kubernetes quantities; `containers` empty: all of them; `user` None: the pod's, or the image's own.
+    `plain_path`: a second place for the files, in `plain_containers`, without Vault's in the place of others."""
 
     mode: str = "native"
     path: str = DEFAULT_PATH
@@ -60,6 +64,38 @@ class Options:
     requests: Mapping[str, str] = field(default_factory=dict)
     limits: Mapping[str, str] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
+    plain_path: str = ""
+    plain_containers: tuple[str, ...] = ()
+
+    @property
+    def receivers(self) -> tuple[str, ...]:
+        """The containers that have the files at either path; empty: all of them."""
+        return self.plain_containers if self.plain_path else self.containers
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """Empty: all that are granted."""
+        return tuple(filter(None, self.environment.get("SAFE_SECRETS", "").split(",")))
+
+    @property
+    def optional_files(self) -> list[str]:
+        return self.environment.get("SAFE_OPTIONAL_FILES", "").split(",")
+
+    @functools.cached_property
+    def rules(self) -> tuple[RenderRule, ...]:
+        """Raises PodDenied."""
+        try:
+            return render_rules.parse(self.environment.get("SAFE_RENDER", ""))
+        except ValueError as error:
+            raise PodDenied(f"annotation {PREFIX}render: {error}") from None
+
+    @property
+    def file_mode(self) -> int:
+        """Raises PodDenied."""
+        try:
+            return render_rules.file_mode(self.environment.get("SAFE_FILE_MODE") or "0444")
+        except ValueError as error:
+            raise PodDenied(f"annotation {PREFIX}file-mode: {error}") from None
 
 
 def _amount(text: str) -> Fraction:
@@ -181,9 +217,12 @@ def read_options(annotations: Mapping[str, str], namespace: str) -> Options:
             except ValueError as error:
                 raise PodDenied(f"annotation {PREFIX}{name} must be {error}") from None
     environment = {variable: given[name] for name, variable in VARIABLES.items() if given.get(name, "").strip()}
+    for name in (name for name, variable in VARIABLES.items() if "\0" in environment.get(variable, "")):
+        raise PodDenied(f"annotation {PREFIX}{name} has a NUL character, which no variable of a container can hold")
     if "SAFE_SECRETS" in environment:
         named = ",".join((environment["SAFE_SECRETS"], *_variables(environment.get("SAFE_ENV", ""))))
-        environment["SAFE_SECRETS"] = _qualified(named, namespace)
+        words = [word for part in named.split(",") if (word := part.strip())]
+        environment["SAFE_SECRETS"] = ",".join(qualified(word, namespace) for word in words)
     resources = checked.pop("resources", {})
     assert isinstance(resources, dict)
     for kind in ("requests", "limits"):
@@ -200,7 +239,6 @@ def _variables(text: str) -> list[str]:
         raise PodDenied(f"annotation {PREFIX}env: {error}") from None
 
 
-def _qualified(text: str, namespace: str) -> str:
+def qualified(name: str, namespace: str) -> str:
     """A name without a namespace is of the pod's own."""
-    words = [word for part in text.split(",") if (word := part.strip())]
-    return ",".join(word if "/" in word else f"{namespace}/{word}" for word in words)
+    return name if "/" in name else f"{namespace}/{name}"

@@ -5,23 +5,31 @@ value is in the pod's spec, which API server, kubelet and container runtime keep
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Any
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from sidecar.settings import env_rules
 from sidecar.settings.render_rules import RenderRule
+from statefulset.injector import expansion, pods
 from statefulset.injector.annotations import PREFIX, Options, PodDenied
+from statefulset.injector.pods import Container, Pod
 
-Container = Mapping[str, Any]
+_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
+"""What a field may become. `$(date)` is meant for a shell."""
+_OF_A_SERVICE: Final = re.compile(r".+_SERVICE_(HOST|PORT(_.+)?)|.+_PORT_[0-9]+_(TCP|UDP|SCTP)(_.+)?")
+"""Variables that the kubelet adds itself."""
 
 
-def check(options: Options, targets: Collection[Container], injected: bool) -> None:
-    """`targets`: the containers that get the files; `injected`: the pod has our container already. Raises PodDenied."""
-    rules = _rules(options)
+def check(pod: Pod, options: Options) -> None:
+    """Raises PodDenied."""
+    rules, targets, injected = _rules(options), pods.targets(pod, options.containers), pods.sidecar(pod) is not None
     if missing := sorted(rules.keys() - {env_rules.ALL} - {each["name"] for each in targets}):
         raise PodDenied(f"annotation {PREFIX}env: this pod has no container {', '.join(missing)} that gets its files")
     for container in targets:
         rule = _rule(rules, container)
+        if rule is not None and not injected:
+            _check_readable(pod, options, container)
         # What came later is of another webhook, or of `kubectl debug --copy-to`: "every container" did not mean that.
         if rule is None or container.get("command") or (injected and container["name"] not in rules):
             continue
@@ -38,19 +46,48 @@ def check(options: Options, targets: Collection[Container], injected: bool) -> N
         raise PodDenied(text)
 
 
+def _check_readable(pod: Pod, options: Options, container: Container) -> None:
+    user, ours = pods.user(pod, container), pods.sidecar_user(pod, options)
+    if user not in (None, 0, ours) and not options.file_mode & 0o044:
+        raise PodDenied(
+            f"annotation {PREFIX}env: container {container['name']} runs as user {user} and cannot read its variables: "
+            f"{PREFIX}file-mode lets only user {ours} read; use mode 0440 with an fsGroup, or set {PREFIX}user"
+        )
+
+
+def warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """References that the kubelet resolves before a container has its secrets, and so leaves as they are."""
+    rules = _rules(options)
+    for container in pods.targets(pod, options.containers):
+        if _rule(rules, container) is None or not container.get("command"):
+            continue
+        env = container.get("env") or ()
+        texts = [*container["command"], *(container.get("args") or ()), *(each.get("value") or "" for each in env)]
+        for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+            texts += ((container.get(probe) or {}).get("exec") or {}).get("command") or ()
+        names = {name for text in texts for name in expansion.references(text)} - {each["name"] for each in env}
+        if found := sorted(name for name in names if _NAME.fullmatch(name) and not _OF_A_SERVICE.fullmatch(name)):
+            yield (
+                f"{PREFIX}env: {', '.join(f'$({name})' for name in found)} in container {container['name']} gets no "
+                "value from a secret: the kubelet expands it before the container starts; let a shell expand $NAME"
+            )
+
+
 def command(container: Container, options: Options, place: str) -> list[str]:
     """What the container is to start, [] to leave it as it is. `place`: where it has the files, "" for nowhere. Call
     check() first. Raises PodDenied."""
     rule = _rule(_rules(options), container)
     given: list[str] = list(container.get("command") or ())
-    if rule is None or not given or given[0] == f"{place}/{env_rules.PROGRAM}":
+    # The container's own words stay as they are: the kubelet expands them as it would without us.
+    programs = [f"{each}/{env_rules.PROGRAM}" for each in (expansion.literal(place), place)]
+    if rule is None or not given or given[0] in programs:
         return []
     if not place:
         raise PodDenied(
             f"annotation {PREFIX}env: container {container['name']} mounts only a part of the volume with the files; "
             "leave that mount out, or mount `subPath: files` too"
         )
-    return [f"{place}/{env_rules.PROGRAM}", f"{place}/{rule.path}", *given]
+    return [programs[0], f"{expansion.literal(place)}/{rule.path}", *given]
 
 
 def _rules(options: Options) -> dict[str, RenderRule]:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from sidecar.settings.render_rules import MAX_RULES, is_path
 from sidecar.wire import names
+from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, PodDenied
 
 VAULT: Final = "vault.hashicorp.com/"
@@ -45,10 +46,10 @@ SECRET: Final = "agent-inject-secret-"  # noqa: S105 - how annotations begin
 
 
 def translate(
-    annotations: Mapping[str, str], namespace: str, first_user: int | None = None
+    annotations: Mapping[str, str], namespace: str, first_user: int | None = None, always_json: bool = False
 ) -> tuple[dict[str, str], list[str]]:
     """Our annotations for Vault's, and a warning for each that has no counterpart. An empty one is as good as none.
-    `first_user`: of the pod's first container.
+    `first_user`: of the pod's first container; `always_json`: the installation wants JSON in every file.
 
     Raises PodDenied for a path that cannot be one of our names."""
     theirs = {
@@ -60,25 +61,43 @@ def translate(
         return {}, []
     ours = {PREFIX + "path": DEFAULT_PATH}
     ours |= {PREFIX + name: theirs[key] for key, name in SAME.items() if key in theirs}
-    if theirs.get("agent-pre-populate-only") in TRUE:
+    warnings: list[str] = []
+    if annotations.get(VAULT + "agent-pre-populate-only") == "true" and not is_loose(annotations):
         ours[PREFIX + "mode"] = "init"
+    elif theirs.get("agent-pre-populate-only") in TRUE and PREFIX + "mode" not in annotations:
+        warnings.append(
+            f'{VAULT}agent-pre-populate-only counts only if it and agent-inject are spelled "true": the sidecar keeps '
+            f"running and rotates the files; {PREFIX}mode: init fetches them once"
+        )
     if theirs.get("agent-run-as-same-user") in TRUE and first_user:
         ours[PREFIX + "user"] = str(first_user)
     resources = [f"{name}={theirs[key]}" for key, name in RESOURCES.items() if key in theirs]
     if resources:
         ours[PREFIX + "resources"] = ",".join(resources)
-    rules, read = _rules(theirs, namespace)
+    rules, read = _rules(theirs, namespace, always_json, warnings)
     if rules:
         ours[PREFIX + "secrets"] = ",".join(dict.fromkeys(name for rule in rules for name in rule["secrets"]))
         ours[PREFIX + "render"] = json.dumps(rules)
-    warnings = [_warning(key) for key in sorted(theirs.keys() - SILENT - SAME.keys() - RESOURCES.keys() - read)]
-    if theirs["agent-inject"] != "true":  # 0.1.0 reads no other spelling, and has the files elsewhere
-        warnings.append(f"{VAULT}agent-inject is {theirs['agent-inject']!r}: the files are in {ours[PREFIX + 'path']}")
+    if always_json and theirs.get(DEFAULT_TEMPLATE, "json").lower() != "json":
+        warnings.append(f"{VAULT}{DEFAULT_TEMPLATE} is ignored: this installation writes JSON (SAFE_VAULT_JSON)")
     if DEFAULT_TEMPLATE not in theirs and any(rule["format"] == "template" for rule in rules):
         warnings.append(
             f"files hold lines `key: value`, as with Vault; {VAULT}{DEFAULT_TEMPLATE}: json makes them JSON"
         )
+    warnings += map(_warning, sorted(theirs.keys() - SILENT - SAME.keys() - RESOURCES.keys() - read))
     return ours, warnings
+
+
+def is_loose(annotations: Mapping[str, str]) -> bool:
+    """Whether agent-inject is true in a spelling that 0.1.0 ignores: the application may not know of Vault's files."""
+    text = annotations.get(VAULT + "agent-inject", "")
+    return text != "true" and text.strip() in TRUE
+
+
+def may_fetch_once(annotations: Mapping[str, str]) -> bool:
+    """Whether some release gives the pod no sidecar that stays, because of Vault's annotations."""
+    flags = (annotations.get(VAULT + name, "").strip() for name in ("agent-inject", "agent-pre-populate-only"))
+    return all(each in TRUE for each in flags)
 
 
 def stands_aside(annotations: Mapping[str, str]) -> bool:
@@ -87,18 +106,23 @@ def stands_aside(annotations: Mapping[str, str]) -> bool:
     return not {PREFIX + "path", PREFIX + "containers"} & annotations.keys()
 
 
-def _rules(theirs: Mapping[str, str], namespace: str) -> tuple[list[dict[str, Any]], set[str]]:
-    """A rendered file for each secret, and the annotations that were used for it."""
+def _rules(
+    theirs: Mapping[str, str], namespace: str, always_json: bool, warnings: list[str]
+) -> tuple[list[dict[str, Any]], set[str]]:
+    """A rendered file for each secret, and the annotations that were used for it. Of two for one file the last in the
+    order of the annotations' names counts."""
     files: dict[str, dict[str, Any]] = {}
     lower: dict[str, dict[str, Any]] = {}
     used: set[str] = set()
     for key in sorted(each for each in theirs if each.startswith(SECRET)):
         word = key.removeprefix(SECRET)
-        path, rule = _path(theirs, word), _rule(theirs, word, _secret(theirs[key], namespace, VAULT + key))
+        path = _path(theirs, word)
+        secret = _secret(theirs[key], namespace, VAULT + key)
+        rule = _rule(theirs, word, secret, always_json or _wants_json(theirs, word, path))
         if files.get(path, rule)["secrets"] != rule["secrets"]:
-            raise PodDenied(
-                f"annotation {VAULT}{key}: its file {path[:100]} would also hold {files[path]['secrets'][0]}; give one "
-                f"of them another name in {VAULT}agent-inject-file-{word}"
+            warnings.append(
+                f"Vault's file {path} holds {secret}, not {files[path]['secrets'][0]}; give one of them another name "
+                f"in {VAULT}agent-inject-file-*"
             )
         files[path] = rule
         used |= {key, f"agent-inject-file-{word}", f"preserve-secret-case-{word}"}
@@ -108,16 +132,22 @@ def _rules(theirs: Mapping[str, str], namespace: str) -> tuple[list[dict[str, An
             lower[path.lower()] = rule
     # Vault writes the name of an annotation in lower case. Programs written for 0.1.0 read it as it is spelled.
     for path, rule in lower.items():
-        if len(files) < MAX_RULES:
-            files.setdefault(path, rule)
+        if len(files) < MAX_RULES and not any(pods.overlap(path, other) for other in files):
+            files[path] = rule
     return [{"path": path, **rule} for path, rule in files.items()], used
 
 
-def _rule(theirs: Mapping[str, str], word: str, secret: str) -> dict[str, Any]:
-    """What its file holds, and its mode. A template of Vault's is not translated: then it is JSON, which has all."""
+def _wants_json(theirs: Mapping[str, str], word: str, path: str) -> bool:
+    """A template of Vault's is not translated: then it is JSON, which has all."""
+    if {f"agent-inject-template-{word}", f"agent-inject-template-file-{word}"} & theirs.keys():
+        return True
+    return theirs.get(DEFAULT_TEMPLATE, "json" if path.lower().endswith(".json") else "map").lower() == "json"
+
+
+def _rule(theirs: Mapping[str, str], word: str, secret: str, as_json: bool) -> dict[str, Any]:
+    """What its file holds, and its mode."""
     rule: dict[str, Any] = {"format": "json", "secrets": [secret]}
-    templates = {f"agent-inject-template-{word}", f"agent-inject-template-file-{word}"}
-    if not templates & theirs.keys() and theirs.get(DEFAULT_TEMPLATE, "map").lower() != "json":
+    if not as_json:
         rule |= {"format": "template", "template": LINES.format(secret)}
     mode = theirs.get(f"agent-inject-perms-{word}", "")
     if re.fullmatch(r"[0-7]{3,4}", mode):  # as near as a file of ours comes to it: it is never executable

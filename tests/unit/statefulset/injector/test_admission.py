@@ -104,7 +104,8 @@ def test_a_pod_that_does_not_ask_the_clusters_dns_is_warned(spec, remedy):
     ("notify", "spec", "word"),
     [
         ("signal HUP nginx", {}, "shareProcessNamespace"),
-        ("signal HUP /run/app.pid", {}, "shareProcessNamespace"),
+        ("signal HUP /run/app.pid", {"shareProcessNamespace": True}, "pid file /run/app.pid is in no writable volume"),
+        ("signal HUP nginx", {"hostPID": True}, ""),
         ("signal HUP nginx", {"shareProcessNamespace": True, "containers": [user(1000)]}, "raftsafe.io/user"),
         ("signal HUP nginx", {"shareProcessNamespace": True, "containers": [user(1000), user(65532)]}, ""),
         ("signal HUP nginx", {"shareProcessNamespace": True, "securityContext": {"runAsUser": 1000}}, ""),
@@ -122,6 +123,7 @@ def test_warnings_stay_within_what_the_api_server_passes_on():
     many = {f"vault.hashicorp.com/agent-inject-command-{n:03}{'x' * 300}": "true" for n in range(40)}
     warnings = ask(pod({"vault.hashicorp.com/agent-inject": "true", **many}))["warnings"]
     assert max(map(len, warnings)) <= 256 and sum(map(len, warnings)) <= 4096
+    assert warnings[-1].startswith(f"and {40 - len(warnings) + 1} more warnings")
 
 
 VAULT = "vault.hashicorp.com/agent-inject"

@@ -40,10 +40,11 @@ def test_a_path_that_is_no_name_here_is_named():
         translate({V + "agent-inject": "true", V + "agent-inject-secret-db": "database/creds/a/b/c"}, "shop")
 
 
-def test_two_secrets_for_one_file_are_refused():
+def test_of_two_secrets_for_one_file_the_last_counts():
     given = {"agent-inject": "true", "agent-inject-secret-a": "secret/shop/first", "agent-inject-file-a": "b"}
-    with pytest.raises(PodDenied, match=r"agent-inject-secret-b: its file b would also hold shop/first; give one"):
-        translate({V + key: text for key, text in {**given, "agent-inject-secret-b": "secret/db"}.items()}, "shop")
+    ours, said = translate({V + key: text for key, text in {**given, "agent-inject-secret-b": "db"}.items()}, "shop")
+    assert ours["raftsafe.io/secrets"] == "shop/db"
+    assert said[0].startswith("Vault's file b holds shop/db, not shop/first; give one")
     ours, _ = translate({V + key: text for key, text in {**given, "agent-inject-secret-b": "shop/first"}.items()}, "")
     assert ours["raftsafe.io/secrets"] == "shop/first", "the same secret twice is no conflict"
 
@@ -89,13 +90,12 @@ def rules(**annotations):
     return {rule.path: rule for rule in render_rules.parse(ours["raftsafe.io/render"])}
 
 
-@pytest.mark.parametrize("word", ["true", "True", "TRUE", "t", "1"])
-def test_truth_as_go_reads_it(word):
-    ours, warnings = translate(given(agent_inject=word, agent_pre_populate_only=word), "shop")
-    assert any("files are in /vault/secrets" in each for each in warnings) is (word != "true"), (
-        "they were not, in 0.1.0"
-    )
-    assert ours["raftsafe.io/mode"] == "init"
+@pytest.mark.parametrize("word", ["true", "True", "TRUE", "t", "1", "true "])
+@pytest.mark.parametrize("name", ["agent_inject", "agent_pre_populate_only"])
+def test_only_the_exact_spelling_ends_rotation(name, word):
+    ours, warnings = translate(given(**{"agent_pre_populate_only": "true", name: word}), "shop")
+    assert ours.get("raftsafe.io/mode") == ("init" if word == "true" else None)
+    assert any("keeps running and rotates" in each for each in warnings) is (word != "true")
     assert "raftsafe.io/mode" not in translate(given(agent_pre_populate_only="False"), "shop")[0]
     assert translate(given(agent_inject="0"), "shop") == ({}, [])
 
@@ -113,6 +113,19 @@ def test_without_a_template_a_file_holds_a_line_for_each_field():
 def test_json_where_it_is_asked_for_or_a_template_cannot_be_translated():
     assert rules(agent_inject_default_template="json")["db"].format == "json"
     assert rules(agent_inject_template_db="{{ with secret }}")["db"].format == "json"
+
+
+def test_json_for_a_file_of_that_name_or_for_the_whole_installation():
+    assert rules(agent_inject_file_db="conf/db.json")["conf/db.json"].format == "json"
+    assert rules(agent_inject_file_db="db.json", agent_inject_default_template="map")["db.json"].format == "template"
+    for more, warned in (({}, False), ({"agent_inject_default_template": "map"}, True)):
+        ours, warnings = translate(given(**more), "shop", always_json=True)
+        assert [each["format"] for each in json.loads(ours["raftsafe.io/render"])] == ["json"]
+        assert bool(warnings) is warned
+
+
+def test_no_copy_in_lower_case_where_another_file_needs_a_folder():
+    assert list(rules(agent_inject_secret_CONF="secret/api", agent_inject_file_db="conf/db")) == ["CONF", "conf/db"]
 
 
 def test_names_are_in_lower_case_and_stay_as_they_are_written():
