@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import yaml
 
-from statefulset.installation import NAMESPACE, PEER_PORT, STORE_LABEL, WEBHOOK, installed_name, pod_names
+from statefulset.installation import CONTROL, NAMESPACE, PEER_PORT, STORE_LABEL, WEBHOOK, installed_name, pod_names
 
 Document = dict[str, Any]
 
@@ -29,6 +29,8 @@ NODE_IMAGE: Final = "localhost/raftsafe/node"
 CONTROL_IMAGE: Final = "localhost/raftsafe/control"
 SIDECAR_IMAGE: Final = "localhost/raftsafe/sidecar"
 SIDECAR: Final = "SAFE_SIDECAR_IMAGE"
+PORTS: Final = range(1024, 65536)
+"""Where a process without capabilities may listen."""
 
 MAX_FILE: Final = 256 << 10
 """Bytes of one packaged file, so that a wrong path is not read to its end."""
@@ -64,7 +66,8 @@ class Options:
     `storage_class`: "" asks for a volume without a class, as volumes made by hand mostly are. `ephemeral`: no claims,
     data in an emptyDir, as the overlay `dev` has it. `monitor`: namespace/name of the service account of a Prometheus
     that scrapes the nodes. `backup`: when a job takes a backup, as cron has it; the newest `backup_keep` stay on a
-    volume of their own. `restart_workloads`: safe-control may restart those that ask for it.
+    volume of their own. `restart_workloads`: safe-control may restart those that ask for it. `vault_json`: the
+    files of Vault's annotations always hold JSON. `webhook_port`: where safe-control listens.
     """
 
     replicas: int = 3
@@ -81,6 +84,8 @@ class Options:
     backup_storage_class: str | None = None
     backup_storage_size: str | None = None
     restart_workloads: bool = False
+    vault_json: bool = False
+    webhook_port: int | None = None
 
     def __post_init__(self) -> None:
         if self.replicas not in REPLICAS:
@@ -99,6 +104,8 @@ class Options:
         ):
             if image is not None and (len(image) > MAX_IMAGE or not IMAGE.fullmatch(image)):
                 raise ManifestError(f"{option} must be an image name, for example registry.example/raftsafe/node:0.3.0")
+        if self.webhook_port is not None and self.webhook_port not in PORTS:
+            raise ManifestError(f"--webhook-port must be {PORTS[0]} to {PORTS[-1]}")
         _check_storage("--storage", self.storage_class, self.storage_size)
         _check_storage("--backup-storage", self.backup_storage_class, self.backup_storage_size)
         if self.monitor is not None and not ACCOUNT.fullmatch(self.monitor):
@@ -164,6 +171,9 @@ def install(documents: list[Document], options: Options) -> list[Document]:
             _nodes(document["spec"], options)
         elif document["kind"] == "Deployment":
             _control(document["spec"]["template"]["spec"], options)
+        elif (document["kind"], document["metadata"]["name"]) == ("NetworkPolicy", CONTROL) and options.webhook_port:
+            # The other ports stay open for the pods that still serve on them during the rollout.
+            document["spec"]["ingress"][0]["ports"].append({"port": options.webhook_port, "protocol": "TCP"})
     return documents
 
 
@@ -260,6 +270,12 @@ def _control(pod: Document, options: Options) -> None:
             container["image"] = options.control_image
     if options.sidecar_image is not None:
         _variable(pod, SIDECAR)["value"] = options.sidecar_image
+    if options.vault_json:
+        pod["containers"][0]["env"].append({"name": "SAFE_VAULT_JSON", "value": "true"})
+    if options.webhook_port is not None:
+        _variable(pod, "SAFE_WEBHOOK_PORT")["value"] = str(options.webhook_port)
+        (port,) = pod["containers"][0]["ports"]
+        port["containerPort"] = options.webhook_port
 
 
 def _nodes(spec: Document, options: Options) -> None:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from statefulset import manifests
-from statefulset.installation import NAMESPACE, STATEFULSET
+from statefulset.installation import CONTROL, NAMESPACE, STATEFULSET
 from statefulset.manifests import Document, Options
 
 _ELSEWHERE: Final = "release-namespace"
@@ -28,7 +28,9 @@ _BACKUP: Final = {
     "backup_storage_size": "88888888Ti",
 }
 _BACKUP_CLASS: Final = "backup-class-mark"
+_PORT: Final = 65431
 _MARKS: Final = {
+    str(_PORT): "int .Values.webhookPort",
     _ELSEWHERE: ".Release.Namespace",
     _MONITOR[0]: 'splitList "/" .Values.serviceMonitor | first',
     _MONITOR[1]: 'splitList "/" .Values.serviceMonitor | last',
@@ -59,6 +61,12 @@ _CHOICES: Final = (
     _Choice("kindIs \"string\" .Values.storageClass", {"storage_class": _CLASS}, {}),
     _Choice("eq (int .Values.replicas) 5", {"replicas": 5}, {}),
 )  # fmt: skip
+_OF_CONTROL: Final = (
+    _PLACE,
+    _Choice(".Values.webhookPort", {"webhook_port": _PORT}, {}),
+    _Choice(".Values.vaultJson", {"vault_json": True}, {}),
+)
+"""The choices for the objects of safe-control. Apart from the others, since each choice doubles the work."""
 _KEPT: Final = ("CustomResourceDefinition", "PersistentVolumeClaim")
 """Stay when the release goes: every SafeSecret would go with its definition, and the backups with their volume."""
 _OF_BACKUP: Final = (
@@ -90,7 +98,9 @@ def templates() -> dict[str, str]:
         return usual(options)[len(packaged) :]
 
     texts = {"raftsafe.yaml": _REFUSED}
-    for document, lines in zip(packaged, _merged(usual, _CHOICES, _IMAGES), strict=True):
+    merged = (_merged(usual, choices, _IMAGES) for choices in (_CHOICES, _OF_CONTROL))
+    for document, of_nodes, of_control in zip(packaged, *merged, strict=True):
+        lines = of_control if document["metadata"]["name"] == CONTROL else of_nodes
         if document["kind"] == "CustomResourceDefinition":
             texts["definition.yaml"] = _shared(document, _with_expressions(lines))
         elif document["kind"] != "Namespace":
@@ -158,6 +168,7 @@ def _with_expressions(lines: list[str]) -> str:
     """Each mark replaced. A text that stands alone is quoted: a namespace may be called 1e3."""
     text = "".join(lines)
     for mark, expression in _MARKS.items():
-        text = text.replace(f" {mark}\n", f" {{{{ {expression} | quote }}}}\n")
+        if not mark.isdigit():
+            text = text.replace(f" {mark}\n", f" {{{{ {expression} | quote }}}}\n")
         text = text.replace(mark, f"{{{{ {expression} }}}}")
     return text

@@ -31,3 +31,10 @@ serviceMonitor: {monitor}
 # Lets safe-control restart workloads after a change, where pods ask for it (raftsafe.io/notify: restart). With that right
 # it could run any pod.
 restartWorkloads: {restart_workloads}
+
+# Every file that Vault's annotations ask for holds JSON, as in release 0.1.0. Otherwise only files named *.json do.
+vaultJson: {vault_json}
+
+# Port of the webhook in the pods of safe-control. null: 10250, which private GKE clusters need. On the host's network
+# the kubelet has that port: use 9443.
+webhookPort: {webhook_port}

@@ -52,6 +52,8 @@ def _values(options: Options) -> str:
         "ephemeral": options.ephemeral,
         "monitor": options.monitor or "",
         "restart_workloads": options.restart_workloads,
+        "vault_json": options.vault_json,
+        "webhook_port": options.webhook_port,
         "backup": options.backup or "",
         "backup_keep": options.backup_keep or 14,
         "backup_class": options.backup_storage_class,
@@ -78,6 +80,8 @@ def schema() -> dict[str, Any]:
             **volume,
             "ephemeral": {"type": "boolean"},
             "restartWorkloads": {"type": "boolean"},
+            "vaultJson": {"type": "boolean"},
+            "webhookPort": {"type": ["integer", "null"], "minimum": manifests.PORTS[0], "maximum": manifests.PORTS[-1]},
             "backup": _object({"schedule": _or_none(manifests.SCHEDULE), "keep": number, **volume}),
             "serviceMonitor": _or_none(manifests.ACCOUNT),
         }

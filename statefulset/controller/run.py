@@ -63,9 +63,8 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     certificate = Certificate(api, settings.namespace, [settings.service, f"{settings.service}.cluster.local"])
     renewing = asyncio.create_task(_renew(certificate))
-    webhook = WebhookServer(
-        InjectorSettings(image=settings.image, nodes=settings.nodes), settings.namespace, lambda: certificate.authority
-    )
+    injector = InjectorSettings(image=settings.image, nodes=settings.nodes, vault_json=settings.vault_json)
+    webhook = WebhookServer(injector, settings.namespace, lambda: certificate.authority)
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)
     connection = Connection((settings.server,), settings.ca_file, settings.token_file)

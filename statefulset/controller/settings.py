@@ -25,7 +25,8 @@ class SettingsError(Exception):
 @dataclass(frozen=True, slots=True)
 class Settings:
     """`server` and `nodes`: the store's admin and delivery addresses, as clients dial them; `each_server`: where one
-    node answers, {name} being its pod; `service`: the DNS name under which the API server calls the webhook."""
+    node answers, {name} being its pod; `service`: the DNS name under which the API server calls the webhook;
+    `vault_json`: the files of Vault's annotations always hold JSON."""
 
     name: str
     namespace: str
@@ -38,6 +39,7 @@ class Settings:
     service: str
     port: int = WEBHOOK_PORT
     account: Path = ACCOUNT
+    vault_json: bool = False
 
 
 def load(env: Mapping[str, str]) -> Settings:
@@ -48,6 +50,8 @@ def load(env: Mapping[str, str]) -> Settings:
     namespace, port = env["SAFE_NAMESPACE"], env.get("SAFE_WEBHOOK_PORT") or str(WEBHOOK_PORT)
     if not port.isascii() or not port.isdigit() or not 0 <= int(port) <= 65535:
         raise SettingsError("SAFE_WEBHOOK_PORT is not a port number")
+    if env.get("SAFE_VAULT_JSON", "") not in ("", "true", "false"):
+        raise SettingsError("SAFE_VAULT_JSON must be true or false")
     return Settings(
         name=env["SAFE_NAME"],
         namespace=namespace,
@@ -60,4 +64,5 @@ def load(env: Mapping[str, str]) -> Settings:
         service=env.get("SAFE_WEBHOOK_SERVICE") or service_host(CONTROL, namespace),
         port=int(port),
         account=Path(env.get("SAFE_ACCOUNT_DIR") or ACCOUNT),
+        vault_json=env.get("SAFE_VAULT_JSON") == "true",
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import logging
 import ssl
@@ -71,7 +72,15 @@ class WebhookServer:
         """On all addresses. Raises OSError."""
         await self._runner.setup()
         site = web.TCPSite(self._runner, None, port, ssl_context=context, backlog=128)
-        await site.start()
+        try:
+            await site.start()
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            raise OSError(
+                f"the webhook's port {port} is in use; on the host's network the kubelet has 10250: choose another "
+                "port with `safe install --webhook-port 9443`, or webhookPort of the chart"
+            ) from None
         self.port = self._runner.addresses[0][1]
 
     async def stop(self) -> None:

@@ -26,6 +26,13 @@ CHOICES: list[tuple[dict[str, Any], dict[str, Any]]] = [
     ({"namespace": "n2", "storage_class": "1e3"}, {"storageClass": "1e3"}),
     ({"namespace": "n2", "monitor": "on/y"}, {"serviceMonitor": "on/y"}),
     ({"monitor": "monitoring/prometheus-k8s"}, {"serviceMonitor": "monitoring/prometheus-k8s"}),
+    ({"vault_json": True}, {"vaultJson": True}),
+    ({"webhook_port": 9443}, {"webhookPort": 9443}),
+    (
+        {"namespace": "n2", "replicas": 5, "vault_json": True, "webhook_port": 8443},
+        {"replicas": 5, "vaultJson": True, "webhookPort": 8443},
+    ),
+    ({}, {"vaultJson": None, "webhookPort": None}),  # as with --reuse-values of a release that has neither
     ({"restart_workloads": True}, {"restartWorkloads": True}),
     ({"namespace": "n2", "restart_workloads": True}, {"restartWorkloads": True}),
     (
@@ -90,7 +97,13 @@ def test_it_gives_what_install_prints(template: Template, options: dict[str, Any
 
 @pytest.mark.parametrize(
     "options",
-    [{"replicas": 5, "image": "r.example/n:2"}, {"ephemeral": True}, {"backup": "@daily"}, {"restart_workloads": True}],
+    [
+        {"replicas": 5, "image": "r.example/n:2"},
+        {"ephemeral": True},
+        {"backup": "@daily"},
+        {"restart_workloads": True},
+        {"vault_json": True, "webhook_port": 9443},
+    ],
 )
 def test_options_of_the_command_are_the_values_of_its_chart(
     template: Template, tmp_path: Path, options: dict[str, Any]
@@ -103,6 +116,7 @@ def test_options_of_the_command_are_the_values_of_its_chart(
     ("values", "said"),
     [
         ({"replicas": 4}, "replicas"),
+        ({"webhookPort": 443}, "webhookPort"),
         ({"replica": 5}, "replica"),
         ({"images": {"nodes": "x"}}, "nodes"),
         ({"images": {"node": "a b"}}, "node"),

@@ -100,7 +100,7 @@ spec:
             - name: SAFE_TOKEN_FILE
               value: /run/raftsafe/store/token
             # API servers of private GKE clusters reach 443 and 10250 of pods alone. With hostNetwork, where the kubelet
-            # has 10250, take another one here and in `ports`.
+            # has 10250, take another one here and in `ports`, as `safe install --webhook-port` does.
             - name: SAFE_WEBHOOK_PORT
               value: "10250"
           ports:

@@ -81,6 +81,19 @@ PURPOSE: Final = {
     "that right it could run any pod.",
 )
 @click.option(
+    "--vault-json",
+    is_flag=True,
+    help="Write JSON into every file that Vault's annotations ask for, as release 0.1.0 does. Default: only into files "
+    "named *.json; others hold `field: value` lines, as with Vault.",
+)
+@click.option(
+    "--webhook-port",
+    type=int,
+    metavar="PORT",
+    help="Port of the webhook in the pods of safe-control. Default: 10250, which private GKE clusters need. On the "
+    "host's network the kubelet has that port: use 9443.",
+)
+@click.option(
     "--chart",
     metavar="FOLDER",
     help="Write a Helm chart there, with these options as its values. The namespace is that of its release.",
@@ -101,6 +114,8 @@ def install(
     backup_storage_class: str | None,
     backup_storage_size: str | None,
     restart_workloads: bool,
+    vault_json: bool,
+    webhook_port: int | None,
     chart: str | None,
     review: bool,
 ) -> None:
@@ -142,6 +157,8 @@ def install(
             backup_storage_class=backup_storage_class,
             backup_storage_size=backup_storage_size,
             restart_workloads=restart_workloads,
+            vault_json=vault_json,
+            webhook_port=webhook_port,
         )
     except manifests.ManifestError as error:
         raise usage(str(error), "see `safe install --help`") from None

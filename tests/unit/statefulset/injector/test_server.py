@@ -6,6 +6,7 @@ import asyncio
 import socket
 import ssl
 
+import pytest
 import trustme
 
 from statefulset.injector.server import WebhookServer
@@ -44,3 +45,10 @@ def test_the_api_server_is_the_first_to_close_an_idle_connection():
 
     assert not asyncio.run(closed_after(IDLE + 10))
     assert asyncio.run(closed_after(1000))
+
+
+async def test_a_port_that_is_in_use_names_the_option():
+    server = WebhookServer(INJECTOR, "raftsafe", lambda: True)
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(OSError, match="--webhook-port"):
+        await server.start(taken.getsockname()[1], ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+    await server.stop()

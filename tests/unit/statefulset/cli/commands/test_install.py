@@ -9,7 +9,7 @@ import yaml
 
 from statefulset import manifests
 from statefulset.cli.run import run
-from statefulset.controller import bundle
+from statefulset.controller import bundle, settings
 from statefulset.controller.reconcile import PLURAL
 
 
@@ -32,6 +32,16 @@ def test_it_says_that_applying_again_sets_the_number_of_nodes_again(replicas, ca
     assert all(line.startswith("# ") for line in head.splitlines()), "nothing that kubectl would read"
 
 
+def test_options_of_safe_control_reach_its_settings_its_port_and_its_policy(capsys):
+    assert run(["install", "--vault-json", "--webhook-port", "8443"]) == 0
+    documents = yaml.safe_load_all(capsys.readouterr().out)
+    found = {each["kind"]: each.get("spec") for each in documents if each["metadata"]["name"] == "safe-control"}
+    (container,) = found["Deployment"]["template"]["spec"]["containers"]
+    loaded = settings.load({each["name"]: each.get("value", "pod") for each in container["env"]})
+    assert loaded.vault_json and loaded.port == container["ports"][0]["containerPort"] == 8443
+    assert {"port": 8443, "protocol": "TCP"} in found["NetworkPolicy"]["ingress"][0]["ports"]
+
+
 def test_review_lists_objects_and_rights(capsys):
     assert run(["install", "--review"]) == 0
     text = capsys.readouterr().out
@@ -41,7 +51,9 @@ def test_review_lists_objects_and_rights(capsys):
     assert "raftsafe/safe-node everywhere create tokenreviews.authentication.k8s.io" in words
 
 
-@pytest.mark.parametrize("arguments", [["--replicas", "4"], ["--namespace", "kube-system"], ["--image", "a b"]])
+@pytest.mark.parametrize(
+    "arguments", [["--replicas", "4"], ["--namespace", "kube-system"], ["--image", "a b"], ["--webhook-port", "443"]]
+)
 def test_what_cannot_be_is_a_usage_error(arguments, capsys):
     assert run(["install", *arguments]) == 2
     out, err = capsys.readouterr()
