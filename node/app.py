@@ -68,7 +68,9 @@ class App:
         self.delivery = self._delivery_server()
         self.admin = AdminServer(self._admin_services())
         self._duties = LeaderDuties(self.raft, self.store, self.keyring, clock, settings.name)
-        self._canaries = CanaryDriver(self.raft, self.store, self.delivery.connected, clock, settings.name)
+        self._canaries = CanaryDriver(
+            self.raft, self.store, self.delivery.connected, clock, settings.name, self.delivery.departed
+        )
         self._delivering = False
         self._restored: asyncio.Future[None] | None = None
         self._level = 1

@@ -66,7 +66,7 @@ class Client:
         self._releaser = memory.Releaser(self._released)
         loop.set_exception_handler(self._crashed)
         for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, lambda: self._run(self._session.stop()))
+            loop.add_signal_handler(number, self._stop)
         self._begin()
         code = await self._exit
         self._cancel()
@@ -125,8 +125,8 @@ class Client:
     ) -> None:
         if swapped or update.changes:
             self._release_later()
-        now, report = time.monotonic(), self._writer.report()
-        self._run(self._session.written(now, wall_ms(), update, dropped, failed, hidden, unrendered, report))
+        now, report, usage = time.monotonic(), self._writer.report(), self._writer.usage(self._namespace)
+        self._run(self._session.written(now, wall_ms(), update, dropped, failed, hidden, unrendered, report, usage))
 
     def write_failed(self, update: FilesUpdate, code: str) -> None:
         self._run(self._session.write_failed(time.monotonic(), wall_ms(), update, code))
@@ -140,6 +140,12 @@ class Client:
         self._run(self._session.notified(time.monotonic(), wall_ms(), report))
 
     # -- events of the loop ------------------------------------------------------------------------------------------
+
+    def _stop(self) -> None:
+        """A canary has to know whether the application was failing when its pod ended."""
+        if (report := self._writer.last_report()) is not None:
+            self.notified(report)
+        self._run(self._session.stop())
 
     def _woken(self) -> None:
         self._run(self._session.woken(time.monotonic(), chance()))

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from sidecar.files import in_use
 from sidecar.files.generations import Generations
 from sidecar.files.inventory import FilesUpdate, SavedState
 from sidecar.files.tree import WriteError
@@ -64,7 +65,9 @@ class FileWriter:
 
     def __init__(self, owner: Owner, settings: Settings, chance: Callable[[], float]) -> None:
         self._owner = owner
-        self.files = Generations(settings.target, settings.file_mode, settings.file_group, _plain_view(settings))
+        self._settings = settings
+        pins = settings.mode == "run" and bool(in_use.pinned(settings))
+        self.files = Generations(settings.target, settings.file_mode, settings.file_group, _plain_view(settings), pins)
         self._renderer = Renderer(settings.render, self.files, settings.optional_files)
         self._rendering: asyncio.Task[None] | None = None
         self._notifier: Notifier | None = None
@@ -89,6 +92,13 @@ class FileWriter:
     def report(self) -> m.Report | None:
         """How the application fares with its files; None if nobody asks it or has to notify it."""
         return None if self._notifier is None else self._notifier.follow_up.report()
+
+    def last_report(self) -> m.Report | None:
+        """The same when the pod ends."""
+        return None if self._notifier is None else self._notifier.follow_up.last_report()
+
+    def usage(self, own_namespace: str) -> in_use.Usage:
+        return in_use.usage(self._settings, self.files.manifest, own_namespace)
 
     def write(self, update: FilesUpdate, own_namespace: str) -> None:
         """Now, or when its templates are rendered. One whose templates still are is given up for it. `own_namespace`:
@@ -125,6 +135,7 @@ class FileWriter:
         if not plan.whole and not app_started:  # it waits for the mark of a whole set
             update = replace(update, complete=False)
         notify = self._notifier is not None and self._notifier.follow_up.notifies(app_started)
+        notify = notify and (self.files.notification_pending or self._concerns_application(update, own_namespace, plan))
         write = self.files.remove if update.partial else self.files.apply
         try:
             swapped = write(update, own_namespace, plan.rendered, notify)
@@ -140,6 +151,15 @@ class FileWriter:
         hidden = self._renderer.hidden(own_namespace)
         unrendered = self._renderer.unrendered(plan)
         self._owner.written(update, "; ".join(plan.dropped.values()), swapped, failed, hidden, unrendered)
+
+    def _concerns_application(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> bool:
+        """A pod without `secrets` gets everything that is granted. If it has `env` or `render`, those say what its
+        application uses, and no other secret is worth a restart."""
+        settings = self._settings
+        if not in_use.restarts(settings) or settings.secrets or not in_use.required(settings):
+            return True
+        changed = self.files.differing(update.changes).keys() & in_use.named(settings, own_namespace)
+        return bool(changed) or not self.files.renders_the_same(plan.rendered)
 
     def _swapped(self, update: FilesUpdate) -> None:
         changed = [f"{name} v{each.version}" if each else f"{name} removed" for name, each in update.changes.items()]

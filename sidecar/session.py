@@ -10,10 +10,10 @@ files/schedule.py.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any, Final
 
 from sidecar.actions import Action, ChangeOver, Close, Dismiss, Exit, Greet, Log, Look, LookUp, ReadToken, Send, Wait
+from sidecar.files import in_use
 from sidecar.files.inventory import MAX_PENDING, FilesUpdate, Inventory, SavedState
 from sidecar.files.schedule import RETRY, WriteSchedule, unsaid
 from sidecar.link.heartbeat import Heartbeat
@@ -22,7 +22,9 @@ from sidecar.link.schedule import SPREAD, DialSchedule, Route
 from sidecar.link.staleness import Staleness
 from sidecar.link.token import READ_MIN, next_read
 from sidecar.log import Failures
+from sidecar.receipts import Receipts
 from sidecar.settings.environment import Settings
+from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
 from sidecar.wire import names, reasons
 from sidecar.wire.protocol import VERSIONS
@@ -58,9 +60,8 @@ class Session:
         self._node = ""
         self._token = ""
         self._token_at: float | None = None  # when to read it again
-        self._report: m.Report | None = None  # of the application; None: nobody notifies or asks it
-        self._hidden: Mapping[str, str] = {}
-        self._unrendered: frozenset[str] = frozenset()
+        self._receipts = Receipts(self._inventory, self._writes)
+        self._checked = False  # whether this process has tried to bring the files up to date
         self._refusal = ""  # why nothing is taken from the node that was reached last
         self._failures = Failures()
 
@@ -76,34 +77,17 @@ class Session:
         """The highest log index taken."""
         return self._inventory.index
 
-    @property
-    def _application(self) -> m.Report:
-        """How the application fares. One that nobody has to notify has its files as soon as they are there."""
-        found = self._report or m.Report(told=self._inventory.written_index)
-        return replace(found, unwell=found.unwell or (self._writes.render if self._writes.failure else ""))
-
     def status(self, now: float) -> dict[str, Any]:
         """For the status file: names, versions and codes, never values."""
-        live, application = self._phase == "live", self._application
+        live = self._phase == "live"
         return {
             "mode": self._settings.mode,
             "connected": live,
             "node": self._node if live else "",
             "stale": self._staleness.stale or not live,
             "too_stale": self._staleness.over_limit(now),
-            "complete": self._inventory.complete,
-            "index": self._inventory.written_index,
-            "secrets": dict(sorted(self._inventory.held.items())),
-            "store": self._inventory.store,
-            "former": sorted(self._inventory.former),
-            "missing": {name: self._inventory.why(name) for name in self._inventory.missing()},
+            **self._receipts.status(),
             "error": self._writes.error or self._refusal,
-            "render": "; ".join(filter(None, (self._writes.render, *self._hidden.values()))),
-            "notify": application.notify,
-            "notified": application.notified,
-            "notify_failed": application.notify_failed,
-            "told": application.told,
-            "unwell": application.unwell,
             "trouble": self._failures.last,
         }
 
@@ -190,30 +174,34 @@ class Session:
         hidden: Mapping[str, str] | None = None,
         unrendered: frozenset[str] = frozenset(),
         report: m.Report | None = None,
+        usage: in_use.Usage | None = None,
     ) -> list[Action]:
         """This update is in the files. Others may have been asked for meanwhile. `dropped`: the rendered files that
         are not there, and why; `failed`: those that could not be made, whether or not an older one stays; `hidden`:
         secrets whose place a rendered file has taken, and which; `unrendered`: those that `dropped` and `failed` are
-        made of. A pod does not have what it cannot read. `report`: as for notified(), None if nobody notifies it."""
+        made of. A pod does not have what it cannot read. `report`: as for notified(), None if nobody notifies it.
+        `usage`: what the application uses of them."""
         news = [Log(dropped)] if dropped not in ("", self._writes.dropped) else []
         if not update.partial and failed != self._writes.failure and (words := unsaid(failed, dropped)):
             news.append(Log(f"{words} ({reasons.RENDER_FAILED}); all other files go on"))
-        self._report = report
-        before, self._hidden = self._hidden, hidden or {}
-        news += [Log(why) for name, why in self._hidden.items() if name not in before]
-        self._unrendered = unrendered | (self._unrendered if update.partial else frozenset())
+        said, self._checked = self._receipts, True
+        news += [Log(why) for name, why in (hidden or {}).items() if name not in said.hidden]
+        said.report, said.hidden, said.usage = report, hidden or {}, usage or in_use.Usage()
+        said.unrendered = unrendered | (said.unrendered if update.partial else frozenset())
         following = self._writes.written(now, update, dropped, failed)
         return self._end(now, [*self._receipt(now, wall_ms), *news, *self._finished(update), *following])
 
     def write_failed(self, now: float, wall_ms: int, update: FilesUpdate, code: str) -> list[Action]:
         """This update is not in the files, and what was there before still is. What a node took away goes by itself."""
-        following = self._writes.failed(now, update, code)
+        following, self._checked = self._writes.failed(now, update, code), True
         return self._end(now, [*self._receipt(now, wall_ms), *following])
 
     def notified(self, now: float, wall_ms: int, report: m.Report) -> list[Action]:
-        """An attempt to notify the application, or to ask it, has ended."""
-        self._report = report
-        return self._end(now, self._receipt(now, wall_ms))
+        """An attempt to notify the application, or to ask it, has ended. No restart is asked for before the first
+        write, which shows whether a new pod could render its files."""
+        self._receipts.report = report
+        early = report.notify == RESTART_DUE and not self._checked
+        return self._end(now, [] if early else self._receipt(now, wall_ms))
 
     def token(self, now: float, token: str, remaining: float | None) -> list[Action]:
         """The token file, read again; "" if it could not be."""
@@ -341,6 +329,7 @@ class Session:
             want=self._settings.secrets,
             mode=self._settings.mode,
             store=self._inventory.store,
+            pinned=in_use.pinned(self._settings),
         )
 
     def _is_better(self, welcome: m.Welcome) -> bool:
@@ -399,16 +388,7 @@ class Session:
     def _receipt(self, now: float, wall_ms: int) -> list[Action]:
         if self._phase != "live" or self._inventory.awaited_store:
             return []  # nobody to tell, or one of another store: its versions are none of ours yet
-        staleness_ms = self._staleness.milliseconds(now)
-        report = replace(
-            self._application,
-            render=self._writes.render,
-            staleness_ms=staleness_ms,
-            unrendered=tuple(sorted(self._unrendered)),
-        )
-        versions = self._inventory.versions_of_store()
-        placed = {name: version for name, version in versions.items() if name not in self._hidden}
-        return [Send(m.Receipt(self._inventory.written_index, placed, self._writes.error, wall_ms, report))]
+        return [Send(self._receipts.receipt(wall_ms, self._staleness.milliseconds(now)))]
 
     # -- the ends of an init run, and the clock ----------------------------------------------------------------------
 

@@ -329,6 +329,21 @@ SCHEMAS: Final[Json] = {
                 "type": ["integer", "null"],
                 "description": "index of the last change that the application has heard of; null: it is too old to say",
             },
+            "pinned": {
+                "type": "array",
+                "items": {"type": "string"},
+                "description": "secrets that the application reads only when it starts; * for all",
+            },
+            "started": {
+                "type": ["object", "null"],
+                "additionalProperties": {"type": "integer"},
+                "description": "pinned secrets that have changed since: the version in use, 0 for none; null: unknown",
+            },
+            "missing": {
+                "type": ["array", "null"],
+                "items": {"type": "string"},
+                "description": "secrets that a new pod would wait for, if this one has pinned secrets",
+            },
         },
     },
     "Rollout": {
@@ -344,6 +359,11 @@ SCHEMAS: Final[Json] = {
             "total": {"type": "integer", "description": "pods that count"},
             "canary": ref("Canary"),
             "pods": {"type": "array", "items": ref("Standing")},
+            "init_pods": {
+                "type": "array",
+                "items": ref("Standing"),
+                "description": "pods of the last day in mode init: the latest of each service account and version",
+            },
         },
     },
     "Standing": {
@@ -370,6 +390,12 @@ SCHEMAS: Final[Json] = {
                 "description": "whether its application is well with that version; null: not known yet",
             },
             "unwell": {"type": "string", "description": "why it is not well"},
+            "pinned": {"type": "boolean", "description": "its application reads the secret only when it starts"},
+            "in_use": {
+                "type": ["integer", "null"],
+                "description": "if pinned, the version that its application started with; 0: none; null: not known",
+            },
+            "init": {"type": "boolean", "description": "it has only an init container"},
         },
     },
     "Problem": {

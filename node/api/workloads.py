@@ -25,7 +25,17 @@ SLICE: Final = 256
 """Pods looked at, or encoded, in one turn of the loop: a millisecond or two."""
 VERDICTS: Final = 1000
 """Secrets in one answer of explain."""
-REPORTED: Final = ("render", "notify", "notified", "notify_failed", "staleness_ms", "told", "unwell")
+REPORTED: Final = (
+    "render",
+    "notify",
+    "notified",
+    "notify_failed",
+    "staleness_ms",
+    "told",
+    "unwell",
+    "started",
+    "missing",
+)
 """What a Report has that is shown of a sidecar."""
 
 
@@ -82,8 +92,9 @@ async def rollout(api: AdminApi, request: web.Request) -> web.Response:
         "total": sum(1 for one in standings if one.counts),
         "canary": None if record.canary is None else record.canary.view(),
     }
-    pods = await array(standings, lambda one: one.view())
-    body = f'{json.dumps(head)[:-1]}, "pods": {pods}}}'
+    pods = await array([one for one in standings if not one.init], lambda one: one.view())
+    inits = await array([one for one in standings if one.init], lambda one: one.view())
+    body = f'{json.dumps(head)[:-1]}, "pods": {pods}, "init_pods": {inits}}}'
     return web.Response(text=body, content_type="application/json")
 
 
@@ -106,6 +117,7 @@ def receipt_view(receipt: Receipt) -> dict[str, Any]:
         "index": receipt.index,
         "placed": dict(receipt.placed),
         "want": sorted(receipt.want),
+        "pinned": sorted(receipt.pinned),
         "error": receipt.error,
         "connected": receipt.connected,
         "stale": receipt.stale,

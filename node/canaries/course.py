@@ -1,7 +1,7 @@
 """When the next pods get a version that is tried, and when all go back: the pure part.
 
 One pod that is not well is enough to go back. Silence is never taken for well: a wave waits for each pod in it and for
-each node, and for too long only once.
+each node, and for too long only once. A pod that is shut down, or cannot try the version, hands its turn on.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from node.canaries.departures import LOST, UNABLE, UNCONFIRMED, UNREACHABLE, Departure
 from node.canaries.report import Report, quarter
 from node.store.canary import MAX_PODS, OVER, WAVES, Canary
 from node.store.records import Record
@@ -21,6 +22,8 @@ takes minutes at most; and whoever waits for the value has to hear that it does 
 GONE: Final = 15.0
 """Seconds after which a pod that no node sees is gone. One that has lost its node is at another within some two, and
 within ten if that node hangs."""
+SUSPECTS: Final = 2
+"""Pods that may end with an unreachable application before the value is blamed, if no other pod has it."""
 
 
 class Admission(NamedTuple):
@@ -29,6 +32,7 @@ class Admission(NamedTuple):
     wave: int
     pod: str = ""
     bound: int = 0
+    untried: bool = False
 
 
 class WayBack(NamedTuple):
@@ -46,54 +50,106 @@ class Course:
         self._well, self._news_at = 0, 0.0  # the most pods that were well in this wave, and since when
         self._unseen: float | None = None  # since when nobody of the canary is seen
         self._tried = False  # whether the first pod may have had this very version
+        self._passed = False  # whether a wave has been healthy with it
+        self._gone: dict[str, Departure] = {}  # the latest of each pod; the node that saw it may be restarted
+        self._late: dict[str, float] = {}  # pods that are waited for, and since when
 
     def decide(self, record: Record, heard: Mapping[str, Report | None], now: float) -> Admission | WayBack | None:
         """`heard`: what each node says that is there, None for one that has said nothing."""
         canary = record.trying
         assert canary is not None
         if canary != self._canary:
-            self._canary, self._since, self._unseen = canary, now, None
-            self._well, self._news_at = 0, now
-            self._tried = any(index >= canary.index for _, index in canary.pods)
+            self._begin_wave(canary, now)
         reports = [report for report in heard.values() if report is not None and report.index == record.index]
-        self._tried |= any(report.inside for report in reports)
-        if (well := sum(report.inside - report.waiting for report in reports)) > self._well:
-            self._well, self._news_at = well, now
+        whole = len(reports) == len(heard)
+        self._note(reports, whole, now)
         if unwell := next((report.unwell for report in reports if report.unwell), ""):
             return WayBack(unwell)
-        if now - self._news_at >= PATIENCE:
-            return WayBack(_too_late(heard, reports))
-        if len(reports) < len(heard):
-            return None
-        if not any(report.inside for report in reports):
+        if whole and not any(report.inside for report in reports):
             return self._nobody(canary, reports, now)
+        if now - self._news_at >= PATIENCE and (not whole or self._late):
+            return WayBack(_too_late(heard, reports))
+        if not whole:
+            return None
         self._unseen = None
         if any(report.waiting for report in reports) or now - self._since < LEAST:
             return None
+        self._passed = True
         return _next(canary, reports)
 
+    def _begin_wave(self, canary: Canary, now: float) -> None:
+        if self._canary is None or self._canary.index != canary.index:
+            self._passed, self._gone = False, {}
+        self._canary, self._since, self._unseen = canary, now, None
+        self._well, self._news_at, self._late = 0, now, {}
+        self._tried = any(index >= canary.index for _, index in canary.pods)
+
+    def _note(self, reports: list[Report], whole: bool, now: float) -> None:
+        self._tried |= any(report.inside for report in reports)
+        for one in (one for report in reports for one in report.gone):
+            if one.at_ms >= self._gone.get(one.pod, one).at_ms:
+                self._gone[one.pod] = one
+        if (well := sum(report.inside - report.waiting for report in reports)) > self._well:
+            self._well, self._news_at = well, now
+        if whole:
+            # During a long deployment some new pod is always starting, and no more are healthy than before.
+            late = (report.late.partition(" ")[0] for report in reports if report.late)
+            self._late = {pod: self._late.get(pod, now) for pod in late}
+            self._news_at = max(self._news_at, min(self._late.values(), default=0.0))
+
     def _nobody(self, canary: Canary, reports: list[Report], now: float) -> Admission | WayBack | None:
-        """Nobody has it yet, or whoever had it is gone. The value may be why, so nobody else gets it."""
-        if canary.pods:
-            if self._unseen is None:
-                self._unseen = now
-            if now - self._unseen < GONE:
+        """Nobody has it yet, or whoever had it has dropped out."""
+        if self._unseen is None:
+            self._unseen = now
+        if canary.pods or canary.wave > 1:
+            hows = {one.how for one in self._gone.values() if canary.wave > 1 or one.pod == canary.first}
+            if hows != {UNABLE} and now - self._unseen < GONE:  # a sidecar also says goodbye to go to another node
                 return None
-            if canary.wave > 1:
-                return WayBack("all pods that tried it are gone")
-            if self._tried or len(canary.pods) >= MAX_PODS:
-                return WayBack(f"{canary.first}, which tried it, is gone")
-        elif not any(report.pods for report in reports):
-            return Admission(OVER)
-        chosen = min((report.next for report in reports if report.next), default=None)
-        return Admission(1, pod=chosen[2]) if chosen else None
+            if blame := self._blame(canary, vanished=LOST in hows or not hows):
+                return WayBack(blame)
+        return _successor(canary, reports) or self._no_successor(now - self._unseen)
+
+    def _blame(self, canary: Canary, vanished: bool) -> str:
+        """Why the value may be what has ended these pods, so that no other gets it; "" if nothing suggests that."""
+        if vanished and canary.wave > 1:
+            return "all pods that tried it are gone"
+        if vanished and self._tried:
+            return f"{canary.first}, which tried it, is gone"
+        suspects = [one.pod for one in self._gone.values() if one.how == UNREACHABLE]
+        if len(suspects) >= SUSPECTS:
+            return f"{suspects[-1]}, like a pod before it, stopped answering with it and ended"
+        return ""
+
+    def _no_successor(self, waited: float) -> Admission | WayBack | None:
+        """No pod can try it now. Those that were shut down may be replaced."""
+        if waited < PATIENCE and any(one.how != UNABLE for one in self._gone.values()):
+            return None
+        doubtful = [one.pod for one in self._gone.values() if one.how in (UNCONFIRMED, UNREACHABLE)]
+        if doubtful and not self._passed:
+            return WayBack(f"{doubtful[-1]}, which tried it, ended before it was healthy, and no pod has replaced it")
+        return Admission(OVER, untried=not self._passed)
+
+
+def _successor(canary: Canary, reports: list[Report]) -> Admission | None:
+    """One more pod, while none is in the canary: by its name where the log can take that, else by its number."""
+    pinned = {number for report in reports for number in report.pinned}
+    named = [report.next for report in reports if report.next and report.next[1] not in pinned]
+    if named and canary.wave == 1 and len(canary.pods) < MAX_PODS:
+        return Admission(1, pod=min(named)[2])
+    numbers = {number for report in reports for number in report.numbers if number >= canary.bound} - pinned
+    return Admission(2, bound=min(numbers) + 1) if numbers and canary.wave < WAVES else None
 
 
 def _next(canary: Canary, reports: list[Report]) -> Admission:
-    """All that have it are well."""
+    """All that have it are well. The second wave is filled up if pods have dropped out of it."""
     if all(report.inside == report.pods for report in reports):
         return Admission(OVER)
-    return Admission(2, bound=quarter(reports)) if canary.wave == 1 else Admission(WAVES)
+    bound = quarter(reports)
+    return (
+        Admission(2, bound=bound)
+        if canary.wave == 1 or (canary.wave == 2 and bound > canary.bound)
+        else Admission(WAVES)
+    )
 
 
 def _too_late(heard: Mapping[str, Report | None], reports: list[Report]) -> str:
@@ -101,4 +157,4 @@ def _too_late(heard: Mapping[str, Report | None], reports: list[Report]) -> str:
     if late:
         return f"{late} has not said within {PATIENCE / 60:g} minutes that it is well"
     silent = next((name for name, report in heard.items() if report not in reports), "")
-    return f"{silent} has not said how its pods are" if silent else "no pod could try it"
+    return f"{silent} has not said how its pods are"

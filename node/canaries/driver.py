@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final
 
 import msgpack
 
 from node.audit.audit_log import AuditLog
 from node.canaries.course import Admission, Course, WayBack
+from node.canaries.departures import departures
 from node.canaries.report import Report, parse, report
 from node.clock import Clock
+from node.delivery.receipts import Receipt
 from node.delivery.rollout import Standing
 from node.errors import Retry
 from node.raft.node import RaftNode
@@ -40,7 +42,8 @@ TIMEOUT: Final = 2.0
 
 
 class CanaryDriver:
-    """`run` ends with its task. `connected(record)`: where the pods of this node stand with a secret."""
+    """`run` ends with its task. `connected(record)`: where the pods of this node stand with a secret.
+    `departed()`: the receipts of those that have left it."""
 
     def __init__(
         self,
@@ -49,7 +52,9 @@ class CanaryDriver:
         connected: Callable[[Record], Awaitable[list[Standing]]],
         clock: Clock,
         name: str,
+        departed: Callable[[], Iterable[Receipt]] = tuple,
     ) -> None:
+        self._departed = departed
         self._raft, self._store, self._connected = raft, store, connected
         self._clock, self._name = clock, name
         self._audit = AuditLog(name, clock)
@@ -77,7 +82,10 @@ class CanaryDriver:
 
     async def _report(self, found: list[Record]) -> None:
         if self._clock.now() >= self._speaks_at and (found or self._said):
-            self._said = {record.name: report(record, await self._connected(record)) for record in found}
+            self._said = {
+                record.name: report(record, await self._connected(record), departures(record, self._departed()))
+                for record in found
+            }
             self._raft.announce(canaries=self._said)
 
     async def _lead(self, found: list[Record]) -> None:
@@ -124,6 +132,9 @@ class CanaryDriver:
         if isinstance(step, WayBack):
             log.warning("version %d of %s is undone: %s", record.version, record.name, step.why)
             self._write("undo", {**fields, "result": "ok", "reason": one_line(step.why)})
+        elif step.untried:
+            log.warning("version %d of %s goes to all pods untried: no pod could try it", record.version, record.name)
+            self._write("admit", {**fields, "result": "ok", "wave": step.wave, "pod": None, "untried": True})
         else:
             log.info("version %d of %s: wave %d %s", record.version, record.name, step.wave, step.pod)
             self._write("admit", {**fields, "result": "ok", "wave": step.wave, "pod": step.pod or None})

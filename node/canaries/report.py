@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
+from node.canaries.departures import FAILED, UNABLE, Departure
 from node.delivery.rollout import Standing
 from node.store.canary import NUMBERS, number
 from node.store.records import Record
@@ -20,10 +21,13 @@ MAX_TEXT: Final = 512
 
 
 class Report(NamedTuple):
-    """`index`: of the last change of the secret that this is about. `pods`: those that are to have the secret;
-    `numbers`: the lowest of theirs. `inside`: how many are in the canary; `waiting`: how many of these are not known to
-    be well, and `late` one of them. `unwell`: one that is not well, and why. `next`: who could try it alone, the lowest
-    first: (0 if it is well with what it has, number, namespace/name); None for nobody."""
+    """`index`: of the last change of the secret that this is about. `pods`: those that can try it; `numbers`: the
+    lowest of theirs. `inside`: how many are in the canary; `waiting`: how many of these are not known to be well, and
+    `late` the oldest of them. `unwell`: one that is not well, and why. `next`: who could try it alone, the lowest
+    first: (0 if it is well with what it has, number, namespace/name); None for nobody.
+
+    Nodes of 0.2.0 say no more than that. `pinned`: the lowest numbers of the pods that cannot try it, since another
+    sidecar of the same pod may be at another node. `gone`: the latest pods that have dropped out of the canary."""
 
     index: int  # type: ignore[assignment]  # nobody looks for a place in this tuple
     pods: int
@@ -33,17 +37,27 @@ class Report(NamedTuple):
     late: str
     unwell: str
     next: tuple[int, int, str] | None
+    pinned: tuple[int, ...] = ()
+    gone: tuple[Departure, ...] = ()
 
 
-def report(record: Record, standings: Collection[Standing]) -> Report:
-    """`standings`: of the pods that are connected here."""
+def report(record: Record, standings: Collection[Standing], departed: Iterable[Departure] = ()) -> Report:
+    """`standings`: of the pods that are connected here; `departed`: of those that were."""
     canary = record.trying
     assert canary is not None
-    pods = {f"{one.namespace}/{one.pod}": one for one in standings if one.counts}
+    every = {f"{one.namespace}/{one.pod}": one for one in standings}
+    pods = {pod: one for pod, one in every.items() if one.counts and not one.pinned}
+    chosen = dict(canary.pods)
+    gone = [*departed] + [
+        Departure(pod, max(one.at_ms, one.since_ms), UNABLE)
+        for pod, one in every.items()
+        if pod not in pods and (one.in_canary or pod in chosen)
+    ]
     numbers = {pod: number(record.name, canary, pod) for pod in pods}
     inside = {pod: one for pod, one in pods.items() if one.in_canary}
-    waiting = [pod for pod, one in inside.items() if one.well is None]
+    waiting = sorted((pod for pod, one in inside.items() if one.well is None), key=lambda pod: pods[pod].since_ms)
     unwell = [f"{pod}: {one.unwell}"[:MAX_TEXT] for pod, one in inside.items() if one.well is False]
+    unwell += [f"{one.pod}: {one.why}"[:MAX_TEXT] for one in gone if one.how == FAILED]
     free = [
         (int(bool(one.reason) or one.well is False), numbers[pod], pod)
         for pod, one in pods.items()
@@ -58,6 +72,8 @@ def report(record: Record, standings: Collection[Standing]) -> Report:
         late=_late(waiting[0], inside[waiting[0]]) if waiting else "",
         unwell=unwell[0] if unwell else "",
         next=min(free, default=None),
+        pinned=tuple(sorted(number(record.name, canary, pod) for pod, one in every.items() if one.pinned)[:COUNTED]),
+        gone=tuple(one._replace(why="") for one in sorted(gone, key=lambda one: -one.at_ms)[:COUNTED]),
     )
 
 
@@ -76,7 +92,12 @@ def parse(said: object) -> Report | None:
     if not all(isinstance(value, kind) for value, kind in zip(said, _KINDS, strict=False)):
         return None
     found = Report(*said[: len(_KINDS)])
-    return found._replace(numbers=tuple(found.numbers), next=found.next and (*found.next,))
+    found = found._replace(numbers=tuple(found.numbers), next=found.next and (*found.next,))
+    try:
+        pinned, gone = said[len(_KINDS) : len(Report._fields)] or ((), ())
+        return found._replace(pinned=tuple(pinned), gone=tuple(Departure(*one[:4]) for one in gone))
+    except (TypeError, ValueError):
+        return None
 
 
 def quarter(reports: Sequence[Report]) -> int:

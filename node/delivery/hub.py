@@ -109,9 +109,17 @@ class Hub:
         """Receipts of those that left within the last ten minutes."""
         return self._departed.all()
 
+    def inits(self) -> list[Receipt]:
+        """Receipts of pods that have only an init container, from the last day."""
+        return self._departed.inits()
+
     def concerned(self, record: Record) -> set[int]:
         """The numbers of those that a change of the secret may concern."""
         return self._by_grant.of(record.grants) | self._by_want.of((record.name,))
+
+    def of_pod(self, namespace: str, pod: str) -> list[int]:
+        """The numbers of its sidecars. It looks at all subscribers."""
+        return [one.id for one in self._subscribers.values() if one.pod == pod and one.namespace == namespace]
 
     def receipts_of(self, numbers: Iterable[int]) -> Iterator[Receipt]:
         """The receipts of those that are still subscribed."""

@@ -39,7 +39,7 @@ class Limits:
     """Bytes of HELLOs not verified yet, in all: one may have a megabyte, thousands at once may not."""
     effort: int = 512
     """Messages, or units of 4 KiB received, a sidecar may cost per heartbeat. It needs three; the largest receipt is
-    about 170."""
+    about 260."""
     retry_ms: int = 500
     """When to come back after "not now", on average; spread by half of it either way."""
     avoid_ms: int = 10_000

@@ -12,7 +12,7 @@ from collections.abc import Container
 
 from node.delivery.interfaces import Record
 from node.store.canary import let_in
-from sidecar.wire import reasons
+from sidecar.wire import pins, reasons
 
 
 def why_not(
@@ -37,10 +37,18 @@ def why_not(
     return ""
 
 
-def due(record: Record, namespace: str, pod: str) -> Record:
-    """The secret as this pod is to have it: while a new version is tried, only those in the canary get that."""
+def due(record: Record, namespace: str, pod: str, pinned: bool = False) -> Record:
+    """The secret as this pod is to have it: while a new version is tried, only those in the canary get that. A pod that
+    has the secret `pinned` is in no wave: it cannot try a version, and would keep one that is undone."""
     canary = record.trying
-    return record if canary is None or let_in(record.name, canary, f"{namespace}/{pod}") else record.former()
+    if canary is None or (not pinned and let_in(record.name, canary, f"{namespace}/{pod}")):
+        return record
+    return record.former()
+
+
+def is_pinned(mode: str, pinned: Container[str], name: str) -> bool:
+    """Whether the application reads this secret only when it starts, by what its sidecar's HELLO says."""
+    return mode == "init" or pins.covers(pinned, name)
 
 
 def granted(grants: Container[str], namespace: str, serviceaccount: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, TypeVar
 
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import VERSIONS
@@ -17,6 +17,11 @@ KEEP_MS: Final = 600_000
 """Ten minutes: longer than a rolling restart keeps any one pod away."""
 MAX_DEPARTED: Final = 20_000
 """Twice the sidecars one node serves; past it the oldest departed are forgotten first."""
+KEEP_INIT_MS: Final = 86_400_000
+"""A day. A pod with only an init container may run for long, and nothing tells a node when it ends."""
+MAX_INIT: Final = 2000
+
+Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +30,8 @@ class Receipt:
     `placed`: log index and versions in its files; `error`: a code, "" if all is well; `stale`: this may be out of
     date, because the sidecar is not connected to this node any more. `at_ms`: when it said so, by this node's clock, 0
     if only its HELLO did; `want`: the names it asks for, empty for all granted; `report`: None if it is too old to say;
-    `left`: it said goodbye, so nobody waits for it; `protocol`: the version it speaks with this node.
+    `left`: it said goodbye, so nobody waits for it; `protocol`: the version it speaks with this node; `pinned`:
+    the secrets that its application reads only when it starts (sidecar/wire/pins.py).
     """
 
     pod: str
@@ -45,6 +51,7 @@ class Receipt:
     stale: bool = False
     left: bool = False
     protocol: int = VERSIONS[-1]
+    pinned: frozenset[str] = frozenset()
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -57,30 +64,48 @@ class Receipt:
 class Departed:
     """Receipts of pods that are no longer connected here, oldest first."""
 
-    __slots__ = ("_receipts",)
+    __slots__ = ("_inits", "_receipts")
 
     def __init__(self) -> None:
         self._receipts: OrderedDict[tuple[str, str, str], Receipt] = OrderedDict()
+        # One for each service account and set of versions, so that a CronJob does not fill it.
+        self._inits: OrderedDict[tuple[str, str, frozenset[tuple[str, int]]], Receipt] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._receipts)
 
     def put(self, receipt: Receipt, wall_ms: int, left: bool = False) -> None:
-        self._receipts.pop(receipt.key, None)
-        self._receipts[receipt.key] = receipt.departed(wall_ms, left)
-        while len(self._receipts) > MAX_DEPARTED:
-            self._receipts.popitem(last=False)
+        gone = receipt.departed(wall_ms, left)
+        _add(self._receipts, gone.key, gone, MAX_DEPARTED)
+        if gone.mode == "init" and gone.pinned and gone.placed:
+            _add(self._inits, (gone.namespace, gone.serviceaccount, frozenset(gone.placed.items())), gone, MAX_INIT)
 
     def forget(self, namespace: str, serviceaccount: str, pod: str) -> None:
         """The pod is back."""
         self._receipts.pop((namespace, serviceaccount, pod), None)
 
     def expire(self, wall_ms: int) -> None:
-        while self._receipts:
-            key, receipt = next(iter(self._receipts.items()))
-            if 0 <= wall_ms - receipt.since_ms <= KEEP_MS:
-                return
-            del self._receipts[key]
+        _expire(self._receipts, wall_ms, KEEP_MS)
+        _expire(self._inits, wall_ms, KEEP_INIT_MS)
 
     def all(self) -> list[Receipt]:
         return list(self._receipts.values())
+
+    def inits(self) -> list[Receipt]:
+        """Of pods that have only an init container, from the last day."""
+        return list(self._inits.values())
+
+
+def _add(receipts: OrderedDict[Key, Receipt], key: Key, receipt: Receipt, most: int) -> None:
+    receipts.pop(key, None)
+    receipts[key] = receipt
+    while len(receipts) > most:
+        receipts.popitem(last=False)
+
+
+def _expire(receipts: OrderedDict[Key, Receipt], wall_ms: int, keep_ms: int) -> None:
+    while receipts:
+        key, receipt = next(iter(receipts.items()))
+        if 0 <= wall_ms - receipt.since_ms <= keep_ms:
+            return
+        del receipts[key]

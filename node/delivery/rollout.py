@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Final
 
 from node.clock import Clock
@@ -18,15 +18,20 @@ from node.delivery.hub import Hub
 from node.delivery.interfaces import Record
 from node.delivery.receipts import Receipt
 from node.store.canary import let_in
+from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
 from sidecar.wire import reasons
 from sidecar.wire.protocol import carries
+from sidecar.wire.report import is_absence
 
 FORGIVEN_MS: Final = 120_000
 """A sidecar that lost its node is back within seconds, or, if all refuse it, tries again within half a minute. One that
 is away for longer is shown and does not count."""
 SILENT_MS: Final = 10_000
 """A sidecar that is too old to say how its application is has no trouble if it has said nothing else for so long."""
+SHUTDOWN_MS: Final = 15_000
+"""A pod in a canary whose application was not there to be notified may be shutting down: its sidecar is the last of its
+containers to stop. It is unhealthy only if it is still connected after this time."""
 SLICE: Final = 512
 """Receipts looked at in one turn of the loop: thousands of streams are served meanwhile."""
 
@@ -40,7 +45,9 @@ class Standing:
     """One pod. `version`: of this secret in its files, None for none; `reason`: a code, "" if it is done; `detail`: in
     words, also of what does not hold it up; `counts`: whether it has to be done for the roll-out to be complete.
     `in_canary`: it has, or is to have, a version that is only being tried. `well`: whether the application is well with
-    the version that this pod is to have, None while that is not known; `unwell`: why not."""
+    the version that this pod is to have, None while that is not known; `unwell`: why not. `pinned`: the application
+    reads this secret only when it starts; `in_use`: then the version that it started with, 0 for none, None if that is
+    not known. `init`: the pod has only an init container."""
 
     pod: str
     namespace: str
@@ -56,6 +63,9 @@ class Standing:
     in_canary: bool = False
     well: bool | None = None
     unwell: str = ""
+    pinned: bool = False
+    in_use: int | None = None
+    init: bool = False
 
     def view(self) -> dict[str, object]:
         return asdict(self)
@@ -74,12 +84,21 @@ async def standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], 
         found.setdefault(key, standing)
     for standing in found.values():
         yield standing
+    for receipt in hub.inits():
+        if record.name in receipt.placed:
+            yield stand(record, receipt, clock.wall_ms(), False, hub.index)
 
 
 async def connected(hub: Hub, record: Record, clock: Clock, stale: Callable[[], bool]) -> list[Standing]:
-    """The pods that are connected to this node; at a cost that goes by these, and not by all that there are."""
+    """The pods that are connected to this node; at a cost that goes by these, and not by all that there are. The
+    first pod of a canary is among them also if it has lost its grant."""
     look = _looking(record, clock, stale, hub.index)
-    return list((await _each_once(hub, list(hub.concerned(record)), look)).values())
+    found = await _each_once(hub, list(hub.concerned(record)), look)
+    namespace, _, pod = ("" if record.trying is None else record.trying.first).partition("/")
+    for receipt in hub.receipts_of(hub.of_pod(namespace, pod) if pod else ()):
+        if not policy.granted(record.grants, namespace, receipt.serviceaccount):
+            found.setdefault(receipt.key, stand(record, receipt, clock.wall_ms(), stale(), hub.index))
+    return list(found.values())
 
 
 def _looking(record: Record, clock: Clock, stale: Callable[[], bool], applied: int) -> Look:
@@ -103,18 +122,23 @@ async def _each_once(hub: Hub, numbers: list[int], look: Look) -> dict[Pod, Stan
 
 
 def concerns(record: Record, receipt: Receipt) -> bool:
-    """Whether this pod has to do with the secret: it names it, has it, or takes everything it is granted. An init
-    container ends by itself, and one that said goodbye is done with."""
+    """Whether this pod has to do with the secret: it names it, has it, uses it, or takes everything it is granted.
+    An init container ends by itself, and one that said goodbye is done with."""
     if receipt.mode == "init" or receipt.left:
         return False
-    if record.name in receipt.placed or record.name in receipt.want:
+    if record.name in receipt.placed or record.name in receipt.want or _in_use(record.name, receipt):
         return True
     return not receipt.want and policy.granted(record.grants, receipt.namespace, receipt.serviceaccount)
 
 
 def worse(one: Standing, other: Standing) -> Standing:
-    """Of two sidecars of one pod the one that holds the roll-out up; the first if neither does."""
-    return other if _trouble(other) > _trouble(one) else one
+    """Of two sidecars of one pod the one that holds the roll-out up; the first if neither does. The secret is pinned
+    in the pod if it is in either."""
+    found = other if _trouble(other) > _trouble(one) else one
+    used = [each.in_use for each in (one, other) if each.pinned]
+    if not used:
+        return found
+    return replace(found, pinned=True, in_use=min(used, key=lambda version: -1 if version is None else version))
 
 
 def _trouble(standing: Standing) -> tuple[bool, bool, bool]:
@@ -124,7 +148,8 @@ def _trouble(standing: Standing) -> tuple[bool, bool, bool]:
 def stand(record: Record, receipt: Receipt, wall_ms: int, stale: bool, applied: int) -> Standing:
     """`stale`: whether this node has lost touch with the majority; `applied`: log index that the record is as of. A
     receipt of a later one may have a later version."""
-    newest, record = record, policy.due(record, receipt.namespace, receipt.pod)
+    pinned = policy.is_pinned(receipt.mode, receipt.pinned, record.name)
+    newest, record = record, policy.due(record, receipt.namespace, receipt.pod, pinned)
     withheld = policy.why_not(record, receipt.namespace, receipt.serviceaccount, wall_ms)
     reason, detail = (withheld, "") if withheld else _progress(record, receipt, stale, applied, newest.version)
     canary = newest.trying if record is newest else None
@@ -143,23 +168,36 @@ def stand(record: Record, receipt: Receipt, wall_ms: int, stale: bool, applied: 
         version=receipt.placed.get(record.name),
         reason=reason,
         detail=detail or (f"notify: {report.notify}" if report is not None and report.notify else ""),
-        counts=not gone and withheld != reasons.NOT_GRANTED,
+        counts=not gone and withheld != reasons.NOT_GRANTED and receipt.mode != "init",
         in_canary=canary is not None,
         well=well,
         unwell=unwell,
+        # A sidecar of 0.2.0 shows it only by asking for a restart.
+        pinned=pinned or (report is not None and report.notify == RESTART_DUE),
+        in_use=_in_use(record.name, receipt) if pinned else None,
+        init=receipt.mode == "init",
     )
+
+
+def _in_use(name: str, receipt: Receipt) -> int | None:
+    """The version of a pinned secret that the application started with."""
+    started = None if receipt.report is None else receipt.report.started
+    return None if started is None else started.get(name, receipt.placed.get(name, 0))
 
 
 def _wellness(record: Record, receipt: Receipt, wall_ms: int, since: int) -> tuple[bool | None, str]:
     """(whether the application is well with this version, why not). `since`: log index from which on the pod was to
-    have it; what it says of an earlier one is about the version before."""
+    have it; what it says of an earlier one is about the version before, unless its files are of that index too, as
+    when a wave was widened after the pod had got the version."""
     report, silent_ms = receipt.report, wall_ms - receipt.at_ms
     if not receipt.connected or not receipt.at_ms or receipt.error not in ("", reasons.RENDER_FAILED):
         return None, ""
     if receipt.placed.get(record.name, 0) < record.version:
         return None, ""
     if report is not None and report.told is not None:
-        return (None, "") if report.told < since else (not report.unwell, report.unwell)
+        if since and report.unwell == report.notify and is_absence(report.notify) and silent_ms < SHUTDOWN_MS:
+            return None, ""
+        return (None, "") if report.told < min(since, receipt.index) else (not report.unwell, report.unwell)
     if silent_ms < SILENT_MS:
         return None, ""
     trouble = "" if report is None else report.notify or _unrendered(record, report)

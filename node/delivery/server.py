@@ -123,6 +123,10 @@ class DeliveryServer:
         """Where each pod of this node stands with the secret."""
         return standings(self._hub, record, self._clock, self._stale)
 
+    def departed(self) -> list[Receipt]:
+        """Receipts of the pods that have left this node lately."""
+        return self._hub.departed()
+
     async def connected(self, record: Record) -> list[Standing]:
         """The same of those that are connected now."""
         return await connected(self._hub, record, self._clock, self._stale)

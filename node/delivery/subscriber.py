@@ -8,17 +8,20 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from node.delivery.receipts import Receipt
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import VERSIONS
 
+NOTHING: Final[frozenset[str]] = frozenset()
+"""One object for all: an empty set takes 216 bytes."""
+
 
 @dataclass(frozen=True, slots=True)
 class Subscription:
     """A verified identity and what its HELLO asked for. `have`: versions in place; `want`: empty for all granted.
-    `protocol`: the version of the stream."""
+    `protocol`: the version of the stream. `pinned`: what its application reads only when it starts."""
 
     namespace: str
     serviceaccount: str
@@ -29,6 +32,7 @@ class Subscription:
     want: frozenset[str] = frozenset()
     mode: str = "run"
     protocol: int = VERSIONS[-1]
+    pinned: frozenset[str] = frozenset()
 
 
 class Send(NamedTuple):
@@ -99,6 +103,7 @@ class Subscriber:
         "overflow",
         "pending",
         "pending_full",
+        "pinned",
         "placed",
         "pod",
         "protocol",
@@ -123,6 +128,7 @@ class Subscriber:
         self.mode = asked.mode
         self.protocol = asked.protocol
         self.want = asked.want
+        self.pinned = asked.pinned or NOTHING
         self.since_ms = wall_ms
         self.held = held
         self.denied: dict[str, str] | None = None
@@ -169,4 +175,5 @@ class Subscriber:
             want=self.want,
             report=report,
             protocol=self.protocol,
+            pinned=self.pinned,
         )

@@ -128,7 +128,8 @@ class SubscriberSync:
             self._absorb(name, record, out)  # the store is ahead of what it has reported
         newest = record
         if record is not None and record.trying is not None:
-            record = policy.due(record, subscriber.namespace, subscriber.pod)
+            pinned = policy.is_pinned(subscriber.mode, subscriber.pinned, name)
+            record = policy.due(record, subscriber.namespace, subscriber.pod, pinned)
         code = self._judge(subscriber, name, record)
         if record is None or newest is None or code:
             return self._withhold(subscriber, name, code, out)

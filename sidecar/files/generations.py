@@ -26,7 +26,7 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from sidecar.files import links, manifest, tree
+from sidecar.files import in_use, links, manifest, tree
 from sidecar.files.inventory import FilesUpdate
 from sidecar.files.links import DATA
 from sidecar.files.manifest import Manifest
@@ -55,11 +55,18 @@ class RenderedFile:
 
 
 class Generations:
-    """The folder of one pod. Not for two writers: hold volume.lock() first. Call recover() before anything else."""
+    """The folder of one pod. Not for two writers: hold volume.lock() first. Call recover() before anything else.
+    `pins`: an application is running that has pinned secrets, so the manifest records what it started with."""
 
     def __init__(
-        self, root: str, file_mode: int = 0o444, file_group: int | None = None, view: PlainView | None = None
+        self,
+        root: str,
+        file_mode: int = 0o444,
+        file_group: int | None = None,
+        view: PlainView | None = None,
+        pins: bool = False,
     ) -> None:
+        self._pins = pins
         self._root = root
         self.view = view
         self._mode = file_mode
@@ -86,7 +93,7 @@ class Generations:
             if all(self._is_file(path) for _, path in entry.files())
         }
         rendered = {path: checksum for path, checksum in found.rendered.items() if self._is_file(path)}
-        self.manifest = replace(found, secrets=secrets, rendered=rendered, former=found.former & secrets.keys())
+        self.manifest = self._reduced(found, secrets, rendered)
         self.notification_pending = bool(self._current) and self._is_file(manifest.NOTIFICATION_PENDING)
         self._mark_complete()
         self._show_again()
@@ -167,6 +174,20 @@ class Generations:
             return secret.name in self.manifest.secrets and self.read(secret.name) == secret.fields
         return False
 
+    def renders_the_same(self, rendered: Mapping[str, RenderedFile]) -> bool:
+        """Whether exactly these rendered files are in force, byte for byte."""
+        if rendered.keys() != self.manifest.rendered.keys():
+            return False
+        try:
+            for path, each in rendered.items():
+                if each.data is not None:
+                    with open(f"{self._path(self._current)}/{path}", "rb") as file:
+                        if file.read() != each.data:
+                            return False
+        except OSError:
+            return False
+        return True
+
     def notified(self) -> None:
         """The application knows of every change."""
         self.notification_pending = False
@@ -202,6 +223,8 @@ class Generations:
         except ValueError:
             raise WriteError(reasons.WRITE_FAILED, "a secret or a field has a name that is no file name") from None
         changes = self.differing(update.changes)
+        if self._pins:
+            after = replace(after, started=in_use.following(before, after, changes))
         new = any(changes.values()) or any(each.data is not None for each in rendered.values())
         if self._current and not new and after.holds_the_same(before):
             return
@@ -344,8 +367,7 @@ class Generations:
             with contextlib.suppress(OSError):
                 os.rmdir(f"{base}/{entry.path}")
         rendered = {path: each for path, each in self.manifest.rendered.items() if path not in paths}
-        former = self.manifest.former & secrets.keys()
-        self.manifest = replace(self.manifest, secrets=secrets, rendered=rendered, former=former)
+        self.manifest = self._reduced(self.manifest, secrets, rendered)
         self._show_again()
         if notify and not self.notification_pending:
             self.notification_pending = True
@@ -353,6 +375,11 @@ class Generations:
                 tree.write(f"{base}/{manifest.NOTIFICATION_PENDING}", b"", 0o444)
         for _ in self._tidy():
             pass
+
+    def _reduced(self, whole: Manifest, secrets: Mapping[str, manifest.Entry], rendered: Mapping[str, int]) -> Manifest:
+        """The manifest of a generation of which only these files are left."""
+        started = in_use.without(whole, whole.secrets.keys() - secrets.keys()) if self._pins else whole.started
+        return replace(whole, secrets=secrets, rendered=rendered, former=whole.former & secrets.keys(), started=started)
 
     # -- looking -----------------------------------------------------------------------------------------------------
 

@@ -52,7 +52,9 @@ class Entry(NamedTuple):
 class Manifest:
     """One generation. `floors`: the lowest version acceptable by name, also of secrets removed. `rendered`: path below
     the folder of each rendered file -> a checksum of what asked for it. `store`: the identity of the store that index,
-    versions and floors are of, "" if unknown; `former`: names whose value is of a store before that one."""
+    versions and floors are of, "" if unknown; `former`: names whose value is of a store before that one.
+    `started`: secrets that have changed since the application started -> their version then, 0 for none; None if that
+    is not known. See in_use.py."""
 
     index: int = 0
     complete: bool = False
@@ -61,6 +63,7 @@ class Manifest:
     rendered: Mapping[str, int] = field(default_factory=dict)
     store: str = ""
     former: frozenset[str] = frozenset()
+    started: Mapping[str, int] | None = field(default_factory=dict)
 
     def versions(self) -> dict[str, int]:
         return {name: entry.version for name, entry in self.secrets.items()}
@@ -76,8 +79,8 @@ class Manifest:
 
     def holds_the_same(self, other: Self) -> bool:
         """Whatever the index and the floors."""
-        held = (self.secrets, self.rendered, self.complete, self.store, self.former)
-        return held == (other.secrets, other.rendered, other.complete, other.store, other.former)
+        held = (self.secrets, self.rendered, self.complete, self.store, self.former, self.started)
+        return held == (other.secrets, other.rendered, other.complete, other.store, other.former, other.started)
 
 
 def collide(one: str, other: str) -> bool:
@@ -132,6 +135,7 @@ def encode(manifest: Manifest) -> bytes:
         "rendered": dict(manifest.rendered),
         "store": manifest.store,
         "former": sorted(manifest.former),
+        "started": None if manifest.started is None else dict(manifest.started),
     }
     return json.dumps(body, separators=(",", ":")).encode("ascii")
 
@@ -154,6 +158,14 @@ def _entry(name: str, body: Any) -> Entry:
     return Entry(_count(body["version"], 1), path, tuple(fields))
 
 
+def _started(body: Any) -> dict[str, int] | None:
+    if body is None:
+        return None
+    if not all(map(names.is_secret, body.keys())):
+        raise ValueError("not the name of a secret")
+    return {name: _count(version, 0) for name, version in body.items()}
+
+
 def decode(data: bytes) -> Manifest | None:
     """The manifest, or None if it is not exactly one of ours."""
     try:
@@ -170,7 +182,8 @@ def decode(data: bytes) -> Manifest | None:
         store, former = body.get("store", ""), frozenset(body.get("former", ()))
         if type(store) is not str or not former <= secrets.keys():
             return None
-        return Manifest(_count(body["index"], 0), body["complete"], secrets, floors, rendered, store, former)
+        index, started = _count(body["index"], 0), _started(body.get("started"))
+        return Manifest(index, body["complete"], secrets, floors, rendered, store, former, started)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None
 

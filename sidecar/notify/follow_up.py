@@ -5,11 +5,14 @@ There is one attempt at a time, of either. A change that comes meanwhile begins 
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from sidecar.notify.schedule import NotificationSchedule
 from sidecar.notify.verification import VerificationSchedule
 from sidecar.settings.notify_rule import RESTART_DUE, NotifyRule
 from sidecar.settings.verify_rule import VerifyRule
 from sidecar.wire import messages as m
+from sidecar.wire.report import is_rejection
 
 
 class FollowUp:
@@ -23,7 +26,9 @@ class FollowUp:
         self._verification = VerificationSchedule(verify) if verify else None
         self._index = 0  # of the files in force
         self._settled = True  # nothing is to be done for them, or all was
+        self._outdated = False  # the attempt under way began before the last change
         self._running: NotificationSchedule | VerificationSchedule | None = None
+        self._failure = ""  # of the last attempt for them
         self.told = 0
         self.unwell = ""
 
@@ -63,6 +68,7 @@ class FollowUp:
     def _begin_anew(self) -> None:
         """An index may come twice, and another store counts from 1 again."""
         self._settled, self.told = False, max(0, min(self.told, self._index - 1))
+        self._failure, self._outdated = "", self._running is not None
 
     def begin(self) -> NotifyRule | VerifyRule:
         """An attempt starts: notify the application, or ask it. Only if one is due."""
@@ -81,6 +87,7 @@ class FollowUp:
         running, self._running = self._running, None
         assert running is not None
         before = self.told, self.unwell
+        self._failure, self._outdated = "" if self._outdated or error == RESTART_DUE else error, False
         news = running.end(now, error)
         if isinstance(running, VerificationSchedule):
             if news:
@@ -106,3 +113,14 @@ class FollowUp:
             told=self.told,
             unwell=self.unwell[: m.MAX_TEXT],
         )
+
+    def last_report(self) -> m.Report:
+        """The report of a pod that ends while attempts are still failing. An application that has rejected the request
+        is unhealthy. One that has not answered may be shutting down, and one that was never healthy may be starting:
+        then `told` stays behind."""
+        report = self.report()
+        if self._settled or not self._failure:
+            return report
+        starting = self._verification is not None and not self._verification.been_well
+        told = self._index if is_rejection(self._failure) and not starting else self.told
+        return replace(report, told=told, unwell=self._failure[: m.MAX_TEXT])

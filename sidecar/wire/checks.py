@@ -47,14 +47,14 @@ def name(body: Body, key: str = "name") -> str:
     return value
 
 
-def versions(body: Body, key: str) -> dict[str, int]:
+def versions(body: Body, key: str, low: int = 1) -> dict[str, int]:
     value = body.get(key)
     if type(value) is not dict or len(value) > names.MAX_SECRETS:
         raise ProtocolError(f"{key} is not a map of at most {names.MAX_SECRETS} names")
     for each, version in value.items():
         if type(each) is not str or not names.is_secret(each):
             raise ProtocolError(f"{key} is not a map of namespace/name to version")
-        if type(version) is not int or not 1 <= version <= MAX_NUMBER:
+        if type(version) is not int or not low <= version <= MAX_NUMBER:
             raise ProtocolError(f"{key} is not a map of namespace/name to version")
     return value
 

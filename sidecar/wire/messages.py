@@ -10,16 +10,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, Self
 
-from sidecar.wire import checks, frames, reasons
+from sidecar.wire import checks, frames, pins, reasons, report
+from sidecar.wire.report import Report as Report  # noqa: PLC0414 - part of this module's interface
 
 MAX_NUMBER: Final = checks.MAX_NUMBER
 MAX_TOKEN: Final = 16 << 10
 MAX_WORD: Final = 253
 """Codes, pod, node and agent names."""
-MAX_TEXT: Final = 2048
-"""One sentence of a message or a hint."""
-MAX_UNRENDERED: Final = 64
-"""Names beside those of all that is in place, which fill half of a frame at worst."""
+MAX_TEXT: Final = report.MAX_TEXT
+MAX_UNRENDERED: Final = report.MAX_UNRENDERED
 MAX_DELAY_MS: Final = 3_600_000
 """No peer may send the other away for more than an hour."""
 
@@ -34,6 +33,7 @@ class Hello:
     """Client, first. `have`: versions in place; `want`: empty asks for everything granted; `index`: highest placed.
 
     `store`: the identity of the store that `have` and `index` are of; "" if unknown, and then the key is left out.
+    `pinned`: see pins.py; left out if empty.
     """
 
     TYPE: ClassVar[int] = 1
@@ -47,6 +47,7 @@ class Hello:
     want: tuple[str, ...] = ()
     mode: str = "run"
     store: str = ""
+    pinned: tuple[str, ...] = ()
 
     def to_body(self) -> dict[str, Any]:
         body = {
@@ -60,7 +61,8 @@ class Hello:
             "want": list(self.want),
             "mode": self.mode,
         }
-        return {**body, "store": self.store} if self.store else body
+        optional = {"store": self.store, "pinned": list(self.pinned)}
+        return body | {key: value for key, value in optional.items() if value}
 
     @classmethod
     def from_body(cls, body: checks.Body) -> Self:
@@ -75,56 +77,7 @@ class Hello:
             want=checks.secrets(body, "want"),
             mode=checks.word(body, "mode", ("run", "init"), "neither run nor init"),
             store=_optional(body, "store"),
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class Report:
-    """What a RECEIPT says besides, since version 2: how the pod fares with what is in place.
-
-    `render`, `notify`: "" for fine, else what failed and why, without values. `notified`, `notify_failed`: how often
-    since the sidecar started. `staleness_ms`: for how long it has not known itself in touch with the majority.
-    `unrendered`: the secrets that the files of `render` are made of; empty if it does not say, or they are too many.
-
-    `told`: the index of the last change of which the application has been notified and, where it can be asked, has said
-    how it is; None if the sidecar is too old to say. `unwell`: "" or why it is not well with the files of that index.
-    One that has not been well since the sidecar started may still be starting: then `told` stays behind.
-    """
-
-    render: str = ""
-    notify: str = ""
-    notified: int = 0
-    notify_failed: int = 0
-    staleness_ms: int = 0
-    unrendered: tuple[str, ...] = ()
-    told: int | None = None
-    unwell: str = ""
-
-    def to_body(self) -> dict[str, Any]:
-        body: dict[str, Any] = {
-            "render": self.render,
-            "notify": self.notify,
-            "notified": self.notified,
-            "notify_failed": self.notify_failed,
-            "staleness_ms": self.staleness_ms,
-        }
-        if 0 < len(self.unrendered) <= MAX_UNRENDERED:
-            body["unrendered"] = list(self.unrendered)
-        if self.told is not None:
-            body |= {"told": self.told, "unwell": self.unwell}
-        return body
-
-    @classmethod
-    def from_body(cls, body: checks.Body) -> Self:
-        return cls(
-            render=checks.text(body, "render", MAX_TEXT),
-            notify=checks.text(body, "notify", MAX_TEXT),
-            notified=checks.number(body, "notified"),
-            notify_failed=checks.number(body, "notify_failed"),
-            staleness_ms=checks.number(body, "staleness_ms"),
-            unrendered=checks.secrets(body, "unrendered") if "unrendered" in body else (),
-            told=checks.number(body, "told") if "told" in body else None,
-            unwell=checks.text(body, "unwell", MAX_TEXT) if "unwell" in body else "",
+            pinned=pins.checked(body, "pinned"),
         )
 
 
@@ -140,7 +93,7 @@ class Receipt:
     placed: Mapping[str, int]
     error: str
     at_ms: int
-    report: Report | None = Report()
+    report: Report | None = Report()  # noqa: RUF009 - it is frozen
 
     def to_body(self) -> dict[str, Any]:
         body = {"index": self.index, "placed": dict(self.placed), "error": self.error, "at_ms": self.at_ms}

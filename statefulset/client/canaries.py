@@ -31,3 +31,7 @@ def in_words(canary: Mapping[str, Any]) -> str:
     wave = f"wave {canary['wave']} of {canary['waves']}"
     others = f"; the others have version {canary['before']}" if canary["wave"] < canary["waves"] else ", by all pods"
     return f"version {canary['version']} is being tried, {wave}{others}"
+
+
+def untried(version: int) -> str:
+    return f"version {version} is untried: it went to all pods, since no pod could try it first"

@@ -1,4 +1,4 @@
-"""Which pods have which version of a secret, and whether a value that only older ones have may go.
+"""Which pods use which version of a secret, and whether a value that only older ones have may go.
 
 It is put together from what pods say to their nodes. What nobody has said is unknown, never fine.
 """
@@ -15,7 +15,7 @@ from statefulset.client.merge import Rollout
 
 @dataclass
 class Holders:
-    """`pods`: version -> pods that have it in their files; `newest`: the highest version. In words: `needed`, why an
+    """`pods`: version -> pods whose application uses it; `newest`: the highest version. In words: `needed`, why an
     older value is still in use; `unknown`, what would have to be known. `since_ms`: when the last pod said that it has
     the newest one, None if no pod has."""
 
@@ -39,24 +39,48 @@ def holders(found: Rollout, receipts: Sequence[dict[str, Any]] | None) -> Holder
     """`receipts`: of GET /v1/sidecars, from every node that answered; None if this person may not see them."""
     out = Holders(found.version)
     told = {_pod(each): each for each in merge.sidecars(receipts or ())}
+    unasked = False
     for pod in found.pods:
         name, version = _pod(pod), pod["version"]
-        if version is None:
+        pinned = pod.get("pinned", False)  # a node of 0.2.0 does not say
+        used = pod["in_use"] if pinned and pod["in_use"] else version
+        if used is None:
             continue
         if not pod["connected"]:
-            out.unknown.append(f"{name} is not connected, and had version {version}")
+            out.unknown.append(f"{name} is not connected, and had version {used}")
             continue
-        out.pods.setdefault(version, []).append(name)
-        if version < found.version:
-            out.needed.append(f"{name} has version {version}")
+        if pinned and pod["in_use"] is None:
+            _unknown_start(out, name, told.get(name))
+            continue
+        out.pods.setdefault(used, []).append(name)
+        if used < found.version:
+            out.needed.append(
+                f"{name} uses version {used} until it restarts" if pinned else f"{name} has version {used}"
+            )
             continue
         out.since_ms = max(out.since_ms or 0, pod["at_ms"])
+        if pinned:
+            continue
+        unasked = receipts is None
         if receipts is not None:
             _judge(out, name, told.get(name))
-    if receipts is None and out.pods:
+    for pod in found.init_pods:
+        if pod["version"] < found.version:
+            out.unknown.append(f"whether {_pod(pod)} still runs: it read version {pod['version']} once, in mode init")
+        else:
+            out.since_ms = max(out.since_ms or 0, pod["at_ms"])
+    if unasked:
         out.unknown.append("whether applications have heard of it, as you may not list sidecars")
     out.unknown += [f"{node} was not asked" for node in found.absent]
     return out
+
+
+def _unknown_start(out: Holders, name: str, receipt: Mapping[str, Any] | None) -> None:
+    """A pod that reads the secret only when it starts, and does not say which version that was."""
+    if receipt is not None and receipt["notify"]:
+        out.needed.append(f"the application of {name} does not use version {out.newest}: {receipt['notify']}")
+    else:
+        out.unknown.append(f"which version the application of {name} started with: recreate the pod")
 
 
 def _judge(out: Holders, name: str, receipt: Mapping[str, Any] | None) -> None:

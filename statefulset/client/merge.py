@@ -30,7 +30,7 @@ def unreachable(failures: Sequence[Failure]) -> list[dict[str, str]]:
 
 def sidecars(receipts: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
     """One receipt a pod, sorted: the connected one before what a node remembers of one that left it, of several the one
-    with a reason why it is not done, else the newest."""
+    with a reason why it is not done, then one with pinned secrets, else the newest."""
     best: dict[tuple[str, str, str], dict[str, Any]] = {}
     for item in sorted(receipts, key=_weight):
         best[item["namespace"], item["pod"], item["serviceaccount"]] = item
@@ -51,14 +51,17 @@ def unwell(receipt: Mapping[str, Any]) -> str:
     return "" if said in (receipt.get("render"), receipt.get("notify")) else said
 
 
-def _weight(item: dict[str, Any]) -> tuple[bool, bool, int]:
-    return item["connected"], item["connected"] and bool(item.get("reason")), item["since_ms"]
+def _weight(item: dict[str, Any]) -> tuple[bool, bool, bool, int]:
+    live = item["connected"]
+    return live, live and bool(item.get("reason")), live and bool(item.get("pinned")), item["since_ms"]
 
 
 @dataclass(frozen=True)
 class Rollout:
     """How far the newest version of a secret has come. `pods`: one each; `absent`: nodes whose pods are not known.
-    `canary`: how a version is tried on few pods first, or how that ended; None if it is not."""
+    `canary`: how a version is tried on few pods first, or how that ended; None if it is not. `init_pods`: those that
+    have only an init container; nobody knows whether they still run. `untried`: the version was put as a canary, and
+    went to all pods although none had tried it."""
 
     name: str
     version: int
@@ -66,6 +69,8 @@ class Rollout:
     absent: Sequence[str]
     failures: Sequence[Failure] = field(default=())
     canary: dict[str, Any] | None = None
+    init_pods: Sequence[dict[str, Any]] = ()
+    untried: bool = False
 
     @property
     def counted(self) -> list[dict[str, Any]]:
@@ -76,6 +81,11 @@ class Rollout:
     def current(self) -> int:
         """How many of them have the newest version."""
         return sum(1 for pod in self.counted if not pod["reason"])
+
+    @property
+    def outdated(self) -> list[dict[str, Any]]:
+        """The pods whose application uses another version than their files have, until it restarts."""
+        return [pod for pod in self.pods if pod.get("pinned") and pod["in_use"] != (pod["version"] or 0)]
 
     @property
     def tried(self) -> bool:
@@ -104,6 +114,8 @@ class Rollout:
             "current": self.current,
             "total": len(self.counted),
             "pods": self.pods,
+            "init_pods": self.init_pods,
+            "untried": self.untried,
             "absent": self.absent,
             "unreachable": unreachable(self.failures),
             **({} if self.canary is None else {"canary": self.canary}),
@@ -126,4 +138,6 @@ def rollout(answers: Sequence[dict[str, Any]], failures: Sequence[Failure] = ())
         else:
             pods.append(pod)
     absent = sorted(members - {answer["node"] for answer in answers})
-    return Rollout(answers[0]["name"], version, sidecars(pods), absent, failures, canary)
+    inits = sidecars([pod for answer in answers for pod in answer.get("init_pods", ())])
+    untried = bool(newest.get("untried"))
+    return Rollout(answers[0]["name"], version, sidecars(pods), absent, failures, canary, inits, untried)

@@ -6,22 +6,27 @@ the moment as an annotation, and the workload replaces its pods by its own strat
 template that it was made from: with another moment than the template has now it is on its way out. So a change restarts
 a workload once, however many pods it has, and also if somebody else was faster.
 
-It waits until the pods have the same versions, and none is tried on few pods first (docs/canary.md): new pods would get
-the old one, and be due again when they get the other. And new pods would not start while a file cannot be rendered, or
-a secret that they name is missing.
+It waits until the pods have the same versions as the store, and none is tried on few pods first (docs/canary.md): new
+pods would get the old one, and be due again when they get the other. What else prevents a restart (restart_plan.py) is
+logged, and written as an Event at the pods.
 """
 
 from __future__ import annotations
 
+import functools
 import logging
 import time
-from collections.abc import Callable, Container, Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Container, Mapping
+from typing import Final
 
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import reasons
 from statefulset.client.errors import ClientError
+from statefulset.controller import event_schedule, restart_plan
+from statefulset.controller.event_writer import write_again
+from statefulset.controller.restart_plan import RESTARTED_AT, Metadata, Outdated, Receipt, Workload, due, outdated
 from statefulset.controller.store import Store
+from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import BETWEEN, WORKLOADS, owner
 from statefulset.kube.api import NAMES_ONLY, Api, utc_now
@@ -29,16 +34,15 @@ from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
 
-RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
-"""kubectl's own annotation."""
 FIRST_PAUSE: Final = 60.0
 LAST_PAUSE: Final = 600.0
 """Seconds between two restarts of one workload, doubling."""
 CALM: Final = 1800.0
 """Seconds without a restart after which the pauses begin anew."""
-
-Metadata = Mapping[str, Any]
-Receipt = Mapping[str, Any]
+EVENTS: Final = 5
+"""Pods of one workload that get an Event."""
+AT_ONCE: Final = 10
+"""Workloads that get Events in one look: the lease has to be renewed in between."""
 
 
 def may_restart(api: Api, namespace: str) -> bool:
@@ -67,37 +71,6 @@ class Pauses:
         return pause
 
 
-class Outdated(NamedTuple):
-    """Pods of one workload that run with old values. `made`: when their templates were restarted; `secrets`: what the
-    pods of the workload have."""
-
-    made: set[str | None]
-    secrets: Iterable[str]
-
-
-def due(pods: Iterable[Metadata], receipts: Mapping[str, Receipt]) -> dict[tuple[str, str], Outdated]:
-    """By (kind, name) of who looks after the pods (pure). `receipts`: of sidecars that are connected, by pod."""
-    found: dict[tuple[str, str], set[str | None]] = {}
-    versions: dict[tuple[str, str], dict[str, int]] = {}
-    waiting = set()
-    for metadata in pods:
-        receipt = receipts.get(metadata["name"])
-        if receipt is None or metadata.get("deletionTimestamp"):
-            continue
-        whose = owner(metadata)
-        seen = versions.setdefault(whose, {})
-        # One that cannot write its files is not waited for.
-        if not receipt["error"] and any(
-            seen.setdefault(name, each) != each for name, each in receipt["placed"].items()
-        ):
-            waiting.add(whose)
-        if receipt["error"] == reasons.RENDER_FAILED or set(receipt.get("want") or ()) - receipt["placed"].keys():
-            waiting.add(whose)
-        if receipt["notify"] == RESTART_DUE:
-            found.setdefault(whose, set()).add((metadata.get("annotations") or {}).get(RESTARTED_AT))
-    return {whose: Outdated(made, versions[whose]) for whose, made in found.items() if whose not in waiting}
-
-
 class Restarts:
     """`look()` is one look at all pods. `served`: namespaces that are this store's to look after."""
 
@@ -111,6 +84,8 @@ class Restarts:
     ) -> None:
         self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
         self._pauses = Pauses()
+        self._said: dict[tuple[str, Workload, str], float] = {}  # causes that were reported, and when
+        self._explained = 0  # how many in this look
 
     def look(self) -> None:
         """Raises UnavailableError, ForbiddenError."""
@@ -131,39 +106,68 @@ class Restarts:
         # Once more, and after the pods: a new pod of a StatefulSet has the name of the old one, and what that one said
         # would restart it again.
         receipts = self._store.sidecars().receipts if found else ()
+        now, self._explained = self._clock(), 0
+        self._said = {key: at for key, at in self._said.items() if now - at < event_schedule.REPEAT}
         for namespace, metadata in found.items():
             here = {each["pod"]: each for each in receipts if each["namespace"] == namespace and each["connected"]}
-            for whose, outdated in due(metadata, here).items():
-                self._restart(namespace, *whose, outdated)
+            self._look_at(namespace, metadata, here)
 
-    def _restart(self, namespace: str, kind: str, name: str, outdated: Outdated) -> None:
+    def _look_at(self, namespace: str, pods: list[Metadata], receipts: Mapping[str, Receipt]) -> None:
+        # The API server is asked only about ReplicaSets with a pod that asks for a restart, or speaks against one.
+        told = [pod for pod in pods if pod["name"] in receipts]
+        asking = (pod for pod in told if receipts[pod["name"]]["notify"] == RESTART_DUE)
+        against = (pod for pod in told if restart_plan.cannot_start(receipts[pod["name"]]))
+        concerned = set(map(restart_plan.controller_of, (*asking, *against)))
+        pods = [pod for pod in told if restart_plan.controller_of(pod) in concerned]
+        above = functools.cache(functools.partial(self._above, namespace))
+
+        def workload(pod: Metadata) -> Workload:
+            return above(restart_plan.controller_of(pod))
+
+        ready = due(pods, receipts, workload)
+        for whose, one in outdated(pods, receipts, workload).items():
+            if one.cannot_start:
+                self._explain(namespace, whose, one.pods, f"new pods would not start: {one.cannot_start}")
+            elif why := restart_plan.unsupported(*whose):
+                self._explain(namespace, whose, one.pods, why)
+            elif whose in ready:
+                self._restart(namespace, whose, one)
+
+    def _above(self, namespace: str, whose: Workload) -> Workload:
+        """The owner of a ReplicaSet, if it has one; any other workload itself."""
+        kind, name = whose
+        found = self._api.get(f"/apis/apps/v1/namespaces/{namespace}/replicasets/{name}") if kind == BETWEEN else None
+        above = ("", "") if found is None else owner(found["metadata"])
+        return above if above[0] else whose
+
+    def _restart(self, namespace: str, whose: Workload, one: Outdated) -> None:
         """Unless its pods are being replaced already, or it is too soon."""
-        inside = f"/apis/apps/v1/namespaces/{namespace}"
-        if kind == BETWEEN and (between := self._api.get(f"{inside}/replicasets/{name}")) is not None:
-            kind, name = owner(between["metadata"])
-        if kind not in WORKLOADS:
-            return
-        path = f"{inside}/{WORKLOADS[kind]}/{name}"
+        kind, name = whose
+        path = f"/apis/apps/v1/namespaces/{namespace}/{WORKLOADS[kind]}/{name}"
         if not self._pauses.over(path, self._clock()):
             return
         try:
-            if not self._renewed(path, outdated):
+            if not self._renewed(namespace, whose, path, one):
                 return
             outcome = "is restarted, since its secrets have changed"
         except (ForbiddenError, UnavailableError) as error:
             # By a policy of its namespace, or a webhook that does not answer. That must not hold up all others.
             outcome = f"has to be restarted, since its secrets have changed: {error}"
+            self._write_events(namespace, whose, one.pods, str(error))
         pause = self._pauses.begin(path, self._clock())
         log.info("%s %s/%s %s; not again for %d s", kind, namespace, name, outcome, pause)
 
-    def _renewed(self, path: str, outdated: Outdated) -> bool:
+    def _renewed(self, namespace: str, whose: Workload, path: str, one: Outdated) -> bool:
         """Whether the workload has another template now."""
         if (workload := self._api.get(path)) is None:
+            self._explain(namespace, whose, one.pods, "it does not exist in the API group apps; delete its pods")
             return False
-        template = workload["spec"]["template"].get("metadata") or {}
-        if (template.get("annotations") or {}).get(RESTARTED_AT) not in outdated.made:
+        kept, why = restart_plan.not_replaced(whose[1], workload["spec"], one.pods)
+        if kept:
+            self._explain(namespace, whose, kept, why)
+        if restart_plan.is_under_way(workload["spec"], (pod for pod in one.pods if pod not in kept)):
             return False
-        if any(map(self._is_tried, outdated.secrets)):
+        if not all(self._is_settled(*each) for each in (one.versions or {}).items()):
             return False
         body = {
             "metadata": {"resourceVersion": workload["metadata"]["resourceVersion"]},
@@ -171,12 +175,34 @@ class Restarts:
         }
         return self._api.patch(path, body) is not None
 
-    def _is_tried(self, secret: str) -> bool:
-        """Whether few pods have its newest version, and others the one before."""
+    def _is_settled(self, secret: str, version: int) -> bool:
+        """Whether a new pod would get the version that these have. Only then do their receipts show that it starts."""
         try:
-            canary = self._store.read(f"/v1/secrets/{secret}").get("canary")
+            found = self._store.read(f"/v1/secrets/{secret}")
         except ClientError as error:
             if error.code == "not_found":
-                return False
+                return True
             raise
-        return canary is not None and canary["state"] == "running"
+        tried = (found.get("canary") or {}).get("state") == "running"
+        return not tried and not found.get("deleted") and found.get("version", 0) <= version
+
+    def _explain(self, namespace: str, whose: Workload, pods: list[Metadata], why: str) -> None:
+        """Says why these pods are not replaced: once for each cause, and again before the Event expires."""
+        if (namespace, whose, why) in self._said or self._explained >= AT_ONCE:
+            return
+        self._said[namespace, whose, why] = self._clock()
+        self._explained += 1
+        log.warning(
+            "%s %s/%s is not restarted, although its secrets have changed: %s", whose[0], namespace, whose[1], why
+        )
+        self._write_events(namespace, whose, pods, why)
+
+    def _write_events(self, namespace: str, whose: Workload, pods: list[Metadata], why: str) -> None:
+        message = reasons.NOTES[reasons.NOT_RESTARTED].format(workload=" ".join(whose), detail=why)
+        for pod in pods[:EVENTS]:
+            trouble = Trouble(namespace, pod["name"], pod.get("uid") or "", reasons.NOT_RESTARTED, message)
+            try:
+                write_again(self._api, event_schedule.event(trouble, utc_now()))
+            except (ForbiddenError, UnavailableError) as error:  # as in a namespace that is being deleted
+                log.warning("pod %s/%s: no Event: %s", namespace, pod["name"], error)
+                return

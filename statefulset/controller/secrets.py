@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule, reconcile
+from statefulset.controller.event_writer import write_again
 from statefulset.controller.reconcile import (
     FINALIZER,
     GROUP,
@@ -133,14 +134,8 @@ class SecretReconciler:
         text = f"the store does not delete its secret, so it stays: {why}; {LET_GO.format_map(metadata)}"
         trouble = Trouble(namespace, name, metadata.get("uid") or "", "DeletionRefused", text)
         log.warning("%s/%s: %s", namespace, name, text)
-        path, body = (
-            f"/api/v1/namespaces/{namespace}/events",
-            event_schedule.event(trouble, self._now(), API_VERSION, KIND),
-        )
-        again = {key: body[key] for key in ("message", "lastTimestamp")}
         try:
-            if self._api.patch(f"{path}/{event_schedule.event_name(trouble)}", again) is None:
-                self._api.create(path, body)
+            write_again(self._api, event_schedule.event(trouble, self._now(), API_VERSION, KIND))
         except ForbiddenError as error:  # a namespace that is on its way out takes no new Events; the condition is set
             log.warning("%s/%s: no Event: %s", namespace, name, error)
 

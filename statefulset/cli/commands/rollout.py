@@ -11,6 +11,7 @@ import click
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.cli import answers, options, parsing
+from statefulset.client import canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 PERIOD = 0.5
 """Seconds between two looks."""
+SHOWN = 5
 
 
 def watch(client: Client, name: str, until: float) -> Rollout:
@@ -41,7 +43,7 @@ def watch(client: Client, name: str, until: float) -> Rollout:
 
 def _line(found: Rollout) -> str:
     if found.tried and found.canary is not None:
-        tries = [pod for pod in found.counted if pod["in_canary"]]
+        tries = [pod for pod in found.counted if _is_trying(pod)]
         well = sum(1 for pod in tries if pod["well"])
         return (
             f"{found.name} version {found.version}, wave {found.canary['wave']} of {found.canary['waves']}: "
@@ -50,8 +52,9 @@ def _line(found: Rollout) -> str:
     return f"{found.name} version {found.version}: {found.current} of {len(found.counted)} pods have it"
 
 
-def _row(pod: dict[str, Any]) -> tuple[str, ...]:
+def _row(pod: dict[str, Any], found: Rollout) -> tuple[str, ...]:
     why = reasons.ROLLOUT.get(pod["reason"], pod["reason"]) or _tries(pod)
+    why = "; ".join(filter(None, (why, _uses(pod, found.tried))))
     return (
         f"{pod['namespace']}/{pod['pod']}",
         pod["serviceaccount"],
@@ -62,9 +65,24 @@ def _row(pod: dict[str, Any]) -> tuple[str, ...]:
     )
 
 
+def _is_trying(pod: dict[str, Any]) -> bool:
+    return bool(pod.get("in_canary")) and not pod.get("pinned")
+
+
+def _uses(pod: dict[str, Any], tried: bool) -> str:
+    """What there is to say of a pod that reads the secret only when it starts; "" for any other."""
+    if not pod.get("pinned"):
+        return ""
+    if pod["in_use"] == (pod["version"] or 0):
+        return "cannot try it: it reads the secret only when it starts" if tried else ""
+    if pod["in_use"] is None:
+        return "may use an older version until it restarts"
+    return f"uses version {pod['in_use']} until it restarts" if pod["in_use"] else "started without it"
+
+
 def _tries(pod: dict[str, Any]) -> str:
     """How a pod is that tries a new version; "" for any other."""
-    if not pod.get("in_canary"):
+    if not _is_trying(pod):
         return ""
     if pod["well"] is None:
         return "tries it, and has not said yet how it is"
@@ -75,9 +93,16 @@ def _show(found: Rollout) -> None:
     output.say(_line(found))
     if found.undone:
         output.say(answers.canary({"canary": found.canary}))
-    rows = [_row(pod) for pod in found.pods if pod["reason"] or pod["detail"] or _tries(pod)]
+    if found.untried:
+        output.say(canaries.untried(found.version))
+    if found.outdated:
+        output.say(f"pods that use it only after a restart: {len(found.outdated)}")
+    shown = (pod for pod in found.pods if pod["reason"] or pod["detail"] or _tries(pod) or _uses(pod, found.tried))
+    rows = [_row(pod, found) for pod in shown]
     if rows:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
+    if older := [f"{pod['namespace']}/{pod['pod']}" for pod in found.init_pods if pod["version"] < found.version]:
+        output.note(f"pods in mode init that read an older version, and may still run: {output.few(older, SHOWN)}")
     if not found.pods:
         output.note("no pod takes it, of those connected to the nodes that answered")
     answers.note_failures(found.failures)
@@ -101,9 +126,10 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     """Show how many pods have the newest version of a secret in their files, and why the others do not.
 
     Asks every server of SAFE_SERVER. Pods that are gone for two minutes, or are not granted the secret, are shown and
-    not waited for. Exit code 0: every pod has it; 1: nobody gets it any more, because it has expired or is deleted, or
-    it was tried by a few pods (`safe put --canary`) and undone; 3: not all of them yet, or not every node could be
-    asked.
+    not waited for. Neither is the restart of an application that reads the secret only when it starts. Exit code 0:
+    every pod has it, also if no pod could try a canary; 1: nobody gets it any more, because it has expired or is
+    deleted, or it was tried by a few pods (`safe put --canary`) and undone; 3: not all of them yet, or not every node
+    could be asked.
     """
     with options.client(10.0) as client:
         found = watch(client, name, time.monotonic() + timeout if wait else 0.0)

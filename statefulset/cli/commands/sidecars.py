@@ -30,6 +30,9 @@ def _state(receipt: dict[str, Any]) -> str:
     parts += [f"{key}: {receipt[key]}" for key in ("render", "notify") if receipt[key]]
     if unwell := merge.unwell(receipt):
         parts.append(f"not well: {unwell}")
+    if started := receipt.get("started"):
+        used = [f"{name}@{version}" if version else f"no {name}" for name, version in sorted(started.items())]
+        parts.append(f"in use until it restarts: {output.few(used, SHOWN)}")
     if receipt["stale"] or receipt["staleness_ms"]:
         parts.append(f"stale for {(receipt['staleness_ms'] or 0) / 1000:.0f} s")
     return "; ".join(part for part in parts if part) or "ok"
@@ -69,7 +72,8 @@ def _canaries(client: Client, receipts: Sequence[Mapping[str, Any]], secret: str
 def sidecars(secret: str | None, form: str | None, as_json: bool, timeout: float) -> None:
     """Show which pods are connected, or were a short while ago, and which version of each secret they hold.
 
-    Of a pod with more than three secrets their number is shown; -o wide and --json name all.
+    Of a pod with more than three secrets their number is shown; -o wide and --json name all. HOLDS is what its files
+    have; STATE says if the application still uses older versions.
 
     Asks every server of SAFE_SERVER, because a sidecar is connected to one node; one that is missing here may be
     connected to a node which is not named in SAFE_SERVER.
@@ -79,7 +83,7 @@ def sidecars(secret: str | None, form: str | None, as_json: bool, timeout: float
 
         replies, failures = merge.split(client.ask_each("/v1/sidecars"))
         receipts = merge.sidecars([item for answer in replies for item in answer.data])
-        found = [item for item in receipts if secret is None or secret in item["placed"]]
+        found = [item for item in receipts if secret in (None, *item["placed"], *(item.get("started") or ()))]
         notes = [] if as_json else _canaries(client, found, secret)
     if as_json:
         output.say_json({"sidecars": found, "unreachable": merge.unreachable(failures)})

@@ -20,7 +20,7 @@ SHOWN = 5
 
 @parsing.command()
 @options.secret_argument
-@click.option("--pods", is_flag=True, help="Also which pods have each version, and whether an older value may go.")
+@click.option("--pods", is_flag=True, help="Also which pods use each version, and whether an older value may go.")
 @options.local_option
 @options.json_and_timeout
 def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -> None:
@@ -44,7 +44,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
                 str(version["version"]),
                 output.when(version["created_ms"]),
                 answers.fields(version),
-                _state(number, version["version"], answer.data),
+                _state(number, version, answer.data),
                 *([] if found is None else [_count(found.pods.get(version["version"], []))]),
             )
             for number, version in enumerate(versions)
@@ -89,10 +89,12 @@ def _older(found: Holders) -> str:
     return "\n".join([*lines, *([f"not known: {output.few(found.unknown, SHOWN)}"] if found.unknown else [])])
 
 
-def _state(number: int, version: int, found: dict[str, Any]) -> str:
+def _state(number: int, version: dict[str, Any], found: dict[str, Any]) -> str:
     if number == 0 and found["deleted"]:
         return "deleted"
-    canary = found.get("canary")  # a node of the version before does not say it
-    if canary and version == canary["version"]:
+    canary, mark = found.get("canary"), version.get("mark")  # older nodes say neither
+    if canary and version["version"] == canary["version"]:
         return "undone" if canary["state"] == "undone" else "tried"
-    return "kept" if number else "current"
+    if number:
+        return str(mark or "kept")
+    return f"current, {mark}" if mark else "current"

@@ -5,10 +5,11 @@ from __future__ import annotations
 from sidecar.actions import Exit, Log
 from sidecar.files import schedule
 from sidecar.files.inventory import FilesUpdate, SavedState
+from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
 from sidecar.wire import reasons
 
-from .session_steps import CHANCE, ROUTE, live, made, of, secret, sent, sync
+from .session_steps import CHANCE, ROUTE, deliver, live, made, of, secret, sent, sync
 
 
 def test_a_full_volume_keeps_the_batch_and_tries_again():
@@ -164,3 +165,10 @@ def test_a_file_that_went_with_its_secret_is_logged_once():
         [update] = of(FilesUpdate, session.received(1, CHANCE, sync(index)))
         assert (Log("y is removed") in session.written(1, 1000, update, "y is removed")) is logged
     assert session.status(1)["render"] == "y is removed"
+
+
+def test_no_restart_is_asked_for_before_the_files_were_looked_at():
+    session = live(made())
+    assert not sent(m.Receipt, session.notified(1, 1000, m.Report(notify=RESTART_DUE)))
+    deliver(session, sync())
+    assert sent(m.Receipt, session.notified(2, 1000, m.Report(notify=RESTART_DUE)))

@@ -128,6 +128,9 @@ async def test_sidecars(api):
             "staleness_ms": None,
             "told": None,
             "unwell": None,
+            "pinned": [],
+            "started": None,
+            "missing": None,
         }
     ]
 

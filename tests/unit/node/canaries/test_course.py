@@ -77,8 +77,10 @@ def test_silence_is_not_well_and_not_for_ever(make_record: Any, heard: dict[str,
 def test_as_long_as_more_and_more_are_well_it_goes_on(make_record: Any) -> None:
     course, record = Course(), make_record(wave=3, third=10)
     for minute, waiting in enumerate((4, 3, 3, 3, 3, 2, 2, 2, 2, 1, 1, 1, 1)):
-        assert course.decide(record, {"b": tried(inside=4, waiting=waiting)}, 60 * minute) is None
-    assert isinstance(course.decide(record, {"b": tried(inside=4, waiting=1)}, 60 * 9 + PATIENCE), WayBack)
+        assert course.decide(record, {"b": tried(inside=4, waiting=waiting, late="shop/a")}, 60 * minute) is None
+    assert isinstance(
+        course.decide(record, {"b": tried(inside=4, waiting=1, late="shop/a")}, 60 * 9 + PATIENCE), WayBack
+    )
 
 
 def test_nobody_takes_the_place_of_a_pod_that_is_gone(make_record: Any) -> None:
@@ -101,7 +103,7 @@ def test_a_value_that_leaves_no_pod_has_not_passed(make_record: Any, wave: dict[
 
 def test_without_a_pod_it_is_over_at_once(make_record: Any) -> None:
     empty = Report(10, 0, (), 0, 0, "", "", None)
-    assert Course().decide(make_record(), {"a": empty, "b": empty}, 0) == Admission(OVER)
+    assert Course().decide(make_record(), {"a": empty, "b": empty}, 0) == Admission(OVER, untried=True)
     assert Course().decide(make_record(), {"a": empty, "b": None}, 0) is None
 
 
@@ -128,3 +130,19 @@ def test_a_corrected_value_is_not_blamed_for_a_pod_that_never_had_it(make_record
     course = Course()
     assert course.decide(record, {"a": tried(waiting=1)}, 0) is course.decide(record, nobody, 1) is None
     assert isinstance(course.decide(record, nobody, 1 + GONE), WayBack), "this one had it"
+
+
+def test_a_long_deployment_is_waited_for_and_a_pod_that_is_stuck_in_it_is_not(make_record: Any) -> None:
+    course, record = Course(), make_record(wave=3, third=10)
+    for minute in range(10):
+        starting = tried(inside=4, waiting=1, late=f"shop/new-{minute}")
+        assert course.decide(record, {"b": starting}, 60 * minute) is None
+    stuck = tried(inside=4, waiting=1, late="shop/stuck")
+    for minute in range(10, 16):
+        step = course.decide(record, {"a": stuck, "b": stuck._replace(late=f"shop/new-{minute}")}, 60 * minute)
+        assert (step is None) == (minute < 15)
+    assert step.why.startswith("shop/stuck has not said")
+
+
+def test_a_pod_whose_name_the_log_cannot_take_is_let_in_by_its_number(make_record: Any) -> None:
+    assert Course().decide(make_record(), {"a": QUIET._replace(next=None)}, 0) == Admission(2, bound=4)

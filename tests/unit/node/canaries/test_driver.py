@@ -17,6 +17,7 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import Standing, stand
 from node.errors import Retry
 from node.store import commands as c
+from node.store.canary import number
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
 from node.store.records import Record
@@ -36,6 +37,9 @@ class World:
         self.leader, self.gone, self.quorum = "safe-0", set[str](), True
         self.pods = {f"web-{number}": NODES[number % 3] for number in range(8)}
         self.unwell: dict[str, str] = {}
+        self.pinned: set[str] = set()
+        self.report = m.Report()  # what else pods in the canary say
+        self.departed: list[Receipt] = []
         self.had: dict[str, set[int]] = {pod: set() for pod in self.pods}
         self.do(c.RaiseLevel, level=NEWEST, release=RELEASES[NEWEST])
         self.drivers = {name: self.driver(name) for name in NODES}
@@ -47,7 +51,9 @@ class World:
         async def connected(record: Record) -> list[Standing]:
             return [self.standing(record, pod, name) for pod, node in self.pods.items() if node == name]
 
-        driver = CanaryDriver(raft, self.store, connected, clock, name)
+        driver = CanaryDriver(
+            raft, self.store, connected, clock, name, lambda: [r for r in self.departed if r.node == name]
+        )
         driver._speaks_at = self.now + SETTLED
         return driver
 
@@ -64,15 +70,28 @@ class World:
         self.do(c.Put, name=NAME, grants=("shop/web",), canary=canary, **content)
 
     def standing(self, record: Record, pod: str, node: str) -> Standing:
-        wall_ms = int(self.now * 1000)
-        receipt = Receipt(pod, "shop", "web", node, 1, record.index, {NAME: 99}, "", "run", "", at_ms=1)
-        due = stand(record, receipt, wall_ms, False, 0)
+        return stand(record, self.receipt(record, pod, node), int(self.now * 1000), False, record.index)
+
+    def receipt(self, record: Record, pod: str, node: str) -> Receipt:
+        pinned = frozenset({NAME} if pod in self.pinned else ())
+        receipt = Receipt(pod, "shop", "web", node, 1, record.index, {NAME: 99}, "", "run", "", at_ms=1, pinned=pinned)
+        due = stand(record, receipt, int(self.now * 1000), False, 0)
         version = record.version if due.in_canary or record.trying is None else record.trying.before
         self.had[pod].add(version)
-        report = m.Report(told=record.index, unwell=self.unwell.get(pod, "") if due.in_canary else "")
-        return stand(
-            record, dataclasses.replace(receipt, placed={NAME: version}, report=report), wall_ms, False, record.index
-        )
+        said = dataclasses.replace(self.report, unwell=self.unwell.get(pod, "")) if due.in_canary else m.Report()
+        return dataclasses.replace(receipt, placed={NAME: version}, report=dataclasses.replace(said, told=record.index))
+
+    def add(self, pod: str) -> None:
+        self.pods[pod], self.had[pod] = NODES[len(self.had) % 3], set()
+
+    def leave(self, pod: str, goodbye: bool = True, **last: Any) -> None:
+        """`last`: what its last report says."""
+        receipt = self.receipt(self.record, pod, self.pods.pop(pod))
+        receipt = dataclasses.replace(receipt, report=dataclasses.replace(receipt.report, **last))
+        self.departed.append(receipt.departed(int(self.now * 1000), goodbye))
+
+    def number(self, pod: str) -> int:
+        return number(NAME, self.record.canary, f"shop/{pod}")
 
     def step(self, seconds: float = 1.0) -> None:
         self.now += seconds

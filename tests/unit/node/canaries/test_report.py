@@ -74,3 +74,10 @@ def of(*numbers: int, pods: int = 0) -> Report:
 )
 def test_a_quarter_of_the_pods(reports: list[Report], bound: int) -> None:
     assert quarter(reports) == bound
+
+
+def test_a_node_of_the_release_before_says_less(make_record: Any) -> None:
+    said = report(make_record(pods=(("shop/b", 10),)), [pod("a"), pod("b", pinned=True)])
+    assert (said.pods, len(said.pinned), [one.how for one in said.gone]) == (1, 1, ["unable"])
+    assert parse(msgpack.unpackb(msgpack.packb(said))) == said
+    assert parse(said[:8]) == said._replace(pinned=(), gone=())

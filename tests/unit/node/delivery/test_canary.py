@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 
 from node.delivery.receipts import Receipt
-from node.delivery.rollout import SILENT_MS, stand
+from node.delivery.rollout import SHUTDOWN_MS, SILENT_MS, stand
 from node.store.canary import Canary
 from sidecar.wire import messages as m
 
 NOW = 1_000_000
+REFUSED = "POST http://127.0.0.1/reload: connection refused"
 
 
 def test_only_those_in_it_get_the_new_version(world: Any) -> None:
@@ -89,6 +90,10 @@ def test_a_pod_is_done_when_it_has_what_it_is_to_have(record: Any) -> None:
     [
         ({"report": m.Report(told=12)}, True, ""),
         ({"report": m.Report(told=11)}, None, ""),
+        ({"report": m.Report(told=11), "index": 11}, True, ""),  # it had the version before its wave was widened
+        ({"report": m.Report(told=12, notify=REFUSED, unwell=REFUSED)}, None, ""),  # it may be shutting down
+        ({"report": m.Report(told=12, notify=REFUSED, unwell=REFUSED), "at_ms": NOW - SHUTDOWN_MS}, False, REFUSED),
+        ({"report": m.Report(told=12, unwell=REFUSED)}, False, REFUSED),
         ({"report": m.Report(told=11, unwell="of before")}, None, ""),
         ({"report": m.Report(told=12, unwell="HTTP 500")}, False, "HTTP 500"),
         ({"report": m.Report(told=12), "placed": {"shop/db": 1}}, None, ""),
@@ -118,3 +123,23 @@ async def test_those_that_are_connected_are_counted_once(site: Any, eventually: 
     clients[2].close()
     await eventually(lambda: site.server.stats()["subscribers"] == 3)
     assert [one.pod for one in await site.server.connected(site.source.get("shop/db"))] == ["a"]
+
+
+@pytest.mark.parametrize("how", [{"pinned": frozenset({"shop/db"})}, {"pinned": frozenset("*")}, {"mode": "init"}])
+def test_a_pod_that_reads_it_only_once_gets_it_when_the_canary_is_over(world: Any, how: dict[str, Any]) -> None:
+    world.source.put("shop/db", b"1", grants=("shop/web",))
+    world.source.tried("shop/db", b"2", "shop/a")
+    world.source.put("shop/db", trying=world.source.get("shop/db").trying._replace(third=9))
+    once, other = world.join(pod="a", **how), world.join(pod="b", pinned=frozenset({"shop/other"}))
+    assert world.said(world.take(once)) == [("shop/db", 1), "FULL"]
+    assert world.said(world.take(other)) == [("shop/db", 2), "FULL"]
+    world.source.put("shop/db", trying=None)
+    assert world.said(world.take(once)) == [("shop/db", 2), "SYNC"]
+
+
+async def test_a_first_pod_that_has_lost_its_grant_is_seen(site: Any, eventually: Any) -> None:
+    site.put("shop/db", b"1", grants=("shop/other",))
+    site.source.tried("shop/db", b"2", "shop/a")
+    await site.join("shop/web/a")
+    await eventually(lambda: site.server.stats()["subscribers"] == 1)
+    assert [(one.pod, one.counts) for one in await site.server.connected(site.source.get("shop/db"))] == [("a", False)]

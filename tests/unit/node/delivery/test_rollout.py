@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from node.delivery.receipts import Receipt
+from node.delivery.receipts import KEEP_INIT_MS, Departed, Receipt
 from node.delivery.rollout import FORGIVEN_MS, concerns, stand, worse
 from sidecar.wire import messages as m
 
@@ -180,3 +180,46 @@ async def test_two_sidecars_of_one_pod_do_not_hide_each_other(site, eventually):
     third.send(third.protocol.send(m.Receipt(5, third.versions(), "", 1)))
     await eventually(lambda: sum(1 for receipt in site.server.receipts() if receipt.placed) == 2)
     assert await standings(site, "shop/two") == {"twins": (1, "")}
+
+
+@pytest.mark.parametrize(
+    ("pinned", "started", "expected"),
+    [
+        ({"shop/db"}, {"shop/db": 5}, (True, 5)),
+        ({"*"}, {}, (True, 7)),
+        ({"*"}, None, (True, None)),
+        ({"shop/other"}, {}, (False, None)),
+    ],
+)
+def test_the_version_in_use(record, pinned, started, expected):
+    plain = stand(record, of(placed={"shop/db": 7}), NOW, False, 7)
+    receipt = of(placed={"shop/db": 7}, pinned=frozenset(pinned), report=m.Report(started=started))
+    one = worse(plain, stand(record, receipt, NOW, False, 7))
+    assert (one.pinned, one.in_use, one.reason) == (*expected, "")
+
+
+def test_a_process_that_still_uses_a_revoked_secret_is_shown(record):
+    report = m.Report(started={"shop/db": 5})
+    assert judged(record, serviceaccount="other", pinned=frozenset("*"), report=report) == ("not_granted", False)
+
+
+def test_pods_in_mode_init_are_remembered_for_a_day_and_once_for_each_version():
+    departed = Departed()
+    for number, version in enumerate((1, 2, 2)):
+        departed.put(
+            of(pod=f"job-{number}", mode="init", placed={"shop/db": version}, pinned=frozenset("*")), NOW, True
+        )
+    departed.put(of(pod="classic", mode="init", placed={"shop/db": 3}), NOW, True)
+    departed.expire(NOW + KEEP_INIT_MS)
+    assert ([one.pod for one in departed.inits()], departed.all()) == (["job-0", "job-2"], [])
+    departed.expire(NOW + KEEP_INIT_MS + 1)
+    assert departed.inits() == []
+
+
+async def test_a_pod_in_mode_init_is_shown_and_not_waited_for(site, eventually):
+    site.put("shop/db", b"1", grants=("shop/web",))
+    job = await site.join("shop/web/job", mode="init", pinned=("*",), have={"shop/db": 1})
+    job.close()
+    await eventually(site.server.departed)
+    [one] = [one async for one in site.server.rollout(site.source.get("shop/db"))]
+    assert (one.pod, one.init, one.version, one.counts) == ("job", True, 1, False)

@@ -125,3 +125,19 @@ def test_whatever_happens_it_ends_and_nothing_is_known_too_early(rules, events):
             made.begin()
             made.end(max(now, made.due or now), "")
     assert (made.told, made.due) == (index, None)
+
+
+def test_what_a_pod_says_last_about_attempts_that_are_still_failing():
+    def ending(answers, healthy_before=True):
+        made = FollowUp(None, VERIFY)
+        change(made, 0.0, 5)
+        run(made, [""] if healthy_before else [])
+        change(made, 9.0, 6)
+        run(made, answers)
+        return made.last_report().told, made.last_report().unwell
+
+    rejected, refused = "GET /: the answer was 503", "GET /: connection refused"
+    assert ending([]) == (5, "") and ending([refused, ""]) == (6, "")
+    assert ending([rejected]) == (6, rejected)
+    assert ending([refused]) == (5, refused), "it may be shutting down"
+    assert ending([rejected], healthy_before=False) == (0, rejected), "it may be starting"

@@ -12,6 +12,7 @@ import pytest
 
 from sidecar.notify import send
 from sidecar.settings.notify_rule import NotifyRule
+from sidecar.wire.report import is_absence, is_rejection
 
 NAMES = [
     # pid, comm, state, parent, cmdline
@@ -61,7 +62,8 @@ def test_it_never_finds_itself(tmp_path):
 
 
 def test_nobody_of_that_name_is_an_answer():
-    assert "among those of the pod" in send.send_signal("HUP", "no-such-program")
+    said = send.send_signal("HUP", "no-such-program")
+    assert "among those of the pod" in said and is_absence(said)
 
 
 def test_who_sees_nobody_else_is_told_of_the_process_namespace(tmp_path):
@@ -109,6 +111,7 @@ async def test_a_request_that_nobody_takes_is_an_answer():
     begin = time.monotonic()
     said = await send.send(NotifyRule("http", "GET", "http://127.0.0.1:9/", timeout=1.0))
     assert said == "GET http://127.0.0.1:9/: connection refused", said
+    assert is_absence(said) and not is_rejection(said)
     print(f"{time.monotonic() - begin:.3f} s")
 
 

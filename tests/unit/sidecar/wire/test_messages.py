@@ -9,6 +9,7 @@ import pytest
 from sidecar.wire import frames, names
 from sidecar.wire import messages as m
 from sidecar.wire.frames import FrameReader, ProtocolError
+from sidecar.wire.report import MAX_STARTED
 
 HELLO = m.Hello((1, 2), "secret-token", "web-0", "i", "agent", 7, {"a/b": 3}, ("a/b", "c/d"), "init")
 ALL = [
@@ -153,3 +154,24 @@ def test_whether_the_application_is_well_may_be_left_out():
 def test_the_type_of_a_frame_stands_at_one_place():
     for kind in m.FROM_NODE | m.FROM_CLIENT:
         assert frames.encode(kind, {})[frames.KIND] == kind
+
+
+def test_what_is_pinned_and_in_use_is_optional():
+    hello = dataclasses.replace(HELLO, pinned=("db", "a/b", "*"))
+    report = m.Report(started={"a/b": 2, "a/c": 0}, missing=("a/d",))
+    assert m.Hello.from_body(hello.to_body()) == hello and m.Report.from_body(report.to_body()) == report
+    assert "pinned" not in HELLO.to_body() and not m.Report().to_body().keys() & {"started", "missing"}
+    for pinned in ("*", [1], [[]], ["a/b/c"], ["A"], ["a"] * 257):
+        refused(HELLO, pinned=pinned)
+    for wrong in ({"started": {"a": 1}}, {"started": {"a/b": -1}}, {"missing": ["a"]}):
+        refused(report, **wrong)
+
+
+@pytest.mark.parametrize("count", [MAX_STARTED, MAX_STARTED + 1])
+def test_the_largest_receipt_is_one_frame(count):
+    longest = [f"{'n' * 63}/{number:0>253}" for number in range(names.MAX_SECRETS)]
+    text, few = "x" * m.MAX_TEXT, tuple(longest[: m.MAX_UNRENDERED])
+    started = dict.fromkeys(longest[:count], m.MAX_NUMBER)
+    report = m.Report(text, text, unrendered=few, told=1, unwell=text, started=started, missing=tuple(longest))
+    [(_, body)] = FrameReader().feed(m.pack(m.Receipt(1, dict.fromkeys(longest, m.MAX_NUMBER), "", 1, report)))
+    assert m.Receipt.from_body(body).report.started == (started if count == MAX_STARTED else None)

@@ -19,7 +19,7 @@ def test_the_words_are_what_others_match_on():
         "token_signature", "token_key_unknown", "token_subject", "token_revoked", "version", "no_space", "write_failed", "render_failed",
         "not_placed", "behind",
         "method_not_allowed", "key_reused", "internal", "token_rejected", "ahead", "stale", "disconnected",
-        "NotInjected", "RestartsOff", "RestartDue", "NotifyFailed", "NotWell",
+        "NotInjected", "RestartsOff", "RestartDue", "NotRestarted", "NotifyFailed", "NotWell",
     }  # fmt: skip
 
 

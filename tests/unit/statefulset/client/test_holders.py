@@ -52,3 +52,28 @@ def test_who_still_needs_it_is_said(pods, receipts, why):
 def test_what_cannot_be_known_is_said(pods, receipts, nodes, why):
     out = holders(found(*pods, nodes=nodes), receipts)
     assert not out.may_go and [why in each for each in out.unknown] == [True] and not out.needed
+
+
+@pytest.mark.parametrize("receipts", [None, [sidecar()]])
+@pytest.mark.parametrize("version", [2, None])
+def test_a_process_holds_the_version_that_it_started_with(version, receipts):
+    out = holders(found(pod(version=version, pinned=True, in_use=1)), receipts)
+    assert (out.pods, out.needed, out.unknown) == ({1: ["a/p"]}, ["a/p uses version 1 until it restarts"], [])
+    assert holders(found(pod(pinned=True, in_use=2)), receipts).may_go
+
+
+def test_one_that_does_not_say_what_it_started_with():
+    unsaid = found(pod(pinned=True, in_use=None))
+    assert "started with" in holders(unsaid, [sidecar()]).unknown[0]
+    assert RESTART_DUE in holders(unsaid, [sidecar(notify=RESTART_DUE)]).needed[0]
+
+
+def test_of_two_sidecars_of_a_pod_the_pinned_one_counts():
+    answers = [answer(NODES[0], pod(pinned=True, in_use=1, since_ms=1)), answer(NODES[1], pod(since_ms=2))]
+    assert holders(merge.rollout(answers), [sidecar()]).pods == {1: ["a/p"]}
+
+
+@pytest.mark.parametrize(("version", "may_go"), [(1, False), (2, True)])
+def test_a_pod_in_mode_init_may_still_run(version, may_go):
+    first = {**answer(NODES[0]), "init_pods": [pod(version=version, connected=False)]}
+    assert holders(merge.rollout([first, *map(answer, NODES[1:])]), []).may_go == may_go

@@ -11,6 +11,7 @@ from node.settings import Settings
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire.messages import Report
 from statefulset import manifests
+from statefulset.controller.event_schedule import REPEAT
 from statefulset.controller.events import PodEvents
 from statefulset.controller.restarts import CALM, FIRST_PAUSE, RESTARTED_AT, Restarts
 from statefulset.kube.api import Api
@@ -207,6 +208,9 @@ def test_while_a_version_is_tried_its_only_pod_here_is_not_replaced(api, server,
     assert web.restarted is None
     store.change("POST", "/v1/secrets/shop/db/undo", {"why": "it is over"})
     restarts.look()
+    assert web.restarted is None, "nobody knows yet whether a pod starts with version 3"
+    web.tells("only", due=True, version=3)
+    restarts.look()
     assert web.restarted == "moment-0"
 
 
@@ -246,7 +250,7 @@ def test_somebody_who_changes_the_workload_at_the_same_moment_wins(api, server, 
         found = get(self, path)
         if path.endswith("/deployments/web"):
             api.cluster.patch(
-                ("apps", "deployments", "shop", "web"), {"spec": {"paused": not found["spec"].get("paused")}}
+                ("apps", "deployments", "shop", "web"), {"spec": {"replicas": found["spec"].get("replicas", 1) + 1}}
             )
         return found
 
@@ -299,3 +303,109 @@ def test_a_store_that_is_away_is_tried_again(restarts, server):
     server.stop()
     with pytest.raises(UnavailableError, match="restarts"):
         restarts.look()
+
+
+def said(api):
+    return [(each["involvedObject"]["name"], each["message"]) for each in api.cluster.list("", "events", "shop")]
+
+
+@pytest.mark.parametrize(
+    ("report", "cause"),
+    [
+        (Report(notify=RESTART_DUE, missing=("shop/key",)), "they would wait for shop/key"),
+        (Report(".environ is removed: it is made of shop/key", RESTART_DUE), ".environ is removed"),  # as of 0.2.0
+    ],
+)
+def test_pods_that_would_not_start_are_not_made(api, server, restarts, caplog, report, cause):
+    web = Workload(api, server)
+    web.pod("old", due=True)
+    server.node.sidecars.add("old", {}, namespace="shop", report=report)
+    restarts.look()
+    restarts.look()
+    [(pod, message)] = said(api)
+    assert web.restarted is None and pod == "old" and cause in message and caplog.text.count(cause) == 1
+    web.tells("old", due=True)
+    restarts.look()
+    assert web.restarted is not None
+
+
+def test_pods_of_a_newer_replica_set_that_do_not_start_count_too(api, server, restarts):
+    web = Workload(api, server)
+    web.pod("old", due=True)
+    owner = {"kind": "Deployment", "name": "web", "controller": True}
+    api.cluster.put(
+        "apps", "replicasets", {"metadata": {"name": "next", "namespace": "shop", "ownerReferences": [owner]}}
+    )
+    owned(api, "new", "ReplicaSet", "next")
+    web.tells("new", due=False, want=frozenset({"shop/db", "shop/key"}))
+    restarts.look()
+    assert web.restarted is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "cause"),
+    [
+        ("Deployment", {"paused": True}, "it is paused"),
+        ("StatefulSet", {"updateStrategy": {"type": "OnDelete"}}, "OnDelete"),
+        ("DaemonSet", {"updateStrategy": {"type": "OnDelete"}}, "OnDelete"),
+        ("StatefulSet", {"updateStrategy": {"rollingUpdate": {"partition": 1}}}, "partition"),
+    ],
+)
+def test_a_workload_that_would_replace_no_pod_is_left_and_it_is_said(api, server, restarts, caplog, kind, spec, cause):
+    caplog.set_level("INFO")
+    web = Workload(api, server, kind)
+    web.pod("web-0", due=True)
+    api.cluster.patch(("apps", web.plural, "shop", "web"), {"spec": spec})
+    restarts.look()
+    [(_, message)] = said(api)
+    assert web.restarted is None and cause in message and cause in caplog.text and "is restarted" not in caplog.text
+    api.cluster.patch(("apps", web.plural, "shop", "web"), {"spec": dict.fromkeys(spec)})
+    restarts.look()
+    assert web.restarted is not None and api.cluster.denied == []
+
+
+def test_pods_above_a_partition_are_restarted(api, server, restarts):
+    web = Workload(api, server, "StatefulSet")
+    spec = {"updateStrategy": {"rollingUpdate": {"partition": 1}}, "ordinals": {"start": 5}}
+    api.cluster.patch(("apps", "statefulsets", "shop", "web"), {"spec": spec})
+    web.pod("web-5", due=True)
+    web.pod("web-6", due=True)
+    restarts.look()
+    assert web.restarted is not None and [pod for pod, _ in said(api)] == ["web-5"]
+
+
+def owned(api, pod, kind, name):
+    owners = [{"kind": kind, "name": name, "controller": True}] if kind else []
+    about = {"name": pod, "namespace": "shop", "labels": {"raftsafe.io/injected": "true"}, "ownerReferences": owners}
+    api.cluster.put("", "pods", {"metadata": about, "spec": {}})
+
+
+@pytest.mark.parametrize(
+    ("kind", "above", "cause"),
+    [
+        ("", "", "no workload would replace"),
+        ("Job", "", "Job x is not restarted"),
+        ("ReplicaSet", "", "delete the pods of this ReplicaSet"),
+        ("ReplicaSet", "Rollout", "kubectl argo rollouts restart shop-web"),
+        ("StatefulSet", "", "does not exist in the API group apps"),  # as that of OpenKruise
+    ],
+)
+def test_other_kinds_get_an_event_and_a_line(api, server, restarts, clock, caplog, kind, above, cause):
+    owners = [{"kind": above, "name": "shop-web", "controller": True}] if above else []
+    api.cluster.put("apps", "replicasets", {"metadata": {"name": "x", "namespace": "shop", "ownerReferences": owners}})
+    owned(api, "pod", kind, "x")
+    server.node.sidecars.add("pod", {"shop/db": 1}, namespace="shop", report=Report(notify=RESTART_DUE))
+    for passed in (0, 10, REPEAT):
+        clock.now += passed
+        restarts.look()
+    [(_, message)] = said(api)
+    assert cause in message and caplog.text.count("is not restarted") == 2 and api.cluster.denied == []
+
+
+def test_receipts_that_are_behind_the_store_restart_nothing(api, server, store, restarts):
+    store.change("PUT", "/v1/secrets/shop/db", {"fields": {"value": "b25l"}})
+    store.change("DELETE", "/v1/secrets/shop/db")
+    web = Workload(api, server)
+    web.pod("old", due=True)
+    restarts.look()
+    assert web.restarted is None

@@ -137,3 +137,13 @@ def test_one_that_is_refused_is_waited_for_and_the_remedy_is_shown(safe, stored)
     result = safe("rollout", "status", "payments/db")
     assert result.code == 3 and "0 of 1 pods have it" in result.text and "recreate the pod" in result.text
     assert "recreate the pod" in safe("sidecars").text
+
+
+def test_what_a_process_still_uses_is_shown_and_not_waited_for(safe, stored):
+    report = Report(told=1, started={"payments/db": 1})
+    stored.node.sidecars.add("api-0", {"payments/db": 2}, pinned=frozenset({"payments/db"}), report=report)
+    result = safe("rollout", "status", "payments/db")
+    assert result.code == 0 and "uses version 1 until it restarts" in result.text
+    assert "in use until it restarts: payments/db@1" in safe("sidecars").text
+    *_, newest, oldest, verdict = safe("history", "payments/db", "--pods").text.splitlines()
+    assert newest.endswith(" 0") and oldest.endswith("1: payments/api-0") and "still needed" in verdict

@@ -1,0 +1,15 @@
+"""Writes an Event that may exist already."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from statefulset.kube.api import Api
+
+
+def write_again(api: Api, event: dict[str, Any]) -> None:
+    """Updates the message and time of the Event of this name, or creates it. Raises what Api raises."""
+    path = f"/api/v1/namespaces/{event['metadata']['namespace']}/events"
+    again = {key: event[key] for key in ("message", "lastTimestamp")}
+    if api.patch(f"{path}/{event['metadata']['name']}", again) is None:
+        api.create(path, event)

@@ -1,0 +1,115 @@
+"""Which workloads are due for a restart, and what prevents one. Pure.
+
+A sidecar reports when secrets that its application uses have changed since it started. Its receipt also shows whether a
+new pod could start: not while a secret that `secrets`, `env` or `render` names is missing, or a file cannot be
+rendered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import reasons
+from statefulset import output
+from statefulset.injector.restart import WORKLOADS, owner
+
+RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
+"""kubectl's own annotation."""
+POD: Final = "Pod"
+"""Stands for the kind of the workload of a pod that has none."""
+SHOWN: Final = 3
+
+Metadata = Mapping[str, Any]
+Receipt = Mapping[str, Any]
+Workload = tuple[str, str]
+"""Kind and name."""
+
+
+@dataclass
+class Outdated:
+    """One workload. `pods`: those that run with old values. `versions`: of the secrets in the files of its pods, None
+    if no pod can write its files; `mixed`: they differ between pods. `cannot_start`: why a new pod would not start."""
+
+    pods: list[Metadata] = field(default_factory=list)
+    versions: dict[str, int] | None = None
+    mixed: bool = False
+    cannot_start: str = ""
+
+
+def controller_of(pod: Metadata) -> Workload:
+    kind, name = owner(pod)
+    return (kind, name) if kind else (POD, pod["name"])
+
+
+def outdated(
+    pods: Iterable[Metadata], receipts: Mapping[str, Receipt], workload: Callable[[Metadata], Workload] = controller_of
+) -> dict[Workload, Outdated]:
+    """The workloads with a pod that asks for a restart. `receipts`: of sidecars that are connected, by pod."""
+    found: dict[Workload, Outdated] = {}
+    for pod in pods:
+        receipt = receipts.get(pod["name"])
+        if receipt is None or pod.get("deletionTimestamp"):
+            continue
+        one = found.setdefault(workload(pod), Outdated())
+        one.cannot_start = one.cannot_start or cannot_start(receipt)
+        if receipt["notify"] == RESTART_DUE:
+            one.pods.append(pod)
+        if receipt["error"] not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
+            seen = one.versions = one.versions or {}
+            one.mixed |= any(seen.setdefault(name, each) != each for name, each in receipt["placed"].items())
+    for one in found.values():
+        if one.versions is None:
+            one.cannot_start = one.cannot_start or "none of its pods can write the current files"
+    return {whose: one for whose, one in found.items() if one.pods}
+
+
+def due(
+    pods: Iterable[Metadata], receipts: Mapping[str, Receipt], workload: Callable[[Metadata], Workload] = controller_of
+) -> dict[Workload, Outdated]:
+    """Those of outdated() whose pods all have the same versions, with which a new pod would start."""
+    found = outdated(pods, receipts, workload)
+    return {whose: one for whose, one in found.items() if not one.mixed and not one.cannot_start}
+
+
+def cannot_start(receipt: Receipt) -> str:
+    """Why a new pod like this one would not start, "" if it would."""
+    missing = {*(receipt.get("missing") or ()), *(set(receipt.get("want") or ()) - receipt["placed"].keys())}
+    if missing:
+        return f"they would wait for {output.few(sorted(missing), SHOWN)}"
+    return str(receipt.get("render") or (receipt["error"] if receipt["error"] == reasons.RENDER_FAILED else ""))
+
+
+def unsupported(kind: str, name: str) -> str:
+    """Why no workload of this kind is restarted, and what to do instead; "" if it is."""
+    if kind in WORKLOADS:
+        return ""
+    if kind == POD:
+        return "no workload would replace this pod; recreate it"
+    if kind == "Job":
+        return "the pods of a Job run to completion; its next pod gets the new values"
+    if kind == "Rollout":
+        return f"safe-control does not restart an Argo Rollout; run `kubectl argo rollouts restart {name}`"
+    return f"safe-control restarts only {', '.join(WORKLOADS)}; delete the pods of this {kind}"
+
+
+def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tuple[list[Metadata], str]:
+    """The pods that a new template would not replace, and why. `name` and `spec`: of their workload."""
+    strategy = spec.get("updateStrategy") or {}
+    if spec.get("paused"):
+        return pods, f"it is paused; it will be restarted after `kubectl rollout resume deployment/{name}`"
+    if strategy.get("type") == "OnDelete":
+        return pods, "its update strategy is OnDelete; delete its pods"
+    partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0
+    first = partition + ((spec.get("ordinals") or {}).get("start") or 0)
+    ordinals = ((pod, pod["name"].rpartition("-")[2]) for pod in pods)
+    kept = [pod for pod, ordinal in ordinals if partition and ordinal.isdecimal() and int(ordinal) < first]
+    return kept, f"its partition keeps the pods below ordinal {first}; lower the partition, or delete them"
+
+
+def is_under_way(spec: Mapping[str, Any], pods: Iterable[Metadata]) -> bool:
+    """Whether the template has been restarted since each of these pods was made from it."""
+    now = ((spec["template"].get("metadata") or {}).get("annotations") or {}).get(RESTARTED_AT)
+    return all((pod.get("annotations") or {}).get(RESTARTED_AT) != now for pod in pods)

@@ -1,0 +1,165 @@
+"""Pods that cannot try a version, or drop out while they do: real drivers, reports and store."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import logging
+
+import pytest
+
+from node.canaries.course import GONE, PATIENCE
+from node.canaries.driver import SETTLED
+from node.store.canary import MAX_PODS
+from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import messages as m
+
+from .test_driver import NAME, NODES, World, having
+
+
+@pytest.fixture
+def world():
+    made = World()
+    made.put(b"one")
+    made.step(SETTLED)
+    return made
+
+
+def trying(world):
+    """The pods that are running and have had version 2."""
+    return [pod for pod in world.pods if 2 in world.had[pod]]
+
+
+def begin(world, wave=1):
+    world.put(b"two", canary=True)
+    world.until(lambda: trying(world) and world.record.canary.wave == wave)
+    world.step()
+
+
+def end(world, seconds=120):
+    """How the canary has ended: "passed", or why it was undone."""
+    world.until(lambda: world.record.trying is None, seconds)
+    return "passed" if world.record.canary is None else world.record.canary.why
+
+
+def untried(caplog):
+    lines = [json.loads(line.message) for line in caplog.records if line.name == "audit"]
+    return any(line.get("untried") for line in lines)
+
+
+@pytest.fixture(autouse=True)
+def audited(caplog):
+    caplog.set_level(logging.INFO, logger="audit")
+
+
+@pytest.mark.parametrize("pods", [0, 8])
+def test_a_version_that_no_pod_can_try_is_untried(world, caplog, pods):
+    world.pods = dict(list(world.pods.items())[:pods])
+    world.pinned = set(world.pods)
+    world.put(b"two", canary=True)
+    assert end(world, 5) == "passed" and having(world, 2) == 0
+    assert untried(caplog) and "version 2 of shop/db goes to all pods untried" in caplog.text
+
+
+def test_pods_that_cannot_try_it_get_it_after_the_last_wave(world, caplog):
+    world.pinned = {f"web-{number}" for number in range(4)}
+    world.put(b"two", canary=True)
+    assert end(world) == "passed" and not untried(caplog)
+    assert set(trying(world)) == world.pods.keys() - world.pinned
+
+
+def test_sidecars_that_show_it_only_by_asking_for_a_restart_hand_it_on(world, caplog):
+    """As those of 0.2.0 do. There are more of them than the log takes names."""
+    for number in range(MAX_PODS):
+        world.add(f"old-{number}")
+    world.report = m.Report(notify=RESTART_DUE)
+    world.put(b"two", canary=True)
+    assert end(world) == "passed" and untried(caplog)
+
+
+@pytest.mark.parametrize("wave", [1, 2, 3])
+def test_pods_that_are_replaced_hand_their_turn_on(world, caplog, wave):
+    begin(world, wave)
+    for pod in trying(world):
+        world.leave(pod)
+    for _ in range(2 * int(GONE)):
+        world.step()
+    world.add("new")
+    assert end(world) == "passed" and not untried(caplog) and 2 in world.had["new"]
+
+
+def test_a_deployment_may_take_more_pods_than_the_log_takes_names(world):
+    world.put(b"two", canary=True)
+    for number in range(MAX_PODS + 2):
+        world.until(lambda: trying(world))
+        [pod] = trying(world)
+        world.leave(pod, told=0)
+        world.add(f"new-{number}")
+    assert end(world) == "passed"
+
+
+def test_the_second_wave_is_filled_up(world):
+    begin(world, 2)
+    bound = world.record.canary.bound
+    world.leave(min(trying(world), key=world.number))
+    world.until(lambda: world.record.canary.bound > bound or world.record.canary.wave > 2)
+    assert world.record.canary.wave == 2 and end(world) == "passed"
+
+
+@pytest.mark.parametrize("wave", [1, 2, 3])
+def test_a_pod_that_ends_unhealthy_undoes_it(world, wave):
+    begin(world, wave)
+    seen = trying(world)
+    world.leave(seen[0], unwell="the answer was 503")
+    assert end(world) == f"shop/{seen[0]}: the answer was 503" and having(world, 2) == len(seen)
+
+
+@pytest.mark.parametrize("wave", [1, 2])
+def test_pods_that_vanish_undo_it(world, wave):
+    begin(world, wave)
+    for pod in trying(world):
+        world.leave(pod, goodbye=False)
+    assert end(world).endswith(" gone") and not trying(world)
+
+
+def test_a_goodbye_to_change_nodes_does_not_excuse_a_crash(world):
+    begin(world)
+    [pod] = trying(world)
+    before = world.pods[pod]
+    world.leave(pod)
+    world.pods[pod] = next(node for node in NODES if node != before)
+    world.step()
+    world.leave(pod, goodbye=False)
+    assert end(world) == f"shop/{pod}, which tried it, is gone"
+
+
+def test_a_value_that_ends_each_pod_does_not_reach_a_third(world):
+    """As with Jobs, whose sidecar says goodbye when the application has crashed."""
+    world.put(b"two", canary=True)
+    for _ in range(2):
+        world.until(lambda: trying(world))
+        world.leave(trying(world)[0], told=0, unwell="connection refused")
+    assert "stopped answering" in end(world) and having(world, 2) == 2
+
+
+@pytest.mark.parametrize(("last", "outcome"), [({}, "passed"), ({"told": 0}, "no pod has replaced it")])
+def test_an_only_pod_that_is_not_replaced(world, caplog, last, outcome):
+    world.pods = {"web-0": "safe-0"}
+    begin(world)
+    world.leave("web-0", **last)
+    world.step()
+    world.step(PATIENCE - 2)
+    assert world.record.trying is not None
+    assert end(world).endswith(outcome) and untried(caplog) == (outcome == "passed")
+
+
+def test_a_pod_that_is_pinned_by_a_sidecar_at_another_node_is_not_chosen(world, caplog):
+    world.pods = {"web-0": "safe-0"}
+    connected = world.drivers["safe-0"]._connected
+
+    async def second_sidecar(record):
+        return [dataclasses.replace(one, pinned=True) for one in await connected(record)]
+
+    world.drivers["safe-1"]._connected = second_sidecar
+    world.put(b"two", canary=True)
+    assert end(world) == "passed" and untried(caplog) and world.store.get(NAME).version == 2

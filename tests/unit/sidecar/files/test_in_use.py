@@ -1,0 +1,98 @@
+"""Which versions an application started with, through changes of the files and restarts of the sidecar."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from sidecar.files import in_use
+from sidecar.files.generations import Generations
+from sidecar.files.inventory import FilesUpdate
+from sidecar.files.manifest import FILE
+from sidecar.settings import env_rules, notify_rule, render_rules
+from sidecar.settings.environment import Settings
+from sidecar.wire import pins
+from sidecar.wire.messages import Secret
+
+
+def opened(folder):
+    files = Generations(str(folder), pins=True)
+    files.recover()
+    return files
+
+
+def place(files, name, version, value, complete=True, **more):
+    change = None if value is None else Secret(name, version, 1, {"value": value})
+    files.apply(FilesUpdate({name: change}, version, complete, {}, **more), "a")
+    return files.manifest.started
+
+
+@settings(max_examples=40, deadline=None)
+@given(
+    st.lists(st.tuples(st.sampled_from(["a/x", "a/y"]), st.sampled_from([b"1", b"2", None]), st.booleans()), max_size=8)
+)
+def test_the_version_reported_holds_the_value_that_the_application_started_with(steps):
+    with tempfile.TemporaryDirectory() as folder:
+        files, values = opened(folder), {("a/x", 1): b"1"}
+        place(files, "a/x", 1, b"1")
+        for version, (name, value, restart) in enumerate(steps, 2):
+            files = opened(folder) if restart else files
+            values[name, version] = value
+            started = place(files, name, version, value)
+            used = files.manifest.versions() | started
+            assert (values["a/x", used["a/x"]], used.get("a/y", 0)) == (b"1", 0)
+
+
+def test_no_application_runs_before_the_first_whole_set(memory):
+    files = opened(memory)
+    place(files, "a/x", 1, b"1", complete=False)
+    assert place(files, "a/x", 2, b"2") == {}
+    assert place(files, "a/x", 3, b"3") == {"a/x": 2}
+    assert place(files, "a/x", 4, b"2") == {"a/x": 2}, "a container may have restarted with version 3"
+
+
+def test_a_secret_that_comes_back_unchanged_is_in_use_again(memory):
+    files = opened(memory)
+    place(files, "a/x", 1, b"1")
+    assert place(files, "a/x", 1, None) == {"a/x": 1}
+    assert place(files, "a/x", 1, b"1") == {}
+    (memory / "..data" / "x").unlink()
+    assert place(opened(memory), "a/x", 2, b"2") == {"a/x": 1}, "somebody removed its file"
+
+
+def test_versions_of_a_replaced_store_are_not_known(memory):
+    files = opened(memory)
+    place(files, "a/x", 7, b"1", store="old")
+    assert place(files, "a/x", 1, b"1", store="new") == {}
+    assert place(files, "a/x", 1, b"2", store="newer") is None
+    assert place(opened(memory), "a/x", 2, b"3", store="newer") is None
+
+
+def test_files_of_an_older_sidecar_do_not_say(memory):
+    place(opened(memory), "a/x", 1, b"1")
+    path = memory / "..data" / FILE
+    older = {key: value for key, value in json.loads(path.read_text()).items() if key != "started"}
+    path.unlink()
+    path.write_text(json.dumps(older))
+    assert place(opened(memory), "a/x", 2, b"2") is None
+
+
+def test_what_is_pinned():
+    variables = tuple(env_rules.parse("web=db; worker=db,b/api").values())
+    assert in_use.pinned(Settings("run", "/x", render=render_rules.parse("app.env=env:db"))) == ()
+    assert in_use.pinned(Settings("run", "/x", render=variables)) == ("b/api", "db")
+    assert in_use.pinned(Settings("run", "/x", notify=notify_rule.parse("restart"))) == pins.ALL
+    assert in_use.pinned(Settings("init", "/x")) == pins.ALL
+    many = tuple(env_rules.parse(",".join(f"s{n}" for n in range(pins.MAX_NAMES + 1))).values())
+    assert in_use.pinned(Settings("run", "/x", render=many)) == pins.ALL
+
+
+def test_a_new_pod_would_not_get_what_only_a_former_store_had(memory):
+    files = opened(memory)
+    place(files, "a/x", 1, b"1", store="old")
+    place(files, "a/y", 1, b"1", store="new", former=frozenset({"a/x"}))
+    pod = Settings("run", "/x", render=tuple(env_rules.parse("x").values()))
+    assert in_use.usage(pod, files.manifest, "a").missing == ("a/x",)
