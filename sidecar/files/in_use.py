@@ -29,7 +29,9 @@ def restarts(settings: Settings) -> bool:
 
 def pinned(settings: Settings) -> tuple[str, ...]:
     """The pinned secrets, as HELLO names them."""
-    if settings.mode == "init" or restarts(settings):
+    if settings.mode == "init":
+        return () if settings.followed else pins.ALL
+    if restarts(settings):
         return pins.ALL
     variables = {name for rule in settings.render if rule.format == ENVIRON for name in rule.secrets}
     return tuple(sorted(variables)) if len(variables) <= pins.MAX_NAMES else pins.ALL

@@ -42,7 +42,8 @@ class Node(NamedTuple):
 class Settings:
     """What one sidecar needs to know. Times in seconds; `secrets` empty: everything granted to this pod; `file_group`
     None: what the folder gives (its own group if it is setgid, as the kubelet makes it for fsGroup);
-    `optional_files`: paths of rendered files that the pod does not wait for."""
+    `optional_files`: paths of rendered files that the pod does not wait for. `followed`: a sidecar runs after this
+    init container."""
 
     mode: str
     target: str
@@ -61,6 +62,7 @@ class Settings:
     max_staleness: float = 0.0
     optional_files: tuple[str, ...] = ()
     plain_view: bool = False
+    followed: bool = False
 
 
 def _node(text: str) -> Node:
@@ -213,4 +215,5 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         max_staleness=_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
         optional_files=_words(env.get("SAFE_OPTIONAL_FILES", "")),
         plain_view=_flag(env, "SAFE_PLAIN_VIEW"),
+        followed=_flag(env, "SAFE_SIDECAR_FOLLOWS"),
     )

@@ -97,7 +97,7 @@ def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple
         return [fetch], []
     run = {**one, "name": SIDECAR, "args": ["run"]}
     if options.mode == "classic":
-        return [fetch], [run]
+        return [{**fetch, "env": [*one["env"], {"name": "SAFE_SIDECAR_FOLLOWS", "value": "true"}]}], [run]
     gate = {
         # By `env`, for a sidecar's image of another release does not know the variable and answers at once.
         "exec": {"command": ["env", f"SAFE_CHECK_WAIT={GATE_WAIT}", "safe-sidecar", "check"]},

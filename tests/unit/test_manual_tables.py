@@ -75,7 +75,7 @@ def test_every_code_is_a_row() -> None:
 
 def test_the_row_of_a_code_names_its_event() -> None:
     page = (DOCS / "troubleshooting.md").read_text("utf-8")
-    assert len(reasons.EVENTS) == 10
+    assert len(reasons.EVENTS) == 11
     for code, event in reasons.EVENTS.items():
         assert (f"\n| Event `{event}` |" if code == event else f"\n| `{code}`, Event `{event}` |") in page
 

@@ -62,6 +62,7 @@ async def test_an_image_with_one_program_gets_its_variables(rig, wait_until, tmp
     worker = {"name": "worker", "image": "web", "command": ["/bin/show"]}
     spec = injected({"mode": mode, "env": "web=db; worker=db,other/api"}, web, worker)
     ours = spec["initContainers"][0]
+    assert ({"name": "SAFE_SIDECAR_FOLLOWS", "value": "true"} in ours["env"]) == (mode == "classic")
     (wanted,) = (each["value"] for each in ours["env"] if each["name"] == "SAFE_ENV")
     await start(rig, tmp_path / "built", ours["args"][0], wanted)
     await wait_until((rig.mount / "..data" / "..complete").exists)

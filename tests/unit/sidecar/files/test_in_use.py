@@ -86,6 +86,7 @@ def test_what_is_pinned():
     assert in_use.pinned(Settings("run", "/x", render=variables)) == ("b/api", "db")
     assert in_use.pinned(Settings("run", "/x", notify=notify_rule.parse("restart"))) == pins.ALL
     assert in_use.pinned(Settings("init", "/x")) == pins.ALL
+    assert in_use.pinned(Settings("init", "/x", render=variables, followed=True)) == ()
     many = tuple(env_rules.parse(",".join(f"s{n}" for n in range(pins.MAX_NAMES + 1))).values())
     assert in_use.pinned(Settings("run", "/x", render=many)) == pins.ALL
 

@@ -10,6 +10,7 @@ from http import HTTPStatus
 import pytest
 
 from sidecar.notify.send import http_request
+from sidecar.wire.report import is_rejection
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -47,7 +48,8 @@ def test_a_good_answer(server, status):
 @pytest.mark.parametrize("status", [301, 404, 503])
 def test_another_answer_is_none_and_no_redirect_is_followed(server, status):
     url = f"http://127.0.0.1:{server.server_address[1]}/{status}"
-    assert http_request("GET", url, 5.0) == f"GET {url}: the answer was {status}"
+    said = http_request("GET", url, 5.0)
+    assert said == f"GET {url}: the answer was {status}" and is_rejection(said)
     assert len(server.asked) == 1
 
 
