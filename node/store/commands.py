@@ -114,7 +114,9 @@ class _Guarded(_Named):
 class Put(_Named):
     """A new version. `fields`: (name, size) each, kept sorted by name. `grants`: None keeps those there are.
     `if_version`: None any, 0 must not exist (a deleted one does not), else must be current. No window: always valid;
-    KEEP: the bound there was, none for a new name. `canary`: one pod gets it first, and the others what there was."""
+    KEEP: the bound there was, none for a new name. `canary`: one pod gets it first, and the others what there was.
+    `restore`: it comes from a backup, so the grants and window that it replaces are saved. `held_back`: it was on trial
+    in that backup; no pod gets it, and the secret counts as deleted until the next put."""
 
     op: ClassVar[str] = "put"
     fields: tuple[tuple[str, int], ...]
@@ -126,10 +128,14 @@ class Put(_Named):
     not_before_ms: int | Keep | None = None
     expires_ms: int | Keep | None = None
     canary: bool = dataclasses.field(default=False, metadata={"level": 4})
+    restore: bool = dataclasses.field(default=False, metadata={"level": 5})
+    held_back: bool = dataclasses.field(default=False, metadata={"level": 5})
 
     def _more(self) -> None:
         if type(self.canary) is not bool:
             raise refuse("canary is neither true nor false")
+        if type(self.restore) is not bool or type(self.held_back) is not bool or (self.held_back and self.canary):
+            raise refuse("restore or held_back is not a boolean, or a canary is held back")
         if type(self.generation) is not int or not 0 <= self.generation <= MAX_GENERATION:
             raise no_integer(0, MAX_GENERATION, "generation")
         check_blob(self.write_id, 1, MAX_WRITE_ID, "write_id")
@@ -204,13 +210,17 @@ class Revoke(_Named):
 
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class Rollback(_Guarded):
-    """A new version with the content of the older version `to`. Grants and window stay."""
+    """A new version with the content of the older version `to`. Grants and window stay, unless `with_grants`
+    brings back those that the version had when a restore replaced it."""
 
     op: ClassVar[str] = "rollback"
     to: int
+    with_grants: bool = dataclasses.field(default=False, metadata={"level": 5})
 
     def _more(self) -> None:
         _Guarded._more(self)
+        if type(self.with_grants) is not bool:
+            raise refuse("with_grants is not a boolean")
         check_integer(self.to, 1, MAX_INT, "to")
 
 
@@ -218,7 +228,7 @@ class Rollback(_Guarded):
 class Admit(_Named):
     """More pods get the version that is tried. `wave` 1: this `pod` (namespace/name); 2: those with a number below
     `bound`; 3: everybody; 4: everybody has it, and the canary is over. `index`: of the secret's last change that this
-    was decided from, else conflict."""
+    was decided from, else conflict. `untried`: it is over although no pod has tried it."""
 
     op: ClassVar[str] = "admit"
     since: ClassVar[int] = 4
@@ -226,8 +236,11 @@ class Admit(_Named):
     wave: int
     pod: str = ""
     bound: int = 0
+    untried: bool = dataclasses.field(default=False, metadata={"level": 5})
 
     def _more(self) -> None:
+        if type(self.untried) is not bool or (self.untried and self.wave != OVER):
+            raise refuse("untried is not a boolean, or the canary is not over")
         check_integer(self.index, 1, MAX_INT, "index")
         check_integer(self.wave, 1, OVER, "wave")
         check_integer(self.bound, 0, NUMBERS, "bound")

@@ -9,7 +9,7 @@ from node.store import commands as c
 from node.store.command_checks import RETIRED
 from node.store.outcomes import Outcome, Refused, ok
 from node.store.records import Limits, Record
-from node.store.state import State
+from node.store.state import State, View
 
 
 def add_key(state: State, command: c.AddKey, index: int, limits: Limits) -> Outcome:
@@ -22,7 +22,7 @@ def add_key(state: State, command: c.AddKey, index: int, limits: Limits) -> Outc
     return Outcome(ok("", command.generation, index), key=(command.generation, command.wrapped))
 
 
-def check_key(state: State, generation: int) -> None:
+def check_key(state: View, generation: int) -> None:
     """Nothing is sealed with a data key that is gone: it would never open."""
     if len(state.keys.get(generation, b"")) == RETIRED:
         message = f"the value was sealed with the data key of generation {generation}, which has been retired since"

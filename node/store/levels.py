@@ -14,9 +14,11 @@ from typing import Final
 
 from node.errors import Fatal
 
-RELEASES: Final[Mapping[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.2.0"}
+RELEASES: Final[Mapping[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.2.0", 5: "0.3.0"}
 """Level -> the first release that reads it. 2: snapshots name their columns; fields are named as Kubernetes allows.
-3: keys are rotated. 4: a new version may be tried by few pods first."""
+3: keys are rotated. 4: a new version may be tried by few pods first. 5: see MARKS."""
+MARKS: Final = 5
+"""The level from which a record remembers which versions were deleted or only tried, and what a restore replaced."""
 NEWEST: Final = max(RELEASES)
 
 

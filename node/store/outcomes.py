@@ -29,7 +29,7 @@ class Refused(Exception):
 
     def __init__(self, code: str, message: str, hint: str) -> None:
         super().__init__(message)
-        self.answer = {"ok": False, "code": code, "message": message, "hint": hint}
+        self.answer: dict[str, Any] = {"ok": False, "code": code, "message": message, "hint": hint}
 
 
 def pack(answer: dict[str, Any]) -> bytes:

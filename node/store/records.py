@@ -7,12 +7,29 @@ being applied.
 from __future__ import annotations
 
 import dataclasses
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from node.store.canary import Canary
 
 OVERHEAD: Final = 64
 """Bytes charged beyond its letters for each field name and each grant: about what one more text costs in memory."""
+
+UNTRIED: Final = "untried"
+"""Mark of a version that was put as a canary and went to all pods although none had tried it."""
+UNDONE: Final = "undone"
+SUPERSEDED: Final = "superseded"
+"""Mark of a version that was replaced while it was on trial."""
+DELETED: Final = "deleted"
+"""Mark of the version that all pods had when the secret was deleted, once a put has recreated it."""
+MARKS: Final = ("", UNTRIED, UNDONE, SUPERSEDED, DELETED)
+
+
+class Access(NamedTuple):
+    """Who gets a secret, and when."""
+
+    grants: tuple[str, ...]
+    not_before_ms: int | None
+    expires_ms: int | None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -44,11 +61,17 @@ def _weight(sealed: bytes, fields: tuple[tuple[str, int], ...]) -> int:
     return weight
 
 
+def _grants_weight(grants: tuple[str, ...]) -> int:
+    return sum(map(len, grants)) + OVERHEAD * len(grants)
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Version:
     """The content of one older version. `fields` is (name, size of the value in bytes), sorted by name.
 
-    `weight`: bytes counted against `Limits.stored_bytes`; reckoned once, since every later put asks for it."""
+    `mark`: one of MARKS. `access`: the grants and window that it had when a restore replaced it, so that the restore
+    can be undone. `weight`: bytes counted against `Limits.stored_bytes`; computed once, since every later put needs
+    it."""
 
     version: int
     created_ms: int
@@ -56,10 +79,13 @@ class Version:
     generation: int
     write_id: bytes = dataclasses.field(repr=False)
     sealed: bytes = dataclasses.field(repr=False)
+    mark: str = ""
+    access: Access | None = None
     weight: int = dataclasses.field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "weight", _weight(self.sealed, self.fields))
+        saved = 0 if self.access is None else _grants_weight(self.access.grants)
+        object.__setattr__(self, "weight", _weight(self.sealed, self.fields) + saved)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -69,8 +95,10 @@ class Record:
     `created_ms`: when the name was first put (since the last purge); `updated_ms`: last change of any kind;
     `written_ms`: when the current content became current. `index`: log index of the last change of any kind.
     `generation`: of the data key under which `sealed` is sealed. `history`: older versions, oldest first.
-    `canary`: of the current version, or how the last one was undone. `weight`: bytes counted against
-    `Limits.stored_bytes`, history included.
+    `canary`: of the current version, or how the last one was undone. `mark`: of the current version.
+    `open_grants`: it was created without naming grants, and none were set or revoked since; a restore may add to them.
+    `waves`: log index of the last step of a canary, and of the last other change before it. `weight`: bytes counted
+    against `Limits.stored_bytes`, history included.
     """
 
     name: str
@@ -89,35 +117,39 @@ class Record:
     deleted: bool
     history: tuple[Version, ...] = dataclasses.field(repr=False)
     canary: Canary | None = None
+    mark: str = ""
+    open_grants: bool = False
+    waves: tuple[int, int] | None = None
     weight: int = dataclasses.field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         weight = _weight(self.sealed, self.fields)
-        for grant in self.grants:
-            weight += len(grant) + OVERHEAD
+        if self.grants:
+            weight += _grants_weight(self.grants)
         for old in self.history:
             weight += old.weight
         object.__setattr__(self, "weight", weight)
 
     def content(self) -> Version:
         """The current content in the shape of the history."""
-        return Version(self.version, self.written_ms, self.fields, self.generation, self.write_id, self.sealed)
+        return Version(
+            self.version, self.written_ms, self.fields, self.generation, self.write_id, self.sealed, self.mark
+        )
+
+    @property
+    def access(self) -> Access:
+        return Access(self.grants, self.not_before_ms, self.expires_ms)
+
+    @property
+    def edited(self) -> int:
+        """Log index of the last change other than a canary's progress."""
+        return self.waves[1] if self.waves is not None and self.waves[0] == self.index else self.index
 
     def find(self, version: int) -> Version | None:
         """An older version, if it is still kept."""
         return next((old for old in self.history if old.version == version), None)
 
-    def aged(self, limits: Limits, kept: int = 0) -> tuple[Version, ...]:
-        """The history once there is a newer version. `kept`: an older one that stays whatever the limit."""
-        versions = (*self.history, self.content())
-        surplus = len(versions) - limits.history
-        if surplus <= 0:
-            return versions
-        if not kept:
-            return versions[surplus:]
-        return (*(old for old in versions[:surplus] if old.version == kept), *versions[surplus:])
-
-    def back_to(self, old: Version, t: int, index: int, limits: Limits) -> Record:
+    def back_to(self, old: Version, t: int, index: int, history: tuple[Version, ...]) -> Record:
         """A new version with the content of an older one, for everybody."""
         return dataclasses.replace(
             self,
@@ -129,8 +161,9 @@ class Record:
             write_id=old.write_id,
             sealed=old.sealed,
             index=index,
-            history=self.aged(limits),
+            history=history,
             canary=None,
+            mark="",
         )
 
     @property
@@ -138,8 +171,16 @@ class Record:
         """The canary, while not everybody gets the current version."""
         return self.canary if self.canary is not None and not self.canary.undone else None
 
+    def canary_view(self) -> dict[str, Any] | None:
+        """The canary as JSON. `absent`: the secret was deleted when it began, so pods outside it get nothing."""
+        if self.canary is None:
+            return None
+        before = self.find(self.canary.before)
+        return {**self.canary.view(), "absent": before is not None and before.mark == DELETED}
+
     def former(self) -> Record:
-        """While a version is tried: the secret as it is for everybody who is not in the canary."""
+        """While a version is tried: the secret as it is for everybody who is not in the canary. It is deleted if it
+        was deleted when the canary began."""
         assert self.canary is not None
         old = self.find(self.canary.before)
         assert old is not None, "it stays in the history"
@@ -153,6 +194,8 @@ class Record:
             generation=old.generation,
             write_id=old.write_id,
             sealed=old.sealed,
+            deleted=self.deleted or old.mark == DELETED,
             history=(),
             canary=None,
+            mark=old.mark,
         )

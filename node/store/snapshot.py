@@ -27,7 +27,7 @@ from node.store import levels
 from node.store.canary import MAX_PODS, Canary
 from node.store.command_checks import MAX_INT, MAX_SEALED, MAX_WRAPPED, MAX_WRITE_ID, is_grant
 from node.store.levels import RELEASES
-from node.store.records import Record, Version
+from node.store.records import MARKS, Access, Record, Version
 from node.store.state import State
 from sidecar.wire import names
 
@@ -126,6 +126,28 @@ def _canary(value: object) -> Canary | None:
     return found._replace(pods=pods, why=_text(found.why))
 
 
+def _mark(value: object) -> str:
+    if value not in MARKS:
+        raise _broken("an unknown mark")
+    return _text(value)
+
+
+def _access(value: object) -> Access | None:
+    if value is None:
+        return None
+    if not isinstance(value, tuple) or len(value) != len(Access._fields):
+        raise _broken("malformed saved grants")
+    return Access(_grants(value[0]), _moment(value[1]), _moment(value[2]))
+
+
+def _waves(value: object) -> tuple[int, int] | None:
+    if value is None:
+        return None
+    if not isinstance(value, tuple) or len(value) != 2:
+        raise _broken("malformed progress of a canary")
+    return _integer(value[0]), _integer(value[1])
+
+
 # -- the columns, in their order: a field of a Record or Version and its check -----------------------------------------
 
 _Columns = dict[str, Callable[[Any], Any]]
@@ -148,11 +170,14 @@ _RECORD: Final[_Columns] = {
     "index": _integer,
     "deleted": _flag,
     "canary": _canary,
+    "mark": _mark,
+    "open_grants": _flag,
+    "waves": _waves,
 }
 """The row ends with the number of older versions, each of which is a row after it."""
-_VERSION: Final[_Columns] = {"version": _number, "created_ms": _integer, **_CONTENT}
+_VERSION: Final[_Columns] = {"version": _number, "created_ms": _integer, **_CONTENT, "mark": _mark, "access": _access}
 
-_SINCE: Final[dict[str, int]] = {"canary": 4}
+_SINCE: Final[dict[str, int]] = {"canary": 4, "mark": 5, "open_grants": 5, "waves": 5, "access": 5}
 """The level of each column that level 1 does not have."""
 
 

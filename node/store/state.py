@@ -109,13 +109,16 @@ class State:
 class Draft:
     """A state with some records replaced, which it does not know of: what the next change of a batch sees."""
 
-    __slots__ = ("_state", "changed", "count", "weight")
+    __slots__ = ("_state", "changed", "count", "index", "keys", "level", "weight")
 
-    def __init__(self, state: State) -> None:
-        self._state = state
+    def __init__(self, state: View) -> None:
+        self._state: View = state
+        self.index: int = state.index
+        self.level: int = state.level
+        self.keys: dict[int, bytes] = state.keys
         self.changed: dict[str, Record] = {}
-        self.count = state.count
-        self.weight = state.weight
+        self.count: int = state.count
+        self.weight: int = state.weight
 
     def get(self, name: str) -> Record | None:
         return self.changed.get(name) or self._state.get(name)

@@ -13,15 +13,32 @@ from node.errors import NEW_VOLUME, NEWER, Fatal, Rejected
 from node.store import levels, snapshot
 from node.store.changes import Change, Changes
 from node.store.command_bytes import decode
+from node.store.commands import Batch, Single
 from node.store.outcomes import Outcome
 from node.store.records import Limits, Record
-from node.store.state import Page, State
-from node.store.transitions import decide
+from node.store.state import Draft, Page, State
+from node.store.transitions import decide, rehearse
 
 Changed = list[Change]
 
 DRAIN: Final = 4096
 """Changes returned by one call: a few ms of work for whoever follows them up."""
+
+
+class Rehearsal:
+    """Predicts the answers to a series of commands, each about other secrets, and changes nothing."""
+
+    def __init__(self, state: State, limits: Limits) -> None:
+        self._draft, self._limits = Draft(state), limits
+
+    def answer(self, command: Single | Batch) -> bytes:
+        """As Store.apply would return it."""
+        return rehearse(self._draft, command, self._limits)
+
+    def room(self) -> dict[str, int]:
+        """What the store could still take afterwards."""
+        limits, draft = self._limits, self._draft
+        return {"secrets": limits.secrets - draft.count, "bytes": limits.stored_bytes - draft.weight}
 
 
 class Store:
@@ -38,8 +55,8 @@ class Store:
         """The packed answer to the command at log position `index`:
         {"ok": True, "name", "version", "index"} (add_key, replace_key: name "", version = generation; reseal: name "",
         version = how many values; `index` is that of the last change, which is an older one if there was nothing to
-        change; put: "window_cleared" if it ended a window; batch: name "", version 0 and "changed", a (name, version,
-        created|updated|changed) of each)
+        change; put: "window_cleared" if it ended a window, "untried" if a canary went to all pods at once; batch:
+        name "", version 0 and "changed", a (name, version, created|updated|changed) of each)
         or {"ok": False, "code", "message", "hint"}.
 
         Raises Fatal for an index that is not above the last one and for bytes that are not a command."""
@@ -80,6 +97,9 @@ class Store:
         elif outcome.level is not None:
             levels.check(*outcome.level)
             self._state.level, self._state.release = outcome.level
+
+    def rehearsal(self) -> Rehearsal:
+        return Rehearsal(self._state, self._limits)
 
     def answered(self, rid: bytes) -> bytes | None:
         """What apply returned for the command of that rid, if it is remembered."""

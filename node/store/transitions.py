@@ -10,10 +10,12 @@ import dataclasses
 
 from node.store import canary_transitions as canaries
 from node.store import commands as c
+from node.store import history
 from node.store.command_checks import Keep
 from node.store.key_transitions import add_key, check_key, replace_key, reseal
+from node.store.levels import MARKS
 from node.store.outcomes import Outcome, Refused, ok, pack
-from node.store.records import Limits, Record
+from node.store.records import SUPERSEDED, UNTRIED, Limits, Record
 from node.store.state import Draft, State, View
 
 
@@ -43,16 +45,33 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
         return Outcome(pack(refused.answer))
 
 
-def _decided(state: State, command: c.Single, index: int, limits: Limits) -> Outcome:
+def rehearse(draft: Draft, command: c.Single | c.Batch, limits: Limits) -> bytes:
+    """The answer that `command` would get. `draft` counts what it would store, but does not keep the records: so a
+    rehearsal of any length takes no memory, and may name each secret in one command only."""
+    try:
+        step = _batch if isinstance(command, c.Batch) else _decided
+        outcome = step(draft, command, draft.index + 1, limits)  # type: ignore[arg-type]
+    except Refused as refused:
+        return pack(refused.answer)
+    for record in outcome.records:
+        draft.put(record)
+    draft.changed.clear()
+    return outcome.result
+
+
+def _decided(state: View, command: c.Single, index: int, limits: Limits) -> Outcome:
     """Of a change of one secret. Raises Refused."""
     record = _changed(state, command, index, limits)
     old = state.get(record.name)
     if old is record:
         return Outcome(ok(record.name, record.version, record.index))
     _check_weight(state, record, limits)
+    notes = {}
     if _lost_window(old, record, command):
-        return Outcome(ok(record.name, record.version, index, window_cleared=True), records=(record,))
-    return Outcome(ok(record.name, record.version, index), records=(record,))
+        notes["window_cleared"] = True
+    if record.mark == UNTRIED and isinstance(command, c.Put):
+        notes["untried"] = True
+    return Outcome(ok(record.name, record.version, index, **notes), records=(record,))
 
 
 def _lost_window(old: Record | None, record: Record, command: c.Command) -> bool:
@@ -62,7 +81,7 @@ def _lost_window(old: Record | None, record: Record, command: c.Command) -> bool
     return isinstance(command, c.Put) and record.not_before_ms is None and record.expires_ms is None
 
 
-def _batch(state: State, batch: c.Batch, index: int, limits: Limits) -> Outcome:
+def _batch(state: View, batch: c.Batch, index: int, limits: Limits) -> Outcome:
     for name, expected in batch.expect:
         record = state.get(name)
         if expected != (0 if record is None else record.index):
@@ -77,7 +96,9 @@ def _batch(state: State, batch: c.Batch, index: int, limits: Limits) -> Outcome:
             draft.put(record)
     records = tuple(draft.changed.values())
     changed = [[record.name, record.version, _became(state.get(record.name), record)] for record in records]
-    return Outcome(ok("", 0, index, changed=changed), records=records)
+    put = {change.name for change in batch.changes if isinstance(change, c.Put)}
+    untried = [record.name for record in records if record.mark == UNTRIED and record.name in put]
+    return Outcome(ok("", 0, index, changed=changed, **({"untried": untried} if untried else {})), records=records)
 
 
 def _became(old: Record | None, record: Record) -> str:
@@ -92,11 +113,12 @@ def _changed(state: View, command: c.Command, index: int, limits: Limits) -> Rec
     if isinstance(command, c.Put):
         return _put(state, command, index, limits)
     assert not isinstance(command, (c.AddKey, c.ReplaceKey, c.Reseal, c.RaiseLevel, c.Purge, c.Batch))
-    record = _current(state, command.name)
+    record, marked = _current(state, command.name), state.level >= MARKS
     if isinstance(command, c.Undelete):
         if not record.deleted:
             raise Refused("conflict", f"{record.name} is not deleted", "there is nothing to undo")
-        return dataclasses.replace(record, deleted=False, updated_ms=command.t, index=index)
+        mark = "" if record.mark == SUPERSEDED else record.mark
+        return dataclasses.replace(record, deleted=False, mark=mark, updated_ms=command.t, index=index)
     if isinstance(command, c.Revoke):
         return _regranted(record, set(record.grants) - set(command.grants), command, index)
     if record.deleted:
@@ -106,15 +128,15 @@ def _changed(state: View, command: c.Command, index: int, limits: Limits) -> Rec
         _check_grants(record.name, len(grants), len(record.grants), limits)
         return _regranted(record, grants, command, index)
     if isinstance(command, c.Admit):
-        return canaries.admitted(record, command, index)
+        return canaries.admitted(record, command, index, marked)
     _check_version(command, record)
     if isinstance(command, c.PatchMeta):
-        return _patched(record, command, index)
+        return _patched(record, command, index, marked)
     if isinstance(command, c.Delete):
         return dataclasses.replace(record, deleted=True, updated_ms=command.t, index=index)
     if isinstance(command, c.Undo):
-        return canaries.undone(record, command, index, limits)
-    return _rolled_back(record, command, index, limits)
+        return canaries.undone(record, command.why, command.t, index, limits, marked)
+    return _rolled_back(record, command, index, limits, marked)
 
 
 def _current(state: View, name: str) -> Record:
@@ -162,7 +184,12 @@ def _put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
     begin, end = command.not_before_ms, command.expires_ms
     if begin is not None or end is not None:
         begin, end = _window(command, old)
-    canary = canaries.begun(old, command.t, index) if command.canary and old is not None else None
+    marked, canary = state.level >= MARKS, None
+    if command.canary and old is not None:
+        if marked and canaries.in_last_wave(old):
+            old = canaries.undone(old, "", command.t, index, limits, marked)
+        canary = canaries.begun(old, command.t, index, marked)
+    older = () if old is None else history.versions(old, marked=marked, restore=command.restore)
     return Record(
         name=command.name,
         version=(state.highest(command.name) if old is None else old.version) + 1,
@@ -177,9 +204,11 @@ def _put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
         write_id=command.write_id,
         sealed=command.sealed,
         index=index,
-        deleted=False,
-        history=() if old is None else old.aged(limits, 0 if canary is None else canary.before),
+        deleted=command.held_back,
+        history=history.newest(older, limits, 0 if canary is None else canary.before),
         canary=canary,
+        mark=SUPERSEDED if command.held_back else UNTRIED if marked and command.canary and canary is None else "",
+        open_grants=marked and command.grants is None and (old is None or old.open_grants),
     )
 
 
@@ -202,7 +231,10 @@ def _check_put_version(command: c.Put, wanted: int, old: Record | None) -> None:
 def _regranted(record: Record, grants: set[str], command: c.Grant | c.Revoke, index: int) -> Record:
     if len(grants) == len(record.grants):
         return record
-    return dataclasses.replace(record, grants=tuple(sorted(grants)), updated_ms=command.t, index=index)
+    still_open = record.open_grants and isinstance(command, c.Grant)
+    return dataclasses.replace(
+        record, grants=tuple(sorted(grants)), open_grants=still_open, updated_ms=command.t, index=index
+    )
 
 
 def _window(command: c.Put | c.PatchMeta, old: Record | None) -> tuple[int | None, int | None]:
@@ -218,9 +250,9 @@ def _window(command: c.Put | c.PatchMeta, old: Record | None) -> tuple[int | Non
     return begin, end
 
 
-def _patched(record: Record, command: c.PatchMeta, index: int) -> Record:
+def _patched(record: Record, command: c.PatchMeta, index: int, marked: bool) -> Record:
     begin, end = _window(command, record)
-    canary = canaries.patched(record, command)
+    canary = canaries.patched(record, command, checked=marked)
     if (begin, end, canary) == (record.not_before_ms, record.expires_ms, record.canary):
         return record
     return dataclasses.replace(
@@ -228,7 +260,7 @@ def _patched(record: Record, command: c.PatchMeta, index: int) -> Record:
     )
 
 
-def _rolled_back(record: Record, command: c.Rollback, index: int, limits: Limits) -> Record:
+def _rolled_back(record: Record, command: c.Rollback, index: int, limits: Limits, marked: bool) -> Record:
     if command.to == record.version:
         raise Refused("conflict", f"{record.name} has version {command.to} already", "there is nothing to roll back")
     old = record.find(command.to)
@@ -236,4 +268,10 @@ def _rolled_back(record: Record, command: c.Rollback, index: int, limits: Limits
         kept = ", ".join(str(version.version) for version in record.history) or "none"
         message = f"{record.name} has no version {command.to} any more"
         raise Refused("not_found", message, f"older versions that are kept: {kept}")
-    return record.back_to(old, command.t, index, limits)
+    back = record.back_to(old, command.t, index, history.newest(history.versions(record, marked=marked), limits))
+    if not command.with_grants:
+        return back
+    if old.access is None:
+        message = f"the grants of version {command.to} of {record.name} were not saved: no restore replaced it"
+        raise Refused("conflict", message, "roll back without grants, then use `safe grant` and `safe revoke`")
+    return dataclasses.replace(back, **old.access._asdict(), open_grants=False)

@@ -238,7 +238,7 @@ def test_rollback_and_history_forget_nothing_of_a_version(log: Any) -> None:
     record = log.store.get("a/b")
     assert record.history == (first, second)
     for field in dataclasses.fields(Version):
-        if field.name not in ("version", "created_ms", "weight"):
+        if field.name not in ("version", "created_ms", "weight", "mark", "access"):  # these describe its past
             old, new, now = (getattr(each, field.name) for each in (first, second, record))
             assert old == now != new, field.name
 
