@@ -12,16 +12,18 @@ from typing import Any, Final
 import msgpack
 from aiohttp import web
 
-from node.api import bodies, context, problems
+from node.api import audit, bodies, context, problems
 from node.api.idempotency import IdempotencyKeys
 from node.api.interfaces import Services
 from node.api.limits import RequestLimits
 from node.errors import Rejected, Retry
-from node.store import commands
+from node.store import commands, unmarked
 from node.store.command_bytes import encode
 from node.store.command_checks import RID_SIZE, Keep
 from node.store.commands import Origin
+from node.store.levels import MARKS
 from node.store.records import Record
+from node.store.store import Rehearsal
 
 STALE: Final = "Raftsafe-Stale"
 """The header that says whether the answer may be out of date."""
@@ -123,8 +125,21 @@ class AdminApi:
     async def propose(self, command: commands.Command) -> dict[str, Any]:
         """The store's answer, a refusal too (node.store.store.Store.apply). Raises Retry."""
         at = context.current()
+        data = self._encoded(command)
         at.proposed = True
-        return _unpacked(await self.services.raft.propose(encode(command, self.services.store.level), at.remaining()))
+        audit.note(at, command)
+        return _unpacked(await self.services.raft.propose(data, at.remaining()))
+
+    def predict(self, rehearsal: Rehearsal, command: commands.Single | commands.Batch) -> dict[str, Any]:
+        """What `propose` would return or raise. Nothing is changed."""
+        self._encoded(command)
+        return _unpacked(rehearsal.answer(command))
+
+    def _encoded(self, command: commands.Command) -> bytes:
+        store = self.services.store
+        if store.level < MARKS and store.answered(command.rid) is None:
+            unmarked.check(store.get, command)
+        return encode(command, store.level)
 
     async def retry_on_conflict(
         self, request: web.Request, data: bytes, decide: Callable[[Origin], commands.Command | None], *, once: bool

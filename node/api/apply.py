@@ -9,25 +9,28 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import hmac
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any
 
 from aiohttp import web
 
 from node.api import auth, bodies, context
-from node.api.admin_api import AdminApi, accepted
+from node.api.admin_api import UNCHANGED, AdminApi, accepted
 from node.api.bodies import DeclaredSecret
 from node.api.values import opened
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_checks import KEEP
 from node.store.commands import Origin
+from node.store.levels import MARKS
 from node.store.records import Record
 from sidecar.wire import names
 
 
 async def apply(api: AdminApi, request: web.Request) -> web.Response:
-    bodies.query(request)
+    dry_run = bodies.query_flag(bodies.query(request, "dry_run"), "dry_run")
+    if dry_run:
+        context.current().details["dry_run"] = True
     with await api.limits.body(request) as data:
         declared = bodies.apply(data)
         context.current().grants = {one.name: {"set": one.grants} for one in declared if one.grants is not None}
@@ -36,6 +39,8 @@ async def apply(api: AdminApi, request: web.Request) -> web.Response:
         api.limits.charge(len(declared) - 1 + sealed)
         await _authorise(api, declared)
         declared = await _unsealed(api, declared)
+        if dry_run:
+            return web.json_response(await _predicted(api, declared, api.origin(request, data, "dry run")))
         result = await api.retry_on_conflict(request, data, lambda origin: batch(api, declared, origin), once=False)
     if result is None:
         raise Retry("the secrets are being changed by others all the time", hint="send it again in a moment", after=1.0)
@@ -92,18 +97,61 @@ def _unsealed_one(api: AdminApi, one: DeclaredSecret, sealed: Mapping[str, str])
     return dataclasses.replace(one, fields=fields, sealed=None)
 
 
-def batch(api: AdminApi, declared: Iterable[DeclaredSecret], origin: Origin) -> commands.Batch | None:
-    """What makes the local copy as declared; None if it is. Raises Rejected too_large."""
+async def _predicted(api: AdminApi, declared: tuple[DeclaredSecret, ...], origin: Origin) -> dict[str, Any]:
+    """The answer or refusal that a real apply would get, with what it would store and the room that would be left.
+
+    "Unchanged" would confirm a guess of a value. So a value is compared only for those who may read it; for others one
+    with the same fields and sizes is "unknown", and is counted as unchanged."""
+    await api.consistent({})
+    store = api.services.store
+    readable = {one.name for one in declared if _alike(one, store.get(one.name)) and await _may_read(api, one.name)}
+    unknown = {one.name for one in declared if _alike(one, store.get(one.name))} - readable
+    rehearsal, command = store.rehearsal(), batch(api, declared, origin, readable)
+    before = rehearsal.room()
+    answer = _answer(api, declared, UNCHANGED if command is None else api.predict(rehearsal, command))
+    at, room = context.current(), rehearsal.room()
+    at.index, at.several = None, tuple((one.name, None) for one in declared)
+    secrets = [one | {"result": "unknown"} if one["name"] in unknown else one for one in answer["secrets"]]
+    needs = {what: before[what] - room[what] for what in room}
+    return {"index": 0, "secrets": secrets, "dry_run": True, "needs": needs, "room": before}
+
+
+def _alike(one: DeclaredSecret, record: Record | None) -> bool:
+    """Whether only the values can tell the two apart."""
+    sizes = tuple(sorted((field, len(value)) for field, value in one.fields.items()))
+    return record is not None and not record.deleted and record.fields == sizes
+
+
+async def _may_read(api: AdminApi, name: str) -> bool:
+    try:
+        for need in (auth.GET, auth.GET_VALUE):
+            await _authorise_in(api, name.partition("/")[0], need, [name])
+    except Rejected:
+        return False
+    return True
+
+
+def batch(
+    api: AdminApi, declared: Iterable[DeclaredSecret], origin: Origin, readable: Container[str] | None = None
+) -> commands.Batch | None:
+    """What makes the local copy as declared; None if it is. `readable`: if given, only the values of these secrets are
+    compared, and others of the same sizes count as equal. Raises Rejected too_large."""
     store = api.services.store
     found = [(one, store.get(one.name)) for one in declared]
-    changes = [change for one, record in found for change in _changes(api, one, record, origin)]
+    changes = [
+        change
+        for one, record in found
+        for change in _changes(api, one, record, origin, compare=readable is None or one.name in readable)
+    ]
     expect = tuple((one.name, 0 if record is None else record.index) for one, record in found)
     return commands.Batch(**origin, expect=expect, changes=tuple(changes)) if changes else None
 
 
-def _changes(api: AdminApi, one: DeclaredSecret, record: Record | None, origin: Origin) -> list[commands.Part]:
-    there = record is not None and not record.deleted
-    if record is not None and there and same(one.fields, opened(api, one.name, record.content())):
+def _changes(
+    api: AdminApi, one: DeclaredSecret, record: Record | None, origin: Origin, *, compare: bool
+) -> list[commands.Part]:
+    alike = record is not None and _alike(one, record)
+    if record is not None and alike and (not compare or same(one.fields, opened(api, one.name, record.content()))):
         return beside(one, record, origin)
     put = api.sealed_put(
         origin,
@@ -146,10 +194,13 @@ def _answer(api: AdminApi, declared: Iterable[DeclaredSecret], result: dict[str,
     accepted({"version": None, **result})
     changed = {name: (version, what) for name, version, what in result["changed"]}
     at.version, at.several = None, tuple((name, version) for name, (version, _) in changed.items())
-    out = []
+    out, unmarked = [], api.services.store.level < MARKS
     for one in declared:
         record = api.services.store.get(one.name)
         kept = (record.version if record is not None else 0, "unchanged")
         version, what = changed.get(one.name, kept)
         out.append({"name": one.name, "version": version, "result": what})
+        # Below level 5 the store does not say so, and takes no canary on a deleted secret that it would try.
+        if one.name in result.get("untried", ()) or (one.canary and what == "created" and unmarked):
+            out[-1]["untried"] = True
     return {"index": result["index"], "secrets": out}

@@ -5,16 +5,40 @@ It holds no query and no body, and a name only if it is well-formed: anything el
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from node.api.context import Context
 from node.audit.audit_log import AuditLog
-from node.store.command_checks import is_grant
+from node.store import commands
+from node.store.command_checks import KEEP, is_grant
 
 GROUPS: Final = 32
 """Groups of a user in one line; some identity providers send hundreds."""
 GRANTS: Final = 64
 """Workloads in one line, of each kind; a secret may have 4096."""
+
+
+def note(context: Context, command: commands.Command) -> None:
+    """Adds what `command` changes to the audit lines of its request. Grants are noted by the handlers, since a refusal
+    shows them too."""
+    for part in command.changes if isinstance(command, commands.Batch) else (command,):
+        if isinstance(part, (commands.Put, commands.PatchMeta, commands.Rollback, commands.Undo)):
+            context.changes.setdefault(part.name, {}).update(_described(part))
+
+
+def _described(command: commands.Put | commands.PatchMeta | commands.Rollback | commands.Undo) -> dict[str, Any]:
+    if isinstance(command, commands.Rollback):
+        return {"to": command.to}
+    if isinstance(command, commands.Undo):
+        return {"why": command.why}
+    found: dict[str, Any] = {}
+    if isinstance(command, commands.Put):
+        found = {"fields": [field for field, _ in command.fields], "canary": command.canary}
+    if command.not_before_ms is not KEEP:
+        found["not_before_ms"] = command.not_before_ms
+    if command.expires_ms is not KEEP:
+        found["expires_ms"] = command.expires_ms
+    return found
 
 
 class AdminAudit(AuditLog):
@@ -40,6 +64,8 @@ class AdminAudit(AuditLog):
             "reason": context.reason,
             "took_ms": took_ms,
             "request_id": context.request_id,
+            **context.details,
+            **context.changes.get(name or "", {}),
         }
         for what, grants in context.grants.get(name or "", {}).items():
             # Only what is a grant by its form: anything else may be a value in the wrong place.

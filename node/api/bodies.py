@@ -69,6 +69,7 @@ class DeclaredSecret:
 class RollbackBody:
     to: int
     if_version: int | None
+    with_grants: bool = False
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -241,11 +242,14 @@ def undo(data: bytes) -> str:
 
 def rollback(data: bytes) -> RollbackBody:
     """Raises Rejected invalid, naming the key."""
-    body = parse(data, ("to", "if_version"))
+    body = parse(data, ("to", "if_version", "with_grants"))
     to = _integer(body, "to", 1)
     if to is None:
         raise Rejected("to is missing", hint="the older version to bring back; the history names those that are kept")
-    return RollbackBody(to, _integer(body, "if_version", 1))
+    with_grants = body.get("with_grants", False)
+    if not isinstance(with_grants, bool):
+        raise Rejected("with_grants is not a boolean", hint="true also brings back what a restore replaced")
+    return RollbackBody(to, _integer(body, "if_version", 1), with_grants)
 
 
 def grants(data: bytes) -> GrantsBody:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextvars
 import dataclasses
+from typing import Any
 
 from aiohttp import web
 
@@ -37,6 +38,10 @@ class Context:
     """(name, version) of each secret, of an action on several."""
     grants: dict[str, dict[str, tuple[str, ...]]] = dataclasses.field(default_factory=dict)
     """Of a secret, by its name: to whom it is `added`, from whom `removed`, or what all its grants are `set` to."""
+    changes: dict[str, dict[str, Any]] = dataclasses.field(default_factory=dict)
+    """More fields for the audit line of a secret, by its name: what else changes."""
+    details: dict[str, Any] = dataclasses.field(default_factory=dict)
+    """More fields for every audit line of this request."""
     proposed: bool = False
     """Something was handed to Raft: whatever the answer is, it may be a change, and has its audit line."""
     reason: str | None = None

@@ -144,7 +144,8 @@ _ROLLBACK: Final[Json] = {
     "parameters": _NAME,
     "post": {
         "operationId": "rollbackSecret",
-        "summary": "Make a new version with the fields of an older one. Grants and window stay.",
+        "summary": "Make a new version with the fields of an older one. Grants and window stay, unless "
+        "`with_grants` is set.",
         "parameters": [_KEY],
         "requestBody": _body("Rollback"),
         "responses": _answers("it has the older fields", ref("Written"), *_CHANGE),
@@ -210,7 +211,15 @@ _APPLY: Final[Json] = {
         "operationId": "applySecrets",
         "summary": "Make several secrets as declared: all of them or none. A repeat changes nothing.",
         "description": f"At most {MAX_BATCH} secrets and {MAX_BODY} bytes. Needs for each what putting it needs.",
-        "parameters": [_KEY],
+        "parameters": [
+            _KEY,
+            _query(
+                "dry_run",
+                {"type": "boolean"},
+                "change nothing, and give the answer or refusal of a real apply. Values are compared only for callers "
+                "who may read them",
+            ),
+        ],
         "requestBody": _body("Apply"),
         "responses": _answers("they are as declared", ref("Applied"), *_CHANGE),
     }

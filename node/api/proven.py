@@ -63,6 +63,7 @@ async def note(api: AdminApi, request: web.Request, proof: dict[str, Any], size:
                 "store": proof["store"],
             }
         )
+        at.name = NAME
         return api.sealed_put(
             origin,
             NAME,
@@ -78,7 +79,10 @@ async def note(api: AdminApi, request: web.Request, proof: dict[str, Any], size:
         result = await api.retry_on_conflict(request, b"", decide, once=False)
     except (Rejected, Retry):
         return False
-    return result is not None and bool(result["ok"])
+    if result is None or not result["ok"]:
+        return False
+    at.version, at.index = result.get("version"), result["index"] or None
+    return True
 
 
 def _version(record: Record | None) -> int:

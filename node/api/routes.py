@@ -60,6 +60,8 @@ class Route:
 ONE: Final = "/v1/secrets/{namespace}/{name}"
 WORKLOAD: Final = "/v1/explain/{namespace}/{serviceaccount}"
 BACKUP: Final = "/v1/backup"
+_APPLY: Final = (CREATE, UPDATE, UPDATE_GRANT, GET, GET_VALUE)
+"""The last two are optional: a dry run compares values only for those who may read them."""
 # fmt: off
 ROUTES: Final = (
     Route("PUT",    ONE,                "secret.put",       secrets.put,        (CREATE,), asks=(UPDATE, UPDATE_GRANT)),
@@ -68,14 +70,14 @@ ROUTES: Final = (
     Route("DELETE", ONE,                "secret.delete",    secrets.delete,     (DELETE,)),
     Route("POST",   ONE + "/undelete",  "secret.undelete",  secrets.undelete,   (UPDATE,)),
     Route("POST",   ONE + "/purge",     "secret.purge",     secrets.purge,      (DELETE,)),
-    Route("POST",   ONE + "/rollback",  "secret.rollback",  secrets.rollback,   (UPDATE,)),
+    Route("POST",   ONE + "/rollback",  "secret.rollback",  secrets.rollback,   (UPDATE,), asks=(UPDATE_GRANT,)),
     Route("POST",   ONE + "/undo",      "secret.undo",      secrets.undo,       (UPDATE,)),
     Route("GET",    ONE + "/history",   "secret.history",   secrets.history,    (GET,)),
     Route("GET",    ONE + "/value",     "secret.value",     values.value,       (GET, GET_VALUE), reveals=True),
     Route("GET",    ONE + "/rollout",   "secret.rollout",   workloads.rollout,  (GET,), cost=100),
     Route("POST",   ONE + "/grants",    "secret.grants",    secrets.grants,     (UPDATE_GRANT,)),
     Route("GET",    "/v1/secrets",      "secret.list",      secrets.list_page,  (LIST,)),
-    Route("POST",   "/v1/apply",        "secret.apply",     apply.apply,        asks=(CREATE, UPDATE, UPDATE_GRANT)),
+    Route("POST",   "/v1/apply",        "secret.apply",     apply.apply,        asks=_APPLY),
     Route("GET",    WORKLOAD,           "secret.explain",   workloads.explain,  asks=(GET, LIST)),
     Route("GET",    "/v1/sidecars",     "cluster.sidecars", workloads.sidecars, (LIST_SIDECARS,), cost=100),
     Route("GET",    "/v1/status",       "cluster.status",   cluster.status,     (GET_CLUSTER,), cost=10),

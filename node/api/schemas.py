@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from node.api.bodies import MAX_INT
 from node.store.command_checks import MAX_BATCH, MAX_WHY
+from node.store.records import MARKS
 from sidecar.wire import names
 from sidecar.wire.reasons import STATUS
 
@@ -46,6 +47,11 @@ _CANARY: Final[Json] = {
     "description": "true: one pod gets it first, then a quarter, then all; if one is not well, all go back. A secret "
     "that is new goes to everybody",
 }
+_UNTRIED: Final[Json] = {
+    "type": "boolean",
+    "description": "true: it was put as a canary, and went to all pods although none had tried it",
+}
+_AMOUNT: Final[Json] = {"type": "object", "properties": {key: {"type": "integer"} for key in ("secrets", "bytes")}}
 
 
 def ref(name: str) -> Json:
@@ -171,12 +177,17 @@ SCHEMAS: Final[Json] = {
                         "name": {"type": "string"},
                         "version": {"type": "integer"},
                         "result": {
-                            "enum": ["created", "updated", "changed", "unchanged"],
-                            "description": "changed: grants or window, which makes no version",
+                            "enum": ["created", "updated", "changed", "unchanged", "unknown"],
+                            "description": "changed: grants or window, which makes no version. unknown: in a dry run, "
+                            "a value of the same size that the caller may not read",
                         },
+                        "untried": _UNTRIED,
                     },
                 },
             },
+            "dry_run": {"type": "boolean"},
+            "needs": {**_AMOUNT, "description": "in a dry run: what this apply would add to the store"},
+            "room": {**_AMOUNT, "description": "in a dry run: what the store can take now"},
         },
     },
     "Rollback": {
@@ -185,6 +196,10 @@ SCHEMAS: Final[Json] = {
         "required": ["to"],
         "properties": {
             "to": {**VERSION, "description": "an older version, see the history"},
+            "with_grants": {
+                "type": "boolean",
+                "description": "true: also the grants and window that it had when a restore replaced it",
+            },
             "if_version": {**VERSION, "type": ["integer", "null"], "description": "only if this is the version now"},
         },
     },
@@ -208,6 +223,7 @@ SCHEMAS: Final[Json] = {
             },
             "pod": {"type": "string", "description": "namespace/name of the first; empty until one has it"},
             "why": {"type": "string", "description": "why it was undone"},
+            "absent": {"type": "boolean", "description": "the secret was deleted before: other pods get nothing"},
         },
     },
     "Grants": {
@@ -224,6 +240,7 @@ SCHEMAS: Final[Json] = {
                 "type": "boolean",
                 "description": "true: the secret had a window of validity before this put, and has none now",
             },
+            "untried": _UNTRIED,
         },
     },
     "History": {
@@ -237,7 +254,21 @@ SCHEMAS: Final[Json] = {
                 "type": "array",
                 "items": {
                     "type": "object",
-                    "properties": {"version": {"type": "integer"}, "created_ms": MS, "fields": _SIZES},
+                    "properties": {
+                        "version": {"type": "integer"},
+                        "created_ms": MS,
+                        "fields": _SIZES,
+                        "mark": {
+                            "enum": list(MARKS),
+                            "description": "superseded: replaced while on trial. deleted: the secret was deleted while "
+                            "all pods had this version",
+                        },
+                        "before_restore": {
+                            "type": ["object", "null"],
+                            "description": "its grants and window when a restore replaced it",
+                            "properties": {"grants": _GRANTS, "not_before_ms": MS_OR_NULL, "expires_ms": MS_OR_NULL},
+                        },
+                    },
                 },
             },
         },
@@ -270,6 +301,7 @@ SCHEMAS: Final[Json] = {
             "deleted": {"type": "boolean"},
             "index": {"type": "integer"},
             "canary": ref("Canary"),
+            "untried": _UNTRIED,
             "delivered": {
                 "type": "object",
                 "description": "with delivered=true: sidecars of this node that hold this version, or an older one",

@@ -15,7 +15,8 @@ from node.api.admin_api import AdminApi, accepted
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.commands import Origin
-from node.store.records import Record
+from node.store.levels import MARKS
+from node.store.records import UNTRIED, Record, Version
 from sidecar.wire import names
 
 PAGE: Final = 100
@@ -40,12 +41,19 @@ def view(record: Record) -> dict[str, Any]:
         "grants": list(record.grants),
         "deleted": record.deleted,
         "index": record.index,
-        "canary": _canary(record),
+        "canary": record.canary_view(),
+        "untried": record.mark == UNTRIED,
     }
 
 
-def _canary(record: Record) -> dict[str, Any] | None:
-    return None if record.canary is None else record.canary.view()
+def _version(one: Version) -> dict[str, Any]:
+    return {
+        "version": one.version,
+        "created_ms": one.created_ms,
+        "fields": sizes(one.fields),
+        "mark": one.mark,
+        "before_restore": None if one.access is None else one.access._asdict(),
+    }
 
 
 async def put(api: AdminApi, request: web.Request) -> web.Response:
@@ -70,7 +78,17 @@ async def put(api: AdminApi, request: web.Request) -> web.Response:
             canary=body.canary,
         )
         del data, body  # nothing in this frame holds the values while the cluster works
+        if command.canary and api.services.store.level < MARKS:
+            return await _unmarked_canary(api, command)
         return await api.commit(command)
+
+
+async def _unmarked_canary(api: AdminApi, command: commands.Put) -> web.Response:
+    """A store below level 5 does not report that a canary went to all pods at once, so this node does."""
+    await api.consistent({})
+    before = api.services.store.get(command.name)
+    answer = accepted(await api.propose(command))
+    return web.json_response(answer | ({"untried": True} if before is None or before.deleted else {}))
 
 
 async def _may_replace(api: AdminApi, name: str, if_version: int | None, rid: bytes) -> None:
@@ -137,11 +155,8 @@ async def history(api: AdminApi, request: web.Request) -> web.Response:
     headers = await api.consistent(bodies.query(request, "consistency"))
     record = api.record(name, deleted=True)
     context.current().version = record.version
-    versions = [
-        {"version": one.version, "created_ms": one.created_ms, "fields": sizes(one.fields)}
-        for one in (record.content(), *reversed(record.history))
-    ]
-    answer = {"name": name, "deleted": record.deleted, "canary": _canary(record), "versions": versions}
+    versions = [_version(one) for one in (record.content(), *reversed(record.history))]
+    answer = {"name": name, "deleted": record.deleted, "canary": record.canary_view(), "versions": versions}
     return web.json_response(answer, headers=headers)
 
 
@@ -191,7 +206,16 @@ async def rollback(api: AdminApi, request: web.Request) -> web.Response:
     with await api.limits.body(request) as data:
         body = bodies.rollback(data)
         origin = api.origin(request, data)
-    return await api.commit(commands.Rollback(**origin, name=name, to=body.to, if_version=body.if_version))
+    if body.with_grants:
+        await auth.require(api.services, auth.UPDATE_GRANT, name)
+        await api.consistent({})
+        if (old := api.record(name).find(body.to)) is not None and old.access is not None:
+            at = context.current()
+            at.grants[name] = {"set": old.access.grants}
+            at.changes[name] = {"not_before_ms": old.access.not_before_ms, "expires_ms": old.access.expires_ms}
+    return await api.commit(
+        commands.Rollback(**origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants)
+    )
 
 
 async def undo(api: AdminApi, request: web.Request) -> web.Response:

@@ -62,10 +62,15 @@ def _patched(api: AdminApi, name: str, body: bodies.PatchBody, origin: Origin) -
             not_before_ms=body.not_before_ms,
             expires_ms=body.expires_ms,
         )
+    fields = merged(name, opened(api, name, record.content()), body.fields)
+    context.current().changes[name] = {
+        "fields_set": sorted(field for field, value in body.fields.items() if value is not None),
+        "fields_removed": sorted(field for field, value in body.fields.items() if value is None),
+    }
     return api.sealed_put(
         origin,
         name,
-        merged(name, opened(api, name, record.content()), body.fields),
+        fields,
         grants=None,
         if_version=record.version if body.if_version is None else body.if_version,
         not_before_ms=body.not_before_ms,

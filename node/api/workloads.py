@@ -90,7 +90,7 @@ async def rollout(api: AdminApi, request: web.Request) -> web.Response:
         "members": [*raft.voters, *raft.learners],
         "current": sum(1 for one in standings if one.counts and not one.reason),
         "total": sum(1 for one in standings if one.counts),
-        "canary": None if record.canary is None else record.canary.view(),
+        "canary": record.canary_view(),
     }
     pods = await array([one for one in standings if not one.init], lambda one: one.view())
     inits = await array([one for one in standings if one.init], lambda one: one.view())

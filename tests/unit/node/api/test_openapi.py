@@ -52,13 +52,17 @@ async def test_answers_have_the_keys_that_are_described(api):
     put = await api.put("a/b")
     assert set(put.json) == set(schemas["Written"]["required"])
     assert set((await api.put("a/b", expires_ms=4_000_000_000_000)).json) == set(schemas["Written"]["required"])
-    assert set((await api.put("a/b")).json) == set(schemas["Written"]["properties"])
+    await api.node.raft.raise_level()
+    untried = await api.put("a/new", canary=True)
+    assert set((await api.put("a/b")).json) | set(untried.json) == set(schemas["Written"]["properties"])
     for word in ("history", "value"):
         answer = await api.call("GET", f"/v1/secrets/a/b/{word}")
         assert set(answer.json) == set(schemas[word.capitalize()]["properties"])
     grants = await api.call("POST", "/v1/secrets/a/b/grants", {"add": ["a/x"]})
     assert set(grants.json) == set(schemas["Granted"]["properties"]) == set(schemas["Granted"]["required"])
-    applied = await api.call("POST", "/v1/apply", {"secrets": [{"name": "a/b", "fields": {"value": ""}}]})
+    applied = await api.call(
+        "POST", "/v1/apply?dry_run=true", {"secrets": [{"name": "a/c", "fields": {"value": ""}, "canary": True}]}
+    )
     assert set(applied.json) == set(schemas["Applied"]["properties"])
     one = schemas["Applied"]["properties"]["secrets"]["items"]["properties"]
     assert set(applied.json["secrets"][0]) == set(one) and applied.json["secrets"][0]["result"] in one["result"]["enum"]

@@ -85,6 +85,10 @@ async def test_a_handler_asks_for_the_rights_in_its_line_and_no_others(api, rout
     for one in paths:
         answer = await api.call(route.method, one, body)
         assert answer.status == 200 or route.action in ("secret.undelete", "secret.undo", "recovery.form"), answer.body
+    if route.action == "secret.rollback":
+        await api.call("POST", path, {"to": 1, "with_grants": True})
+    if route.action == "secret.apply":
+        await api.call("POST", f"{path}?dry_run=true", body)
     asked = {(right.verb, right.what) for right in api.node.authorizer.asked}
     assert asked == {(need.verb, need.at("a/b", "").what) for need in (*route.needs, *route.asks)}
 

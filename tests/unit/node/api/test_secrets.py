@@ -108,6 +108,7 @@ async def test_get_is_metadata_only(api):
         "deleted": False,
         "index": record.index,
         "canary": None,
+        "untried": False,
     }
     assert "Raftsafe-Stale" not in answer.headers
     assert api.node.raft.barriers == 1
