@@ -56,7 +56,10 @@ def _injected(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings
             raise
         # Under 0.1.0 such a pod runs, since Vault's annotations are not read.
         ours = {key: text for key, text in given.items() if not key.startswith(vault.VAULT)}
-        operations, notes = _changes(pod, ours, namespace, injector)
+        try:
+            operations, notes = _changes(pod, ours, namespace, injector)
+        except PodDenied:
+            raise denied from None
         notes.insert(0, f"Vault's annotations are ignored, and its files not written: {denied}")
     out: dict[str, Any] = {}
     if operations:

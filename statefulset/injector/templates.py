@@ -16,9 +16,9 @@ from sidecar.settings.render_rules import FILTERS
 
 _JINJA: Final = jinja2.Environment()  # noqa: S701 - it renders nothing
 _GIVEN: Final = frozenset({"secret", "secrets", "self"})
-_LAZY: Final = (nodes.If, nodes.CondExpr, nodes.And, nodes.Or, nodes.Compare)
+_BRANCHES: Final = (nodes.If, nodes.CondExpr)
+_LAZY: Final = (*_BRANCHES, nodes.And, nodes.Or, nodes.Compare)
 """Only the first child of these is certain to be evaluated."""
-_DEFERRED: Final = (*_LAZY, nodes.For, nodes.Macro, nodes.CallBlock)
 
 
 class Uses(NamedTuple):
@@ -34,9 +34,9 @@ def uses(text: str) -> Uses:
         tree = _JINJA.parse(text)
         everything = list(tree.find_all(nodes.Node))
         assigned = {name for each in everything for name in _assigned(each)}
-        for each in _certain(tree, _LAZY):
+        for each in _compiled(tree):
             _check_names(each)
-        certain = list(_certain(tree, _DEFERRED))
+        certain = list(_evaluated(tree))
     except jinja2.TemplateSyntaxError as error:
         raise ValueError(f"line {error.lineno}: {(error.message or '')[:200]}") from None
     except RecursionError:
@@ -50,13 +50,21 @@ def uses(text: str) -> Uses:
     return Uses(*(tuple(dict.fromkeys(filter(None, found))) for found in (always, named)))
 
 
-def _certain(node: nodes.Node, conditional: tuple[type[nodes.Node], ...]) -> Iterator[nodes.Node]:
-    yield node
-    if not isinstance(node, nodes.Macro | nodes.CallBlock) or not isinstance(node, conditional):
-        children = [node.iter] if isinstance(node, nodes.For) and isinstance(node, conditional) else None
-        children = children or list(node.iter_child_nodes())
-        for child in children[:1] if isinstance(node, conditional) else children:
-            yield from _certain(child, conditional)
+def _compiled(node: nodes.Node) -> Iterator[nodes.Node]:
+    """The nodes whose filters Jinja2 looks up when it compiles. In a branch it does so only when that is taken."""
+    if not isinstance(node, _BRANCHES):
+        yield node
+        for child in list(node.iter_child_nodes())[: 1 if isinstance(node, _LAZY) else None]:
+            yield from _compiled(child)
+
+
+def _evaluated(node: nodes.Node) -> Iterator[nodes.Node]:
+    """The nodes that every rendering reaches."""
+    if not isinstance(node, nodes.Macro | nodes.CallBlock):
+        yield node
+        children = [node.iter] if isinstance(node, nodes.For) else list(node.iter_child_nodes())
+        for child in children[:1] if isinstance(node, _LAZY) else children:
+            yield from _evaluated(child)
 
 
 def _assigned(node: nodes.Node) -> list[str]:

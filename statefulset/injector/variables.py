@@ -78,16 +78,15 @@ def command(container: Container, options: Options, place: str) -> list[str]:
     check() first. Raises PodDenied."""
     rule = _rule(_rules(options), container)
     given: list[str] = list(container.get("command") or ())
-    # The container's own words stay as they are: the kubelet expands them as it would without us.
-    programs = [f"{each}/{env_rules.PROGRAM}" for each in (expansion.literal(place), place)]
-    if rule is None or not given or given[0] in programs:
+    if rule is None or not given or given[0].endswith(f"/{env_rules.PROGRAM}"):
         return []
     if not place:
         raise PodDenied(
             f"annotation {PREFIX}env: container {container['name']} mounts only a part of the volume with the files; "
             "leave that mount out, or mount `subPath: files` too"
         )
-    return [programs[0], f"{expansion.literal(place)}/{rule.path}", *given]
+    # The container's own words stay as they are: the kubelet expands them as it would without us.
+    return [*(expansion.literal(f"{place}/{each}") for each in (env_rules.PROGRAM, rule.path)), *given]
 
 
 def _rules(options: Options) -> dict[str, RenderRule]:

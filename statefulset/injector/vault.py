@@ -77,6 +77,13 @@ def translate(
     rules, read = _rules(theirs, namespace, always_json, warnings)
     if rules:
         ours[PREFIX + "secrets"] = ",".join(dict.fromkeys(name for rule in rules for name in rule["secrets"]))
+    for rule in [each for each in rules if not is_path(each["path"])]:
+        cause = f"{rule['path'][:100]!r} is no path below the mount"
+        if PREFIX + "render" not in annotations:
+            raise PodDenied(f"annotation {VAULT}agent-inject-file-{_word(theirs, rule['path'])}: {cause}")
+        warnings.append(f"a file of Vault's is not written: {cause}")
+        rules.remove(rule)
+    if rules:
         ours[PREFIX + "render"] = json.dumps(rules)
     if always_json and theirs.get(DEFAULT_TEMPLATE, "json").lower() != "json":
         warnings.append(f"{VAULT}{DEFAULT_TEMPLATE} is ignored: this installation writes JSON (SAFE_VAULT_JSON)")
@@ -134,6 +141,11 @@ def _rules(
     for path, rule in lower.items():
         if len(files) < MAX_RULES and not any(pods.overlap(path, other) for other in files):
             files[path] = rule
+            if rule["secrets"] == [f"{namespace}/{path}"]:
+                warnings.append(
+                    f"Vault's file {path} is written in lower case too, and replaces the secret's own files; "
+                    f'{VAULT}preserve-secret-case: "true" keeps those'
+                )
     return [{"path": path, **rule} for path, rule in files.items()], used
 
 
@@ -158,10 +170,13 @@ def _rule(theirs: Mapping[str, str], word: str, secret: str, as_json: bool) -> d
 def _path(theirs: Mapping[str, str], word: str) -> str:
     """Below the mount, whatever it begins with."""
     text = theirs.get(f"agent-inject-file-{word}", word)
-    path = "/".join(part for part in text.split("/") if part not in ("", "."))
-    if not is_path(path):
-        raise PodDenied(f"annotation {VAULT}agent-inject-file-{word}: {text[:100]!r} is no path below the mount")
-    return path
+    return "/".join(part for part in text.split("/") if part not in ("", "."))
+
+
+def _word(theirs: Mapping[str, str], path: str) -> str:
+    """How the annotations of that file end."""
+    words = (key.removeprefix(SECRET) for key in theirs if key.startswith(SECRET))
+    return next(word for word in words if _path(theirs, word).lower() == path.lower())
 
 
 def _secret(path: str, namespace: str, annotation: str) -> str:

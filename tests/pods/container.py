@@ -87,14 +87,16 @@ class Containers(Pod):
         self._fill(folder, source if isinstance(source, dict) else {})
 
     def _variables(self, container: Document, image: Document) -> dict[str, str]:
-        """$(NAME) stands for one that came before."""
+        """$(NAME) stands for one that came before, $$ for $."""
         given: dict[str, str] = {}
         for each in container.get("env") or ():
             if "valueFrom" in each:
                 given[each["name"]] = field(self._document, each["valueFrom"]["fieldRef"]["fieldPath"])
             else:
                 text = each.get("value") or ""
-                given[each["name"]] = re.sub(r"\$\((\w+)\)", lambda found: given.get(found[1], found[0]), text)
+                given[each["name"]] = re.sub(
+                    r"\$(\$)|\$\((\w+)\)", lambda found: found[1] or given.get(found[2], found[0]), text
+                )
         return dict(each.split("=", 1) for each in image["Env"]) | SERVER | {"HOSTNAME": self._host} | given
 
     def _config(self, container: Document) -> Document:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from .conftest import container, denial, env, injected, pod
+from .conftest import ask, container, denial, env, injected, pod
 
 PROGRAM, FILE = "/run/secrets/raftsafe/..safe-env", "/run/secrets/raftsafe/.environ"
 
@@ -88,3 +88,30 @@ def test_own_mounts_of_parts_of_the_files():
 def test_what_cannot_be_is_denied_by_name(given, said):
     annotations = {f"raftsafe.io/{name}": text for name, text in given.items()}
     assert said in denial(pod(annotations, containers=[app(), app("other")]))
+
+
+def test_dollars_in_the_place_of_the_files_are_not_expanded():
+    own = {"volumeMounts": [{"name": "raftsafe", "mountPath": "/a$$", "subPath": "files"}]}
+    done = injected(pod({"raftsafe.io/env": "db"}, containers=[app("web", "app", "$$", **own)]))
+    assert container(done, "web")["command"] == ["/a$$$$/..safe-env", "/a$$$$/.environ", "app", "$$"]
+    assert injected(done) == done
+
+
+@pytest.mark.parametrize(
+    ("more", "warned"),
+    [
+        ({"env": [{"name": "DSN", "value": "db://$(USER)@db"}]}, True),
+        ({"livenessProbe": {"exec": {"command": ["ping", "$(USER)"]}}}, True),
+        ({"args": ["$(USER)"], "env": [{"name": "USER", "value": "u"}]}, False),
+        ({"args": ["$$(USER)", "$USER", "$(id -u)", "$(DB_SERVICE_HOST)"]}, False),
+    ],
+)
+def test_a_reference_that_no_secret_fills_is_named(more, warned):
+    said = ask(pod({"raftsafe.io/env": "db"}, containers=[app(**more)])).get("warnings", [])
+    assert ["$(USER) in container web" in each for each in said] == [True] * warned
+
+
+def test_a_container_that_cannot_read_its_variables_is_denied():
+    given, web = {"raftsafe.io/env": "db", "raftsafe.io/file-mode": "0400"}, app(securityContext={"runAsUser": 7})
+    assert "runs as user 7 and cannot read its variables" in denial(pod(given, containers=[web]))
+    assert injected(pod({**given, "raftsafe.io/user": "7"}, containers=[web]))

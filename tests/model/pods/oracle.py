@@ -1,0 +1,157 @@
+"""What docs/using.md and docs/settings.md promise for a Case. It shares no code with the product."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+from .cases import FILE, GRANTED
+
+OURS, VAULTS = "/run/secrets/raftsafe", "/vault/secrets"
+
+
+def full(name):
+    return name if "/" in name else f"shop/{name}"
+
+
+def own_files(name):
+    """The table under "Files"."""
+    place = name.removeprefix("shop/") if name.startswith("shop/") else f"@{name}"
+    return {place if field == "value" else f"{place}/{field}": text for field, text in GRANTED[name].items()}
+
+
+def data(names, short):
+    """The keys of a rendered file, nested."""
+    out = {}
+    for name in names:
+        namespace, base = name.split("/")
+        value = GRANTED[name].get("value", GRANTED[name])
+        if short:
+            return value if isinstance(value, dict) else {base: value}
+        (out if namespace == "shop" else out.setdefault(namespace, {}))[base] = value
+    return out
+
+
+def variables(tree, prefix=""):
+    found = {}
+    for key, value in tree.items():
+        found |= variables(value, f"{prefix}{key}_") if isinstance(value, dict) else {f"{prefix}{key}".upper(): value}
+    return found
+
+
+def parsed(kind, text):
+    if kind == "json":
+        return json.loads(text)
+    return dict(each.split("=", 1) for each in shlex.split(text)) if kind == "env" else text
+
+
+def meet(one, other):
+    return f"{one}/".startswith(f"{other}/") or f"{other}/".startswith(f"{one}/")
+
+
+class Oracle:
+    def __init__(self, case, always_json=False):
+        self.case, self.always_json = case, always_json
+        self.loose = case.inject in ("True", "1")
+        unknown = "database/creds/team/app" in case.files.values()
+        excluded = case.only_web and "side" in case.env
+        self.ignored = self.loose and (unknown or excluded)
+        self.vault = (case.inject == "true" or self.loose) and not self.ignored
+        self.files = case.files if self.vault else {}
+        self.mode = case.mode or ("init" if (case.inject, case.once) == ("true", "true") else "native")
+
+    def places(self, container):
+        """Where it has files."""
+        named = container == "web" or not self.case.only_web
+        if not self.vault:
+            return [OURS]
+        return [VAULTS] * named + [OURS] * (self.loose and (named or not self.case.env))
+
+    def causes(self):
+        """Why the pod can never start: a denial has to contain one of these."""
+        case = self.case
+        side_reads = "" in case.env or "side" in case.env
+        found = {
+            "raftsafe.io/mode": self.mode == "classic" and case.job,
+            "raftsafe.io/notify": self.mode == "init" and case.notify == "restart",
+            "raftsafe.io/file-group": case.group == "8",
+            "container side has no `command`": side_reads and self.places("side") and not case.side_command,
+            "no container side": "side" in case.env and not self.places("side"),
+            case.template.path: FILE in case.rules and not case.template.works,
+            "raftsafe.io/render": any(rule.gives is None for rule in case.rules),
+        }
+        causes = [words for words, holds in found.items() if holds]
+        # A pod that cannot start with or without Vault's annotations may be denied for what is wrong with them.
+        return causes + ["vault.hashicorp.com", "no container side"] * bool(causes and self.ignored)
+
+    def listed(self):
+        """The secrets that the pod is limited to before its rendered files are looked at; empty: none."""
+        case = self.case
+        names = {*map(full, case.secrets)} or (set() if self.loose else set(self.files.values()))
+        return names and names | {full(name) for each in case.env.values() for name in each}
+
+    def secrets(self):
+        case, names = self.case, self.listed()
+        for rule in case.rules:
+            names = names and names | {*map(full, rule.secrets), *rule.reads}
+        if names and not case.rules and not self.loose:
+            names |= set(self.files.values())
+        return sorted(names or GRANTED)
+
+    def waits(self):
+        """Admission cannot read a template file, so it does not know that this one needs shop/db."""
+        return FILE in self.case.rules and "shop/db" not in self.secrets()
+
+    def vault_files(self):
+        """(path -> (format, content) of those that are written, paths that a warning has to name instead)."""
+        case, written, warned = self.case, {}, []
+        optional = self.loose or case.rules
+        # What the pod has without Vault's files.
+        kept = {*map(full, case.secrets)} or set(self.files.values())
+        kept |= {full(name) for each in case.env.values() for name in each}
+        for path, name in [*self.files.items(), *((path.lower(), name) for path, name in self.files.items())]:
+            other = next((rule for rule in case.rules if meet(rule.path, path)), None)
+            if other and other.path == path and name in map(full, other.secrets):
+                continue
+            unlisted = optional and self.listed() and name not in self.listed()
+            if other or unlisted or (case.rules and f"shop/{path}" in kept):
+                warned.append(path)
+            elif name not in GRANTED:
+                continue
+            elif self.always_json or (case.default or ("json" if path.endswith(".json") else "map")) == "json":
+                written[path] = "json", data([name], True)
+            else:
+                written[path] = "text", "".join(f"{field}: {text}\n" for field, text in GRANTED[name].items())
+        return written, warned
+
+    def folder(self, place):
+        """Path -> (format, content) of all that is there."""
+        found = {}
+        for rule in self.case.rules:
+            tree = data([*map(full, rule.secrets)] or self.secrets(), len(rule.secrets) == 1)
+            found[rule.path] = rule.format, {"json": tree, "env": variables(tree)}.get(rule.format, rule.gives)
+        own = {path: ("text", text) for name in self.secrets() for path, text in own_files(name).items()}
+        theirs = self.vault_files()[0]
+        for layer in (theirs, own) if place == VAULTS else (own, theirs):  # the first has precedence
+            found |= {path: each for path, each in layer.items() if not any(meet(path, other) for other in found)}
+        return found
+
+    def variables(self, container):
+        names = self.case.env.get(container) or self.case.env.get("", ())
+        return variables(data([*map(full, names)], len(names) == 1)) if self.places(container) else {}
+
+    def warnings(self):
+        """Each of these has to be in a warning."""
+        case, stays = self.case, self.mode != "init"
+        found = {
+            "raftsafe.io/notify": case.notify and (not stays or (case.notify == "restart" and case.job)),
+            "raftsafe.io/verify": case.verify and not stays,
+            "shareProcessNamespace": stays and case.notify.startswith("signal") and not case.shared,
+            case.pid.path if case.pid else "": stays and case.pid and not case.pid.works,
+            "$(PASSWORD)": "$(PASSWORD)" in case.argument and self.variables("web"),
+            "agent-inject is not spelled": self.loose and self.vault,
+            "Vault's annotations are ignored": self.ignored,
+            "agent-pre-populate-only": self.vault and case.once in ("true", "True") and stays and not (case.mode and (self.loose or case.once == "True")),
+            "does not see shop/gone": self.listed() and any("'gone'" in rule.template for rule in case.rules),
+        }  # fmt: skip
+        return [words for words, holds in found.items() if holds] + [f"file {each} " for each in self.vault_files()[1]]

@@ -1,0 +1,95 @@
+"""Over combinations of annotations: a pod that can never start is denied with the cause; any other starts and has what
+the annotations say, or a warning that names what it will not get.
+
+The real admission, then the kubelet's rules (kubelet.py), then the sidecar's real code (sidecar_run.py), against
+oracle.py. MODEL_PODS sets the number of pods for a longer run; a failure names its seed and prints the pod.
+"""
+
+from __future__ import annotations
+
+import collections
+import json
+import os
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from statefulset.injector.patch import InjectorSettings
+
+from . import kubelet, sidecar_run
+from .cases import case
+from .oracle import OURS, VAULTS, Oracle, parsed
+
+PODS = int(os.environ.get("MODEL_PODS", "600"))
+HARMLESS = ("files hold lines", "agent-inject-default-template is ignored", "agent-pre-populate-only")
+"""Warnings that a pod may get although it lacks nothing."""
+
+
+def check(seed, root):
+    """What became of the pod."""
+    always_json = seed % 7 == 0
+    injector = InjectorSettings("sidecar", "node:8400", **({"vault_json": True} if always_json else {}))
+    given, oracle = case(seed), Oracle(case(seed), always_json)
+    pod, said = kubelet.admit(given.pod(), injector)
+    if causes := oracle.causes():
+        assert pod is None, f"admitted, but it can never start: {causes}"
+        assert any(each in said[0] for each in causes), said
+        return "denied"
+    assert pod is not None, said
+    assert kubelet.admit(pod, injector)[0] == pod, "a second review changes nothing"
+    if oracle.waits():
+        with pytest.raises(kubelet.CannotStart, match=r"site\.conf: .* there is no secret db"):
+            kubelet.start(pod, root, sidecar_run.run)
+        return "waits"
+    started = kubelet.start(pod, root, sidecar_run.run)
+    expected = oracle.warnings()
+    assert [words for words in expected if not any(words in each for each in said)] == [], said
+    assert [each for each in said if not any(words in each for words in (*expected, *HARMLESS))] == []
+    check_files(oracle, started)
+    check_processes(oracle, started)
+    check_sidecar(oracle, started)
+    return "warned" if expected else "as written"
+
+
+def check_files(oracle, started):
+    for name in ("web", "side"):
+        for place in (OURS, VAULTS):
+            expected = oracle.folder(place) if place in oracle.places(name) else {}
+            found = started[name].files(place)
+            assert found.keys() == expected.keys(), (name, place)
+            assert {path: (kind, parsed(kind, found[path])) for path, (kind, _) in expected.items()} == expected
+
+
+def check_processes(oracle, started):
+    own = {"OWN": "own", "SAFE_TARGET": "web-0", "FOLDER": "of-web-0"}
+    assert started["web"].process() == (["/web", "$(OWN)", "own", oracle.case.argument], own | oracle.variables("web"))
+    assert started["side"].process() == (["/side"] * oracle.case.side_command, oracle.variables("side"))
+
+
+def check_sidecar(oracle, started):
+    given, sidecar = oracle.case, started.get("raftsafe-sidecar")
+    assert (sidecar is not None, "raftsafe-init" in started) == (oracle.mode != "init", oracle.mode != "native")
+    if sidecar is None:
+        return
+    settings = sidecar.settings
+    assert sidecar.mounts.keys() - sidecar.read_only == {os.path.dirname(settings.target)}, "it writes nowhere else"
+    assert (settings.verify.target if settings.verify else "") == "".join(given.verify.split()[2:3])
+    if given.pid and given.pid.works:
+        started["web"].path(given.pid.path).write_text("42")
+        found = sidecar.path(settings.notify.target)
+        assert found and found.read_text() == "42" and settings.notify.debounce == 2, "it reads the pid file"
+    else:
+        assert (settings.notify.target if settings.notify else "") == "".join(given.notify.split()[2:3])
+
+
+def test_a_pod_is_denied_with_the_cause_or_has_what_its_annotations_say():
+    outcomes = collections.Counter()
+    for seed in range(PODS):
+        with tempfile.TemporaryDirectory(prefix="raftsafe-test-", dir="/dev/shm") as root:
+            try:
+                outcomes[check(seed, Path(root))] += 1
+            except (AssertionError, kubelet.CannotStart) as error:
+                error.add_note(f"seed {seed}: {json.dumps(case(seed).pod(), indent=1)[:4000]}")
+                raise
+    assert min(outcomes[each] for each in ("denied", "warned", "as written")) > PODS / 10, outcomes

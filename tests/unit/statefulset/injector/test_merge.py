@@ -1,0 +1,84 @@
+"""Our annotations beside Vault's, apart from the combinations in tests/model/pods."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from .conftest import ask, container, env, injected, pod
+
+V = "vault.hashicorp.com/"
+
+
+def both(ours=None, inject="true", spec=None, **theirs):
+    given = {"agent_inject": inject, "agent_inject_secret_db.json": "secret/db", **theirs}
+    annotations = {V + name.replace("_", "-"): text for name, text in given.items()}
+    return pod(annotations | {f"raftsafe.io/{name}": text for name, text in (ours or {}).items()}, **spec or {})
+
+
+def files(what):
+    rules = json.loads(env(container(injected(what), "raftsafe-sidecar"))["SAFE_RENDER"])
+    return {each["path"]: each.get("mode") for each in rules}
+
+
+def places(what, name="web"):
+    mounts = container(injected(what), name)["volumeMounts"]
+    return sorted(each["mountPath"] for each in mounts if each["name"] == "raftsafe")
+
+
+def warned(what, words):
+    return any(words in each for each in ask(what).get("warnings", ()))
+
+
+def test_resources_are_merged_unless_that_makes_the_pod_invalid():
+    what = both(
+        {"resources": "requests.memory=1Gi"}, agent_limits_cpu="1", agent_limits_mem="64Mi", agent_requests_cpu="x"
+    )
+    limits = container(injected(what), "raftsafe-sidecar")["resources"]["limits"]
+    assert limits == {"cpu": "1", "memory": str(1 << 30)}
+    assert warned(what, "limits.memory=64Mi is ignored") and warned(what, "requests.cpu=x is ignored")
+
+
+def test_an_annotation_that_ours_overrides_is_named():
+    assert warned(both({"path": "/a"}, secret_volume_path="/b"), "secret-volume-path is ignored")
+    assert not warned(both({"path": "/a"}, secret_volume_path="/a"), "ignored")
+
+
+def test_files_that_do_not_fit_beside_ours_are_named_and_deny_nothing():
+    assert warned(both({"render": ";".join(f"f{n}=json" for n in range(32))}), "file db.json is not written")
+    what = both({"render": "a=json"}, agent_inject_secret_x="secret/x", agent_inject_file_x="../x")
+    assert list(files(what)) == ["a", "db.json"] and warned(what, "'../x' is no path")
+    assert env(container(injected(what), "raftsafe-sidecar"))["SAFE_SECRETS"] == "shop/db,shop/x"
+
+
+@pytest.mark.parametrize(("users", "mode"), [([7], None), ([7, 65532], "0400"), ([0], "0400"), ([None], "0400")])
+def test_a_mode_that_no_container_can_read_is_not_applied(users, mode):
+    apps = [
+        {"name": f"c{each}".lower(), "securityContext": {} if each is None else {"runAsUser": each}} for each in users
+    ]
+    what = both(spec={"containers": apps}, **{"agent_inject_perms_db.json": "0400"})
+    assert files(what) == {"db.json": mode} and warned(what, "no container could read") is (mode is None)
+
+
+@pytest.mark.parametrize(
+    "theirs", [{"agent_limits_mem": "16Mi"}, {"agent_run_as_user": "me"}, {"agent_inject_containers": "x"}]
+)
+def test_loosely_spelled_annotations_deny_no_pod(theirs):
+    what = both(inject="True", **theirs)
+    assert places(what) == ["/run/secrets/raftsafe"] and warned(what, "Vault's annotations are ignored")
+
+
+@pytest.mark.parametrize(
+    ("taken", "free"), [("/vault/secrets", "/run/secrets/raftsafe"), ("/var/run/secrets", "/vault/secrets")]
+)
+def test_of_both_paths_a_container_gets_the_one_that_is_free(taken, free):
+    web = {"name": "web", "volumeMounts": [{"name": "own", "mountPath": taken}]}
+    what = both(inject="True", spec={"containers": [web], "volumes": [{"name": "own", "secret": {}}]})
+    assert places(what) == [free] and warned(what, taken.removeprefix("/var"))
+
+
+def test_a_secret_whose_own_files_are_replaced_is_named():
+    assert warned(both({"path": "/a"}, "True", agent_inject_secret_db="db"), "file db replaces the secret's own files")
+    assert warned(both(agent_inject_secret_DB="db"), "file db is written in lower case too")
+    assert warned(pod({"raftsafe.io/secrets": "db", "raftsafe.io/render": "db=json:mail"}), "shop/db has no file")

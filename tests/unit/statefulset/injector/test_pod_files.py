@@ -1,0 +1,81 @@
+"""Template and pid files in pods of several containers. The ordinary cases are in tests/model/pods."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from .conftest import ask, container, denial, env, injected, pod
+
+MAP, EMPTY = {"configMap": {"name": "t"}}, {"emptyDir": {}}
+RENDER = {"raftsafe.io/render": "x=template:/t/x.j2"}
+
+
+def app(name, volume, path="/t", **more):
+    return {"name": name, "volumeMounts": [{"name": volume, "mountPath": path, **more}]}
+
+
+def sidecar(what):
+    found = container(injected(what), "raftsafe-sidecar")
+    return found["volumeMounts"][2:], env(found)
+
+
+def test_the_container_that_has_the_template_is_found_and_a_choice_is_named():
+    volumes = [{"name": "empty", **EMPTY}, {"name": "a", **MAP}, {"name": "b", **MAP}]
+    what = pod(RENDER, containers=[app("log", "empty"), app("web", "a", mountPropagation="None")], volumes=volumes)
+    assert sidecar(what)[0] == [{"name": "a", "mountPath": "/t", "readOnly": True}] and "warnings" not in ask(what)
+    what = pod(
+        {**RENDER, "raftsafe.io/containers": "web"}, containers=[app("log", "b"), app("web", "a")], volumes=volumes
+    )
+    assert sidecar(what)[0][0]["name"] == "a" and "that of web is read" in ask(what)["warnings"][0]
+
+
+def test_one_mount_for_two_files_and_none_inside_another():
+    web = {"name": "web", "volumeMounts": [{"name": "a", "mountPath": "/t"}, {"name": "b", "mountPath": "/t/b"}]}
+    given = {"raftsafe.io/render": "x=template:/t/x; y=template:/t/y; z=template:/t/b/z"}
+    mounts, settings = sidecar(pod(given, containers=[web], volumes=[{"name": "a", **MAP}, {"name": "b", **MAP}]))
+    assert [each["mountPath"] for each in mounts] == ["/t", "/run/raftsafe/pod/1/t/b"]
+    paths = [each["template_file"] for each in json.loads(settings["SAFE_RENDER"])]
+    assert paths == ["/t/x", "/t/y", "/run/raftsafe/pod/1/t/b/z"]
+
+
+@pytest.mark.parametrize(
+    ("volume", "mount", "cause"),
+    [
+        ({"downwardAPI": {"items": [{"path": "y"}]}}, {}, "not among the files of the volume v"),
+        ({"secret": {"items": [{"key": "k", "path": "x.j2", "mode": 0o600}]}}, {}, "user 65532 from reading"),
+        ({"ephemeral": {"volumeClaimTemplate": {"spec": {"resources": {}}}}}, {}, "still empty"),
+        ({"hostPath": {"path": "/t"}}, {"subPathExpr": "$(FROM_A_MAP)"}, "$(FROM_A_MAP), which is not"),
+    ],
+)
+def test_a_template_that_cannot_be_there_is_denied(volume, mount, cause):
+    assert cause in denial(pod(RENDER, containers=[app("web", "v", **mount)], volumes=[{"name": "v", **volume}]))
+
+
+def test_an_fs_group_opens_a_private_template():
+    volumes = [{"name": "v", "secret": {"defaultMode": 0o400}}]
+    assert "warnings" not in ask(
+        pod(RENDER, containers=[app("web", "v")], volumes=volumes, securityContext={"fsGroup": 5})
+    )
+
+
+def test_a_sidecar_that_has_the_template_itself_is_not_denied():
+    assert "own container" in ask(pod({"raftsafe.io/render": "x=template:/opt/raftsafe/x.j2"}))["warnings"][0]
+    declared = pod(RENDER, initContainers=[app("raftsafe-sidecar", "v")], volumes=[{"name": "v", **MAP}])
+    assert "raftsafe.io/render is not applied" in ask(declared)["warnings"][0]
+
+
+@pytest.mark.parametrize(
+    ("mount", "inits"), [(("/p/app.pid", "run/app.pid"), []), (("/p", "run"), [app("prepare", "v", "/all")])]
+)
+def test_the_sidecar_creates_no_sub_path_that_an_init_container_would(mount, inits):
+    spec = {"containers": [app("web", "v", mount[0], subPath=mount[1])], "volumes": [{"name": "v", **EMPTY}]}
+    (found,), settings = sidecar(pod({"raftsafe.io/notify": "signal HUP /p/app.pid"}, initContainers=inits, **spec))
+    assert "subPath" not in found and settings["SAFE_NOTIFY"] == f"signal HUP {found['mountPath']}/run/app.pid"
+
+
+def test_a_path_above_the_service_account_token_is_warned_of():
+    web = app("web", "token", "/var/run/secrets/kubernetes.io/serviceaccount")
+    assert "cannot start if" in ask(pod({"raftsafe.io/path": "/run/secrets"}, containers=[web]))["warnings"][0]
+    assert "warnings" not in ask(pod(containers=[web]))
