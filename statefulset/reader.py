@@ -10,11 +10,12 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import select
 import stat
 import sys
 import threading
 from collections.abc import Iterator
-from typing import BinaryIO, Final
+from typing import IO, BinaryIO, Final
 
 STDIN: Final = "-"
 PIECE: Final = 1 << 20
@@ -66,14 +67,17 @@ def setting(source: Source, limit: int, what: str) -> bytes:
         return _settings[pipe, what]
 
 
-def drain(file: BinaryIO, limit: int, what: str) -> bytes:
-    """The rest of an open file. Raises ReadError."""
-    out = io.BytesIO()
-    out.writelines(pieces(file, limit, what))
-    return out.getvalue()
+def drain(file: IO[bytes], limit: int, what: str, seconds: float | None = None) -> bytes:
+    """The rest of an open file. Raises ReadError, and TimeoutError if an unbuffered pipe is silent for `seconds`."""
+    out, rest = io.BytesIO(), pieces(file, limit, what)
+    while True:
+        if seconds is not None and not select.select([file], [], [], seconds)[0]:
+            raise TimeoutError
+        if not out.write(next(rest, b"")):
+            return out.getvalue()
 
 
-def pieces(file: BinaryIO, limit: int, what: str, size: int = PIECE) -> Iterator[bytes]:
+def pieces(file: IO[bytes], limit: int, what: str, size: int = PIECE) -> Iterator[bytes]:
     """The rest of an open file, `size` bytes at a time. Raises ReadError."""
     left = limit
     while True:

@@ -90,7 +90,9 @@ class RequestLimits:
     def charge(self, tokens: int) -> None:
         """To the one whose request is handled, who has shown who it is. Raises Retry too_many_requests."""
         if self.rates is not None and tokens:
-            self.rates.charge(_subject(), tokens)
+            at = context.current()
+            self.rates.charge(_subject(), tokens, at.charged)
+            at.charged += tokens
 
     async def body(self, request: web.Request) -> Body:
         """Reads the body; the size is checked before a byte of it is, and again while it comes.
@@ -176,12 +178,13 @@ class RateLimits:
         self._full = rate * BURST
         self._buckets: dict[str, tuple[float, float]] = {}
 
-    def charge(self, subject: str, tokens: int) -> None:
-        """Raises Retry too_many_requests, and takes nothing, if the bucket has less (a full one is always enough)."""
+    def charge(self, subject: str, tokens: int, paid: int = 0) -> None:
+        """Raises Retry too_many_requests, and takes nothing, if the bucket has less. A full one is always enough for a
+        request, also for one that is charged in steps and has `paid` some already."""
         now = self._clock.now()
         left, since = self._buckets.pop(subject, (self._full, now))
         left = min(self._full, left + (now - since) * self._rate)
-        wanted = min(tokens, self._full)
+        wanted = max(0, min(tokens, self._full - paid))
         enough = left >= wanted
         self._buckets[subject] = (left - wanted if enough else left, now)
         if len(self._buckets) > SUBJECTS:

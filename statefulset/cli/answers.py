@@ -14,6 +14,13 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
     from statefulset.client.retries import Failure
 
+WAVES = "one pod gets it first, then a quarter, then all"
+
+
+def note_untried(names: str) -> None:
+    """A canary was asked for where there was no earlier value."""
+    output.note(f"note: untried: there is no value of {names} to go back to, so all who are given it get it at once")
+
 
 def show(answer: Any, as_json: bool, text: str) -> None:
     """The answer for scripts, or `text` for people."""

@@ -14,7 +14,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from sidecar.wire import names
-from statefulset import reader
+from statefulset import output, reader
 from statefulset.client import discovery
 from statefulset.client.connection import ClusterOptions
 
@@ -108,8 +108,8 @@ class Context(TextType):
         return [CompletionItem(name) for name in sorted(found) if name.startswith(incomplete)]
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        if not value:
-            self.fail(EMPTY, param, ctx)
+        if not value and not (ctx and ctx.resilient_parsing):
+            output.note("note: --context is empty, so it is ignored. Is a variable not set?")
         return str(value)
 
 
@@ -136,9 +136,15 @@ class Folder(InputPath):
 
     name = "folder"
 
+    def __init__(self, *, may_be_empty: bool) -> None:
+        self._may_be_empty = may_be_empty
+
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
         if str(value) == reader.STDIN:
             self.fail("expected a folder, not a pipe; for a folder named - write ./-", param, ctx)
+        if not str(value) and self._may_be_empty and param is not None:
+            output.note(f"note: {param.opts[0]} is empty, so the current folder is used. Is a variable not set?")
+            return Path()
         return super().convert(value, param, ctx)
 
 
@@ -182,7 +188,9 @@ class FieldPattern(FieldPatternType):
 
 PATH = InputPath()
 OUTPUT = OutputPath()
-FOLDER = Folder()
+FOLDER = Folder(may_be_empty=False)
+FOLDER_OR_CURRENT = Folder(may_be_empty=True)
+"""For the options of 0.1.0, which takes an empty word for the current folder."""
 SECRET = SecretName()
 WORKLOAD = Workload()
 NAMESPACE = Namespace()

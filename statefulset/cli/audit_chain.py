@@ -74,12 +74,15 @@ class Found:
     unlinked: int = 0
 
 
-def follow(lines: Iterable[str], keys: Sequence[bytes] = (), *, rotated: bool = False) -> Found:
+def follow(
+    lines: Iterable[str], keys: Sequence[bytes] = (), *, rotated: bool = False, found: Found | None = None
+) -> Found:
     """Raises BrokenError at the first break. `keys`: with any, every line must be genuine under one of them. `rotated`:
-    chains may begin anywhere, since older lines are elsewhere."""
-    found, chains = Found(), dict[str, _Chain]()
+    chains may begin anywhere, since older lines are elsewhere. `found`: counted into as the lines are read."""
+    found, chains = found or Found(), dict[str, _Chain]()
     for number, line in enumerate(lines, 1):
-        match = LINK.search(line)
+        start = line.find('{"event": ')  # a search would try again from each later one, in quadratic time
+        match = LINK.match(line, start) if start >= 0 else None
         if match is None:
             found.other += 1
             continue

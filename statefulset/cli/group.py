@@ -114,11 +114,17 @@ class LazyGroup(Group):
         return found + click.Command.shell_complete(self, ctx, incomplete)
 
 
+def extra_of(module: str) -> str:
+    """The extra of pyproject.toml that installs it. Only `safe dev` and `safe chaos local` need more than cli."""
+    return "cli" if module.partition(".")[0] in ("click", "rich", "cryptography", "yaml") else "dev"
+
+
 def _missing(name: str, package: str) -> click.Command:
     """Stands in for a command whose packages are not here, and says which one to install."""
 
     def run() -> None:
-        raise click.UsageError(f"`safe {name}` needs {package}, which is not installed. pip install 'raftsafe[dev]'")
+        how = f"pip install 'raftsafe[{extra_of(package)}]'"
+        raise click.UsageError(f"`safe {name}` needs {package}, which is not installed. {how}")
 
     settings = {"ignore_unknown_options": True, "allow_extra_args": True}
     return click.Command(name, callback=run, short_help="(not installed)", context_settings=settings)

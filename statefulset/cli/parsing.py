@@ -12,12 +12,12 @@ from typing import Any
 
 import click
 
-from statefulset import reader
+from statefulset import output, reader
 from statefulset.cli import arguments, habits
 from statefulset.client.errors import ClientError, reading
 
 LAST_COUNTS = ("timeout",)
-"""Options of which the last one counts, so that an alias may have one and its user another."""
+"""Options that are repeated without a note, so that an alias may have one and its user another."""
 
 Parse = Callable[[click.Context, list[str]], list[str]]
 
@@ -72,7 +72,7 @@ def _why(param: click.Parameter | None) -> str:
     if isinstance(kind, click.IntRange | click.FloatRange):
         bounds = (("least", kind.min), ("most", kind.max))
         return "it is not a number of " + " and ".join(f"at {word} {end:g}" for word, end in bounds if end is not None)
-    return "it cannot be read as a file" if isinstance(kind, click.File) else ""
+    return ""
 
 
 class Command(click.Command):
@@ -85,7 +85,7 @@ class Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:
             args = habits.command_words(self, args)
-            _unquoted(self._refuse_repeated, ctx, list(args), self.reminder)
+            _unquoted(self._note_repeated, ctx, list(args), self.reminder)
         rest = _unquoted(super().parse_args, ctx, args, self.reminder)
         if ctx.args and not ctx.resilient_parsing:
             form = " ".join((ctx.command_path, *self.collect_usage_pieces(ctx)))
@@ -115,15 +115,15 @@ class Command(click.Command):
                 for each in value if one.multiple else [value]:
                     yield each[1] if isinstance(each, tuple) else each, label
 
-    def _refuse_repeated(self, ctx: click.Context, args: list[str]) -> list[str]:
+    def _note_repeated(self, ctx: click.Context, args: list[str]) -> list[str]:
         """An option that is taken once and given twice: click keeps the last one, and what the other said is lost."""
         _, rest, order = self.make_parser(ctx).parse_args(args)
         once = [
             one for one in order if isinstance(one, click.Option) and not (one.multiple or one.is_flag or one.count)
         ]
-        for one in once:
+        for one in dict.fromkeys(once):
             if once.count(one) > 1 and one.name not in LAST_COUNTS:
-                raise click.UsageError(f"{max(one.opts, key=len)} is given twice, and one counts", ctx)
+                output.note(f"note: {max(one.opts, key=len)} is given more than once; the last one is used")
         return rest
 
 

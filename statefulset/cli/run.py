@@ -12,7 +12,7 @@ import click
 
 from statefulset import output, reader, signals
 from statefulset.cli import habits
-from statefulset.cli.group import safe
+from statefulset.cli.group import extra_of, safe
 from statefulset.cli.options import Changes
 from statefulset.client.errors import DONE, INTERRUPTED, REFUSED, USAGE, ClientError, usage
 
@@ -64,7 +64,13 @@ def _run(args: Sequence[str]) -> int:
         output.note("\nsafe: stopped")
         return INTERRUPTED
     except ModuleNotFoundError as missing:
-        output.note(f"safe: the {missing.name} package is missing; install raftsafe[cli]")
+        output.note(f"safe: the {missing.name} package is missing; install raftsafe[{extra_of(missing.name or '')}]")
+        return REFUSED
+    except MemoryError as error:
+        error.__traceback__ = None  # frees what its frames hold
+        hint = "split the input into smaller parts, or allow this process more memory"
+        message = "the input is too large for the memory that this process may use"
+        print_error(ClientError(message, code="too_large", exit_code=REFUSED, hint=hint), as_json=as_json)
         return REFUSED
     except Exception as error:
         if isinstance(error, output.OutputLostError) or not output.flush():  # the latter: click's own, as for --help

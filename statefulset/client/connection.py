@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from sidecar.settings import saved_text
-from statefulset.client.errors import usage
+from statefulset import reader
+from statefulset.client.errors import reading, usage
 from statefulset.installation import NAMESPACE
 from statefulset.transport.http1 import Stream
 
@@ -18,6 +19,9 @@ DEV_CONTEXT = "safe-dev-"
 """What the contexts of a running `safe dev` begin with: one for each identity. No kubeconfig is asked for them."""
 MAX_TOKEN = 16 << 10
 """Bytes; projected tokens have 1 to 2 KiB and the nodes refuse more than this."""
+MAX_CA = 16 << 20
+"""Bytes; a bundle of all public CAs has about 250 KiB."""
+CA_HINT = "SAFE_CA_FILE must be a PEM file with the certificate of the store's server CA"
 TUNNEL_NAME = "localhost"
 """Which name of its certificate a server shows through a tunnel: one that every node has."""
 
@@ -62,6 +66,11 @@ class Connection:
     tunnel: Tunnel | None = None
     notice: str = ""
 
+    def ca_content(self) -> bytes:
+        """What `ca_file` holds now, b"" if none is named. Raises ClientError (usage)."""
+        with reading(CA_HINT):
+            return reader.setting(self.ca_file, MAX_CA, "the CA file") if self.ca_file else b""
+
     def token(self) -> str:
         """The bearer token, read anew at each call, because the kubelet renews the file; "" where none is asked for.
         Raises ClientError (usage)."""
@@ -71,11 +80,8 @@ class Connection:
             return ""
         hint = f"SAFE_TOKEN_FILE is {self.token_file}; it must hold one token for the audience raftsafe-admin"
         try:
-            with self.token_file.open("rb") as file:
-                data = file.read(MAX_TOKEN * 4 + 1)  # UTF-32 has four bytes for each character
-            text = saved_text.decode(data).strip()
-        except OSError as error:
-            raise usage(f"the token file cannot be read: {error.strerror}", hint) from None
+            with reading(hint):  # UTF-32 has four bytes for each character
+                text = saved_text.decode(reader.setting(self.token_file, MAX_TOKEN * 5, "the token file")).strip()
         except saved_text.EncodingError:
             text = ""
         if not text.isascii() or not 0 < len(text) <= MAX_TOKEN or any(char <= " " or char == "\x7f" for char in text):

@@ -10,8 +10,10 @@ import os
 import stat
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
+from statefulset import reader
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import ClientError, usage
 
@@ -92,9 +94,13 @@ def dev_contexts(folder: Path, uid: int) -> frozenset[str]:
     """Those of the `safe dev` there; none if it cannot be used."""
     try:
         _require_own(folder, uid)
-        return frozenset(json.loads((folder / "client.json").read_text("utf-8"))["contexts"])
-    except (ClientError, OSError, ValueError, KeyError, TypeError):
+        return frozenset(_dev_settings(folder)["contexts"])
+    except (ClientError, OSError, reader.ReadError, ValueError, KeyError, TypeError):
         return frozenset()
+
+
+def _dev_settings(folder: Path) -> Any:
+    return json.loads(reader.read(folder / "client.json", 1 << 20, "client.json"))
 
 
 def _cluster(env: Mapping[str, str], cluster: ClusterOptions) -> Connection:
@@ -145,10 +151,10 @@ def _dev(folder: Path, uid: int, context: str = "") -> Connection:
         raise usage(what, "run `safe dev`; the context is one of its own" if context else _HOW) from None
     failed = usage(f"{folder}/client.json cannot be used", "is `safe dev` still starting? If it is gone, run it again")
     try:
-        data = json.loads((folder / "client.json").read_text("utf-8"))
+        data = _dev_settings(folder)
         servers, ca_file, token_file = data["servers"], data["ca_file"], data["token_file"]
         contexts = dict(data.get("contexts", {}))
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except (reader.ReadError, ValueError, KeyError, TypeError, AttributeError):
         raise failed from None
     if context:
         if context not in contexts:
@@ -171,7 +177,7 @@ def _checked(servers: list[str], ca_file: Path | None, token_file: Path) -> Conn
             raise usage("SAFE_SERVER holds something other than https://host:port", "write https://safe.example:8500")
     if not urls:
         raise usage("SAFE_SERVER names no server", _HOW)
-    if ca_file is not None and not os.access(ca_file, os.R_OK):
+    if ca_file is not None and str(ca_file) != reader.STDIN and not os.access(ca_file, os.R_OK):
         raise usage(
             f"the CA file {ca_file} cannot be read", "SAFE_CA_FILE names the certificate of the store's server CA"
         )

@@ -53,6 +53,10 @@ class ClientError(Exception):
         }
 
 
+class UnknownOutcomeError(ClientError):
+    """A change was sent and not answered: it may have been made, or be made later."""
+
+
 _OPTIONS: Final = {
     "not_before_ms": "not-before",
     "expires_ms": "expires",

@@ -16,8 +16,17 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
-from statefulset.client.connection import TUNNEL_NAME, Connection
-from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, in_words_of_options, usage
+from statefulset import reader
+from statefulset.client.connection import CA_HINT, TUNNEL_NAME, Connection
+from statefulset.client.errors import (
+    INTERRUPTED,
+    REFUSED,
+    UNAVAILABLE,
+    ClientError,
+    UnknownOutcomeError,
+    in_words_of_options,
+    usage,
+)
 from statefulset.client.retries import Attempt, Failure, Retries, Stop, Wait
 from statefulset.transport.http1 import Link, NoRouteError, Stream, Upload, ascii_name, dial
 from statefulset.transport.tls import Inner
@@ -51,12 +60,14 @@ class Answer:
 
 def tls(connection: Connection) -> ssl.SSLContext:
     """TLS 1.3, the server's name and chain checked. Raises ClientError (usage) if the CA file holds no certificate."""
+    path, text = connection.ca_file, connection.ca
+    content = connection.ca_content()  # within its limit, before OpenSSL opens a file
+    if path is not None and not reader.is_file(path):
+        path, text = None, content.decode("ascii", "ignore") + "\n"  # never empty: that means the system's CAs
     try:
-        path = str(connection.ca_file) if connection.ca_file else None
-        context = ssl.create_default_context(cafile=path, cadata=connection.ca or None)
+        context = ssl.create_default_context(cafile=path, cadata=text or None)
     except (ssl.SSLError, OSError):
-        hint = "SAFE_CA_FILE must be a PEM file with the certificate of the store's server CA"
-        raise usage("the CA file holds no certificate", hint) from None
+        raise usage("the CA file holds no certificate", CA_HINT) from None
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags &= (
         ~ssl.VERIFY_X509_STRICT
@@ -67,8 +78,8 @@ def tls(connection: Connection) -> ssl.SSLContext:
 def _content(connection: Connection) -> bytes:
     """Of the CA file; empty if there is none to be read."""
     try:
-        return connection.ca_file.read_bytes() if connection.ca_file else b""
-    except OSError:
+        return connection.ca_content()
+    except ClientError:
         return b""
 
 
@@ -334,7 +345,7 @@ def unknown(path: str, why: str, code: str, exit_code: int) -> ClientError:
     name = "/".join(path.split("/")[3:5]) if path.startswith("/v1/secrets/") else ""
     look = f"`safe get {name}` shows whether it was" if name else "run it again: what is there already is left alone"
     message = f"{why}; the change was sent, and may have been made or be made later"
-    return ClientError(message, code=code, exit_code=exit_code, hint=look)
+    return UnknownOutcomeError(message, code=code, exit_code=exit_code, hint=look)
 
 
 def unavailable(stop: Stop, change: str = "") -> ClientError:

@@ -12,6 +12,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from urllib.parse import unquote, urlsplit
 
+from statefulset import signals
 from statefulset.kube.errors import ForbiddenError
 from statefulset.transport.http1 import Link, ProtocolError, Response, Stream, ascii_name, dial
 from statefulset.transport.tls import Inner
@@ -161,6 +162,11 @@ def _context(authority: str, *, verify: bool = True) -> ssl.SSLContext:
 def load_chain(context: ssl.SSLContext, pem: bytes) -> None:
     """ssl reads files only: this one is memory of this process (memfd_create(2)), or where that is missing a file
     that is gone at once. Raises ForbiddenError."""
+    with signals.as_interrupt():
+        _load_chain(context, pem)
+
+
+def _load_chain(context: ssl.SSLContext, pem: bytes) -> None:
     if hasattr(os, "memfd_create"):
         handle = os.memfd_create("client", os.MFD_CLOEXEC)
         path, temporary = f"/proc/self/fd/{handle}", False

@@ -11,11 +11,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from sidecar.settings import saved_text
+from statefulset import reader, structure
 from statefulset.kube.errors import ForbiddenError
 from statefulset.kube.plain_yaml import UnusualError, parse, why_not
 
 MAX_FILE = 16 << 20
 """Bytes; a file with a thousand clusters has some MiB."""
+MAX_NODES = 300_000
+"""Keys and values; a cluster with its user and context has about 40."""
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
 
 
@@ -49,11 +52,9 @@ class Entry:
         if not (path := self.text(key)):
             return b""
         try:
-            with open(os.path.join(self.folder, path), "rb") as file:
-                data = file.read(MAX_FILE)
-        except OSError as error:
-            why = f"the {key} it names cannot be read: {error.strerror}"
-            raise ForbiddenError(f"the kubeconfig cannot be used: {why}") from None
+            data = reader.setting(os.path.join(self.folder, path), MAX_FILE, f"the {key} it names")
+        except reader.ReadError as error:
+            raise ForbiddenError(f"the kubeconfig cannot be used: {error}") from None
         with contextlib.suppress(saved_text.EncodingError):  # a certificate may have a name in any encoding beside it
             data = saved_text.decode(data).encode()
         return data
@@ -106,25 +107,28 @@ def load(paths: str) -> Merged:
     merged = Merged()
     for path in map(os.path.expanduser, filter(None, paths.split(os.pathsep))):
         try:
-            with open(path, "rb") as file:
-                data = file.read(MAX_FILE)
-        except FileNotFoundError:
+            data = reader.setting(path, MAX_FILE, "the kubeconfig")
+        except reader.MissingError:
             continue
-        except OSError as error:
-            raise ForbiddenError(f"the kubeconfig cannot be read: {error.strerror}") from None
+        except reader.ReadError as error:
+            raise ForbiddenError(str(error)) from None
         merged.add(_parsed(data), os.path.dirname(os.path.abspath(path)))
     return merged
 
 
 def _parsed(data: bytes) -> object:
     text = _decoded(data)
-    with contextlib.suppress(UnusualError):
+    with contextlib.suppress(UnusualError, RecursionError):
         return parse(text)
     import yaml
 
     why = "it is no YAML"
     try:
+        for _ in structure.yaml_events(text, MAX_NODES):
+            pass
         return yaml.load(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))  # noqa: S506 - both are safe ones
+    except structure.TooComplexError as error:
+        why = str(error)
     except yaml.MarkedYAMLError as error:
         if error.problem_mark is not None:
             why = "; ".join(filter(None, why_not(text, error.problem_mark.line)))
@@ -136,7 +140,9 @@ def _parsed(data: bytes) -> object:
 def _decoded(data: bytes) -> str:
     """What somebody saved as a file (sidecar/settings/saved_text.py). Raises ForbiddenError."""
     try:
-        return saved_text.unfenced(saved_text.decode(data))
+        return structure.text_of(data)
     except saved_text.EncodingError as error:
         why = f"it {error}; {error.hint}"
+    except structure.TooComplexError as error:
+        why = str(error)
     raise ForbiddenError(f"the kubeconfig cannot be used: {why}")

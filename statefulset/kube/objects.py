@@ -8,10 +8,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Literal
 
+from statefulset import reader
 from statefulset.installation import NODE_LABELS
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 from statefulset.kube.errors import ForbiddenError
+from statefulset.kube.files import MAX_FILE
 
 Kind = Literal["secret", "config_map"]
 
@@ -40,11 +42,9 @@ def in_cluster(account: Path = ACCOUNT, environ: Mapping[str, str] = os.environ)
 
 def _read(path: Path) -> str:
     try:
-        text = path.read_text("ascii", "ignore").strip()
-    except (OSError, ValueError) as error:
-        raise ForbiddenError(
-            f"{_NO_CLUSTER}: {path} cannot be read ({getattr(error, 'strerror', None) or 'no text'})"
-        ) from None
+        text = reader.setting(path, MAX_FILE, str(path)).decode("ascii", "ignore").strip()
+    except reader.ReadError as error:
+        raise ForbiddenError(f"{_NO_CLUSTER}: {error}") from None
     if not text:
         raise ForbiddenError(f"{_NO_CLUSTER}: {path} is empty")
     return text

@@ -7,6 +7,7 @@ import re
 from typing import Any, NamedTuple
 
 from sidecar.settings import saved_text
+from statefulset import structure
 
 _LINE = re.compile(r"( *)((?:- )?)(?:([A-Za-z][\w.-]*):(?: +|$))?(\S*)", re.ASCII)
 _WORD = re.compile(r"[A-Za-z/][\w+/=.:@-]*", re.ASCII)
@@ -20,6 +21,8 @@ _CONSTANTS: dict[str, Any] = {
     '""': "",
     "''": "",
 }
+_MAX_LINES = 20_000
+"""Longer texts go the way that has limits (statefulset/structure.py)."""
 _SPOKEN = frozenset(("null", "true", "false", "yes", "no", "on", "off"))
 """In some spelling no texts."""
 
@@ -38,7 +41,9 @@ class _Token(NamedTuple):
 def parse(text: str) -> Any:
     """As yaml.safe_load has it. Raises UnusualError."""
     tokens: list[_Token] = []
-    for line in text.splitlines():
+    if text.count("\n") > _MAX_LINES:
+        raise UnusualError
+    for line in text.removesuffix("\n").split("\n"):
         found = _LINE.fullmatch(line)
         if found is None or not line:
             raise UnusualError
@@ -95,7 +100,7 @@ def why_not(text: str, line: int) -> tuple[str, str]:
     """What is wrong in or before a line (counted from 0) that YAML does not take, and the remedy, "" for none. Repeats
     nothing of the text."""
     for number in (line, line - 1):  # a wrong character may show only on the next line
-        one = text.split("\n")[number] if 0 <= number <= text.count("\n") else ""
+        one = structure.line_of(text, number)
         if "\t" in one[: len(one) - len(one.lstrip())]:
             return f"line {number + 1} is indented with a tab", "YAML takes spaces only"
         if odd := saved_text.hidden(one):

@@ -11,12 +11,15 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from statefulset import reader
 from statefulset.kube.endpoint import Login
 from statefulset.kube.errors import ForbiddenError
 from statefulset.kube.files import Entry
 
 PATIENCE = 600.0
 """Seconds: a person may have to sign in at a browser meanwhile."""
+MAX_ANSWER = 1 << 20
+"""Bytes; a token or a certificate chain has some KiB."""
 EARLY = 10.0
 """Seconds before a credential expires from which on another one is asked for, so that none does on its way."""
 API = "client.authentication.k8s.io/"
@@ -65,25 +68,33 @@ class Plugin:
         info = {"apiVersion": self._spec["apiVersion"], "kind": "ExecCredential", "spec": spec}
         more = {str(each["name"]): str(each["value"]) for each in self._spec.get("env") or ()}
         try:
-            done = subprocess.run(
+            process = subprocess.Popen(
                 [str(self._spec["command"]), *map(str, self._spec.get("args") or ())],
                 stdin=None if interactive else subprocess.DEVNULL,  # it may be the value of a secret
                 stdout=subprocess.PIPE,
                 stderr=None if sys.stderr is not None and sys.stderr.isatty() else subprocess.DEVNULL,
                 cwd=self._folder or None,
                 env={**os.environ, **more, "KUBERNETES_EXEC_INFO": json.dumps(info)},
-                timeout=PATIENCE,
-                check=False,
+                bufsize=0,
             )
         except OSError as error:
             hint = self._spec.get("installHint")
             why = f"{error.strerror}{f'. {str(hint)[:300]}' if hint else ''}"
             raise ForbiddenError(f"{self._name} of the kubeconfig cannot be run: {why}") from None
-        except subprocess.TimeoutExpired:
-            raise ForbiddenError(f"{self._name} of the kubeconfig did not end") from None
-        if done.returncode != 0:
-            raise ForbiddenError(f"{self._name} of the kubeconfig ended with code {done.returncode}")
-        return self._answer(done.stdout)
+        with process:
+            try:
+                assert process.stdout is not None
+                answer = reader.drain(process.stdout, MAX_ANSWER, f"the output of {self._name}", PATIENCE)
+                code = process.wait(PATIENCE)
+            except reader.ReadError as error:
+                raise ForbiddenError(f"the kubeconfig cannot be used: {error}") from None
+            except (TimeoutError, subprocess.TimeoutExpired):
+                raise ForbiddenError(f"{self._name} of the kubeconfig did not end") from None
+            finally:
+                process.kill()
+        if code != 0:
+            raise ForbiddenError(f"{self._name} of the kubeconfig ended with code {code}")
+        return self._answer(answer)
 
     def _answer(self, text: bytes) -> Mapping[str, Any]:
         try:
@@ -91,7 +102,7 @@ class Plugin:
             status = answer["status"]
             if answer["kind"] == "ExecCredential" and answer["apiVersion"] == self._spec["apiVersion"]:
                 return {**status}
-        except (ValueError, KeyError, TypeError):
+        except (ValueError, KeyError, TypeError, RecursionError):
             pass
         raise ForbiddenError(f"{self._name} of the kubeconfig did not answer with an ExecCredential of its apiVersion")
 

@@ -3,8 +3,10 @@ that is installed, since signing in with OpenID Connect takes a client of its ow
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 
+from statefulset import reader
 from statefulset.kube.endpoint import Login
 from statefulset.kube.errors import ForbiddenError
 
@@ -19,6 +21,11 @@ def login(path: str, context: str, user: str) -> Callable[[], Login]:
             f"the kubeconfig cannot be used: {user} signs in by auth-provider, which needs the kubernetes package (pip "
             "install kubernetes). Better let an exec plugin do it, as kubectl oidc-login"
         ) from None
+    files = [os.path.expanduser(each) for each in path.split(os.pathsep)]
+    if any(os.path.exists(each) and not reader.is_file(each) and each != os.devnull for each in files):
+        raise ForbiddenError(  # the package opens it again
+            f"the kubeconfig cannot be used: {user} signs in by auth-provider, which needs a file and not a pipe"
+        )
     configuration = Configuration()
     try:
         load_kube_config(path, context, configuration, persist_config=False)

@@ -1,9 +1,8 @@
-"""`safe apply -f FILE`: make secrets as a file declares them, all of them or none. What it does not name stays."""
+"""`safe apply -f FILE`: make secrets as a file declares them. What it does not name stays."""
 
 from __future__ import annotations
 
-import sys
-from collections import Counter
+import contextlib
 from pathlib import Path
 from typing import Any
 
@@ -11,72 +10,11 @@ import click
 
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import arguments, options, parsing
-from statefulset.cli.input import files
-from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.cli import answers, arguments, batches, options, parsing
 
 WORKLOAD = "NAMESPACE/SERVICEACCOUNT"
-ENDS = (".yaml", ".yml", ".json")
-"""Of the files that are taken of a folder, as kubectl takes them."""
-PARTS = "all secrets go to the store at once; make several files, and apply each with a command of its own"
-
-
-def _input(path: Path) -> bytes:
-    stdin = sys.stdin.buffer if sys.stdin is not None else None
-    data = files.read(path, stdin, "-f", limit=files.FILE)
-    if len(data) > files.FILE:
-        raise usage(f"the file is larger than {files.FILE} bytes", "make it several")
-    return data
-
-
-def _declared(path: Path, namespace: str) -> tuple[list[dict[str, Any]], list[str]]:
-    """The secrets of a file, and remarks about it. Raises ClientError."""
-    from statefulset.cli.input import declaration
-
-    beside = Path() if str(path) == "-" else path.parent
-
-    def read_file(name: str) -> bytes:
-        return files.read(beside / name, None, "a field")
-
-    return declaration.secrets(_input(path), read_file, namespace)
-
-
-def _files(path: Path) -> list[Path]:
-    """The file, or those of a folder in the order of their names; folders inside are not looked at. Raises
-    ClientError."""
-    if not path.is_dir():
-        return [path]
-    try:
-        found = sorted(each for each in path.iterdir() if each.suffix.lower() in ENDS and each.is_file())
-    except OSError as error:
-        raise usage(f"the folder cannot be read: {error.strerror}", "-f takes a file or a folder") from None
-    if not found:
-        raise usage(f"the folder has no file that ends in {', '.join(ENDS)}", "folders inside are not looked at")
-    return found
-
-
-def _together(paths: tuple[Path, ...], namespace: str) -> list[dict[str, Any]]:
-    """The secrets of all files. Raises ClientError if they cannot be one change."""
-    secrets = []
-    every = [file for path in paths for file in _files(path)]
-    for path in every:
-        which = f"{path.name}: " if len(every) > 1 and path.is_file() else ""  # no file: a value in the wrong place?
-        try:
-            found, remarks = _declared(path, namespace)
-        except ClientError as error:
-            error.message = f"{which}{error.message}"
-            raise
-        secrets += found
-        for line in remarks:
-            output.note(f"note: {which}{line}")
-    twice = [name for name, count in Counter(one["name"] for one in secrets).items() if count > 1]
-    if twice:
-        raise usage(f"{min(twice)} is declared twice", "nothing was sent; say it once")
-    if sum(len(text) for one in secrets for text in one["fields"].values()) > files.BODY and len(secrets) > 1:
-        raise ClientError(
-            "the values are too large to go to the store at once", code="too_large", exit_code=REFUSED, hint=PARTS
-        )
-    return secrets
+NAMED = 10
+"""Secrets named in one note."""
 
 
 @parsing.command(surplus="; for several files say -f FOLDER, or -f before each")  # the shell makes many of *.yaml
@@ -90,11 +28,11 @@ def _together(paths: tuple[Path, ...], namespace: str) -> list[dict[str, Any]]:
     metavar="PATH",
     help="A file, or a folder for its *.yaml, *.yml and *.json; - is standard input. Repeatable.",
 )
-@click.option("--dry-run", is_flag=True, help="Say by name what would change, and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Make every check, say by name what would change, and change nothing.")
 @click.option("-n", "--namespace", type=arguments.NAMESPACE, help="The namespace of Kubernetes Secrets that name none.")
 @options.json_and_timeout
 def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json: bool, timeout: float) -> None:
-    """Make secrets as a file (YAML or JSON) declares them: all of them or, if one is refused, none.
+    """Make secrets as a file (YAML or JSON) declares them.
 
     \b
       secrets:
@@ -108,7 +46,9 @@ def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json
         payments/token:
           value: s3cret                    short for one field of that name
 
-    A value that is missing, null or ~ is refused: an empty one is "".
+    Everything is checked before the first write. Up to 256 secrets and 2 MiB of base64 are one batch, applied entirely
+    or not at all. More are sent in several batches, and only each batch is atomic: after a failure the table shows
+    which secrets were applied.
 
     Secrets of Kubernetes are taken too, all at once:
 
@@ -118,32 +58,64 @@ def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json
     Running it again changes nothing: what is there already is left alone and no version is made. A file with values in
     it is a secret itself; keep it in memory (/dev/shm) or name other files in it.
     """
-    secrets = _together(paths, namespace or "")
+    from statefulset.cli.input import apply_files
+
+    secrets = apply_files.secrets(paths, namespace or "")
+    parts = batches.split(secrets)
+    if len(parts) > 1:
+        output.note(f"note: {len(secrets)} secrets take {len(parts)} batches; only each batch is atomic")
     if dry_run:
         _show_preview(secrets, timeout, as_json)
         return
-    answer: dict[str, Any] = _sent(secrets, timeout) if secrets else {"index": 0, "secrets": []}
+    done = batches.Outcome()
+    if parts:
+        with options.client(timeout) as client:
+            done = batches.send(client, parts)
+    _note_canaries(secrets, done.applied)
+    if done.error is not None:
+        if len(parts) > 1:
+            _show_partial(done, as_json)
+        raise done.error
     if as_json:
-        output.say_json(answer)
+        output.say_json({"index": done.index, "secrets": done.applied})
         return
-    rows = [(one["name"], str(one["version"]), one["result"]) for one in answer["secrets"]]
-    output.say(output.table(("NAME", "VERSION", "RESULT"), rows))
-    new = {one["name"] for one in answer["secrets"] if (one["result"], one["version"]) == ("created", 1)}
+    output.say(_table(done))
+    new = {one["name"] for one in done.applied if (one["result"], one["version"]) == ("created", 1)}
     if alone := [one["name"] for one in secrets if one["name"] in new and "grants" not in one]:
         output.note(f"what is new and has no `for` goes to no workload yet; next: safe grant {alone[0]} {WORKLOAD}")
 
 
-def _sent(secrets: list[dict[str, Any]], timeout: float) -> dict[str, Any]:
-    from statefulset.client.http import APPLY
+def _table(done: batches.Outcome) -> str:
+    rows = [(one["name"], str(one["version"]), one["result"]) for one in done.applied]
+    rows += [(name, "-", "unknown") for name in done.unknown]
+    rows += [(name, "-", "not applied") for name in done.not_applied]
+    return output.table(("NAME", "VERSION", "RESULT"), rows)
 
-    try:
-        with options.client(timeout) as client:
-            answer: dict[str, Any] = client.change("POST", APPLY, body={"secrets": secrets}).data
-    except ClientError as error:
-        if error.code == "too_large" and len(secrets) > 1:
-            error.hint = PARTS
-        raise
-    return answer
+
+def _show_partial(done: batches.Outcome, as_json: bool) -> None:
+    """Each secret on standard output, and the counts in the error."""
+    assert done.error is not None
+    unknown = f", {len(done.unknown)} may have been" if done.unknown else ""
+    done.error.message += f"; {len(done.applied)} secrets were applied{unknown}, {len(done.not_applied)} were not"
+    again = "the same command applies the rest and leaves the others unchanged"
+    done.error.hint = f"{done.error.hint}; then {again}" if done.error.hint and not done.unknown else again
+    with contextlib.suppress(output.OutputLostError):  # the exit code is that of the error
+        if as_json:
+            rest = {"unknown": done.unknown, "not_applied": done.not_applied}
+            output.say_json({"index": done.index, "secrets": done.applied, **rest})
+        else:
+            output.say(_table(done))
+
+
+def _note_canaries(secrets: list[dict[str, Any]], results: list[dict[str, Any]]) -> None:
+    """Nodes before 0.3.0 do not say `untried`; for them it follows from `created`."""
+    asked = {one["name"] for one in secrets if one.get("canary")}
+    written = [one for one in results if one["name"] in asked and one["result"] in ("created", "updated")]
+    untried = {one["name"]: None for one in written if one.get("untried") or one["result"] == "created"}
+    if untried:
+        answers.note_untried(output.few(list(untried), NAMED))
+    if tried := [one["name"] for one in written if one["name"] not in untried]:
+        output.note(f"{output.few(tried, NAMED)}: {answers.WAVES}")
 
 
 def _show_preview(secrets: list[dict[str, Any]], timeout: float, as_json: bool) -> None:

@@ -4,16 +4,25 @@ elsewhere."""
 from __future__ import annotations
 
 import dataclasses
+import io
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TextIO
+from typing import BinaryIO
 
 import click
 
-from statefulset import output
+from statefulset import output, reader
 from statefulset.cli import arguments, audit_chain, parsing
-from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.cli.input import files
+from statefulset.client.errors import REFUSED, ClientError, reading, usage
 
 KEY_SIZE = 32
+MAX_LINE = 16 << 20
+"""Bytes. The longest audit line holds the grants of one request, which has 2 MiB."""
+MAX_GAP_LINES, MAX_GAP_BYTES = 1_000_000, 256 << 20
+"""Of a pipe without a new audit line. A log may have any length, so this is what ends an endless pipe."""
+_WHAT = "the audit log"
+_HINT = "give a text file with one JSON object on each line, or - for standard input; decompress it first if needed"
 
 
 @click.group("audit", cls=parsing.Group)
@@ -22,14 +31,14 @@ def audit() -> None:
 
 
 @audit.command("verify", short_help="Is an audit log whole and genuine?")
-@click.argument("log", type=click.File("r", encoding="utf-8", errors="surrogateescape"), metavar="FILE|-")
+@click.argument("log", type=arguments.PATH, metavar="FILE|-")
 @click.option(
     "--key", "key_files", multiple=True, type=arguments.PATH, metavar="PATH",
     help="File with the audit key, as `safe-node audit-key` prints it. Repeatable: one for each root key there was.",
 )  # fmt: skip
 @click.option("--rotated", is_flag=True, help="The beginning of chains may be elsewhere, in older files.")
 @click.option("--json", "as_json", is_flag=True, help="Print the counts as JSON.")
-def verify(log: TextIO, key_files: tuple[Path, ...], rotated: bool, as_json: bool) -> None:
+def verify(log: Path, key_files: tuple[Path, ...], rotated: bool, as_json: bool) -> None:
     """Follow the chains in an audit log, and exit with 1 at the first line that is missing, changed or made up.
 
     \b
@@ -44,9 +53,12 @@ def verify(log: TextIO, key_files: tuple[Path, ...], rotated: bool, as_json: boo
     In a file every start of a node names the last line before it, so that a start that is missing as a whole, or whose
     end was cut off, shows. Standard output cannot be read back by the node: there each start stands for itself.
     """
-    keys = [_key(path) for path in key_files]
+    keys, found = [_key(path) for path in key_files], audit_chain.Found()
     try:
-        found = audit_chain.follow(log, keys, rotated=rotated)
+        with reading(_HINT), reader.opened(log, _WHAT) as file:
+            audit_chain.follow(
+                _lines(file, found, may_be_endless=not reader.is_file(log)), keys, rotated=rotated, found=found
+            )
     except audit_chain.BrokenError as broken:
         raise ClientError(
             f"the audit log is broken at {broken}",
@@ -77,10 +89,25 @@ def verify(log: TextIO, key_files: tuple[Path, ...], rotated: bool, as_json: boo
             output.say(f"{count} {what}")
 
 
+def _lines(file: BinaryIO, found: audit_chain.Found, *, may_be_endless: bool) -> Iterator[str]:
+    """`found`: as far as the lines have been followed. Raises ReadError, ClientError."""
+    known = gap_lines = gap_bytes = 0
+    while line := reader.line(file, MAX_LINE, _WHAT):
+        text = line.decode("utf-8", "surrogateescape")
+        yield from io.StringIO(text, newline=None) if "\r" in text else (text,)
+        if found.lines > known:
+            known, gap_lines, gap_bytes = found.lines, 0, 0
+        elif may_be_endless:
+            gap_lines, gap_bytes = gap_lines + 1, gap_bytes + len(line)
+            if gap_lines > MAX_GAP_LINES or gap_bytes > MAX_GAP_BYTES:
+                what = f"more than {MAX_GAP_LINES} lines or {MAX_GAP_BYTES} bytes without a new audit line"
+                raise usage(f"the pipe has {what}", "save the log to a file, which may have any number of other lines")
+
+
 def _key(path: Path) -> bytes:
     try:
-        key = bytes.fromhex(path.read_text("ascii").strip())
-    except (OSError, ValueError):
+        key = bytes.fromhex(files.key_text(path, "the file with the audit key").strip())
+    except ValueError:
         key = b""
     if len(key) != KEY_SIZE:
         raise usage("a --key file does not hold an audit key", "`safe-node audit-key IDENTITY_FOLDER` prints one")

@@ -50,6 +50,8 @@ class Seconds(DurationType):
 
 def _writable(ctx: click.Context, param: click.Parameter, file: Path | None) -> Path | None:
     """Said before the run, which may take hours."""
+    if str(file) == "-":
+        raise click.BadParameter("standard output takes the text report; name a file or another pipe", ctx, param)
     if file is not None and not os.access(file if file.exists() else file.parent, os.W_OK):
         raise click.BadParameter(f"{file} cannot be written", ctx, param)
     return file

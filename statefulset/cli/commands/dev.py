@@ -22,7 +22,7 @@ from statefulset.dev import programs
 @click.option(
     "--dir",
     "keep",
-    type=arguments.PATH,
+    type=arguments.FOLDER_OR_CURRENT,
     metavar="PATH",
     help="Keep data, root key and CAs in this folder, and continue from it next time. Default: nothing is kept.",
 )

@@ -8,7 +8,9 @@ from typing import Final
 
 import click
 
+from statefulset import reader
 from statefulset.cli import parsing
+from statefulset.client.errors import usage
 
 FOLDER: Final = Path(__file__).parents[2] / "images"
 
@@ -30,6 +32,10 @@ def images(base: str | None, tag: str | None, prefix: str | None, output: str | 
       safe images --output out
       ctr -n k8s.io images import out/node.tar       on each; likewise sidecar.tar and control.tar
     """
+    if output == reader.STDIN:
+        raise usage("--output takes a folder, not a pipe", "for a folder named - write ./-")
+    if ca and not reader.is_file(ca):
+        raise usage("--ca takes a regular file, not a pipe", "it is mounted into the build")
     chosen = {"-b": base, "-t": tag, "-r": prefix, "-o": output, "-c": ca}
     words = [word for option, text in chosen.items() if text is not None for word in (option, text)]
     return subprocess.run([str(FOLDER / "build"), *words], check=False).returncode

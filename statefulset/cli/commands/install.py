@@ -174,7 +174,7 @@ def _write(folder: str, options: Options) -> None:
     from statefulset.chart.write import write
     from statefulset.manifests import ManifestError
 
-    if not folder or options.namespace != NAMESPACE:
+    if folder in ("", "-") or options.namespace != NAMESPACE:
         raise usage("--chart needs a folder, and no --namespace: `helm install` says which", "leave --namespace out")
     try:
         write(Path(folder), options)

@@ -75,12 +75,13 @@ def _note_gone(name: str, kept: Sequence[dict[str, Any]]) -> None:
         output.note(f"note: put replaces all fields, so {', '.join(gone)} is gone; to go back: safe rollback {name}")
 
 
-def _note_canary(name: str, version: int, found: dict[str, Any] | None) -> None:
-    """A secret that is new, or was deleted, has nothing that the others could keep."""
-    if version == 1 or (found is not None and found.get("canary", found) is None):
-        output.note(f"note: there is no value of {name} to go back to, so all who are given it get it at once")
+def _note_canary(name: str, answer: dict[str, Any], found: dict[str, Any] | None) -> None:
+    """A secret that is new, or was deleted, has nothing that the others could keep. Nodes before 0.3.0 do not say
+    `untried`; for them it follows from the version or the history."""
+    if answer.get("untried") or answer["version"] == 1 or (found is not None and found.get("canary", found) is None):
+        answers.note_untried(name)
     else:
-        output.note(f"one pod gets it first, then a quarter, then all; follow it: safe rollout status {name} --wait")
+        output.note(f"{answers.WAVES}; follow it: safe rollout status {name} --wait")
 
 
 def _note_new(name: str, before: Sequence[str] | None, given: Sequence[str], remove: Sequence[str]) -> None:
@@ -162,7 +163,7 @@ def put(
     if found is not None:
         _note_gone(name, found["versions"])
     if canary and not as_json:
-        _note_canary(name, answer["version"], found)
+        _note_canary(name, answer, found)
     if answer["version"] == 1 and not grants and not as_json:
         output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
 

@@ -19,8 +19,6 @@ POLICIES = ("Delete", "Retain")
 APPLIED = 256 << 10
 """Bytes of annotations that an object may have. `kubectl apply` keeps a copy of what it applied in one, unless the API
 server applies (--server-side)."""
-KEY_FILE = 4096
-"""Bytes: a key has 44 characters."""
 _WORDS = {"not_before_ms": "notBefore", "expires_ms": "expires"}
 
 
@@ -111,4 +109,4 @@ def _key_text(key: Path | None, timeout: float) -> str:
         with options.client(timeout) as client:
             found: str = client.read("/v1/sealing-key").data["key"]
             return found
-    return files.text(files.read(key, None, "--key", limit=KEY_FILE), "the file with the public key")
+    return files.key_text(key, "the file with the public key")

@@ -9,57 +9,56 @@ from __future__ import annotations
 import base64
 import binascii
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from sidecar.wire import names
 from statefulset.cli.arguments import FIELD_NAME, is_workload
-from statefulset.cli.input import files, formats, kubernetes, times, tree
-from statefulset.client.errors import usage
+from statefulset.cli.input import files, kubernetes, times, tree
+from statefulset.client.errors import REFUSED, ClientError, usage
 
 HOW: Final = "`safe apply --help` shows what a file looks like"
-_CUT_OFF: Final = "has a comment right behind a value; if what begins with # belongs to it, put all of it into quotes"
+MAX_GRANTS: Final = 4096
+"""Of one secret, as the store limits it."""
 _BOUNDS: Final = {"not-before", "expires"}
 _KEYS: Final = {"fields", "value", "for", "canary"} | _BOUNDS
 
-ReadFile = Callable[[str], bytes]
-"""The bytes of a file that the declaration names, by its path there. Raises ClientError."""
+ReadFile = Callable[[str, str], bytes]
+"""(path as the declaration has it, what it is for) -> the bytes of that file. Raises ClientError."""
+Note = Callable[[str], None]
 
 
-def secrets(data: bytes, read_file: ReadFile, namespace: str = "") -> tuple[list[dict[str, Any]], list[str]]:
-    """The secrets of a request body, and a line about each that is left (kubernetes.py) or may be cut off. `namespace`:
-    of Secrets of Kubernetes that name none. Raises ClientError (usage), naming the secret by its number or its
-    well-formed name."""
-    documents, notes = _loaded(data)
+def secrets(text: str, read_file: ReadFile, note: Note, namespace: str = "") -> Iterator[dict[str, Any]]:
+    """The secrets of a request body, one by one, each checked as the store would check it. `note` is called about what
+    is left out (kubernetes.py) or may not be meant. `namespace`: of Secrets of Kubernetes that name none. Raises
+    ClientError, naming the secret by its number or its well-formed name."""
+    documents = _loaded(text, note)
+    del text  # up to four times the size of the file
     found: list[tuple[str, Any]] = []
     for document in documents:
         if "sops" in document:
             raise usage("the file is encrypted by SOPS", "sops decrypt FILE | safe apply -f -")
         if not kubernetes.is_object(document):
             found += _named(document)
-    objects, left = kubernetes.secrets(filter(kubernetes.is_object, documents), namespace)
+    objects, left = kubernetes.secrets(map(tree.with_none, filter(kubernetes.is_object, documents)), namespace)
     found += objects
     if not found and not left:
         raise usage("the file has no secret", HOW)
-    made = [_secret(number, *item, read_file) for number, item in enumerate(found, start=1)]
-    unfilled = [
-        f"the field {field} of {one['name']} {formats.UNFILLED}"
-        for one in made
-        for field, value in one["fields"].items()
-        if formats.is_placeholder(base64.b64decode(value))
-    ]
-    return made, notes + left + unfilled
+    for line in left:
+        note(line)
+    for number, (name, given) in enumerate(found, start=1):
+        yield _secret(number, name, given, read_file, note)
 
 
-def _loaded(data: bytes) -> tuple[list[dict[str, Any]], list[str]]:
-    text = files.text(data, "the file")
+def _loaded(text: str, note: Note) -> list[dict[str, Any]]:
     try:
-        return tree.load(text), [f"line {line} {_CUT_OFF}" for line in tree.cut_off(text)]
+        documents, notes = tree.load(text)
     except tree.TreeError as error:
-        cause, hint = str(error), error.hint
-    raise usage(
-        f"the file is not understood: {cause}", hint or f"YAML or JSON without aliases, tags and double keys; {HOW}"
-    )
+        hint = error.hint or f"YAML or JSON without aliases, tags and double keys; {HOW}"
+        raise usage(f"the file is not understood: {error}", hint) from None
+    for line in notes:
+        note(line)
+    return documents
 
 
 def _named(document: dict[str, Any]) -> list[tuple[str, Any]]:
@@ -69,7 +68,7 @@ def _named(document: dict[str, Any]) -> list[tuple[str, Any]]:
     return list(found.items())
 
 
-def _secret(number: int, name: str, given: Any, read_file: ReadFile) -> dict[str, Any]:
+def _secret(number: int, name: str, given: Any, read_file: ReadFile, note: Note) -> dict[str, Any]:
     if not names.is_secret(name):
         raise usage(f"the name of secret number {number} is not NAMESPACE/NAME", "lower case, for example payments/db")
     if not isinstance(given, dict) or not set(given) <= _KEYS or ("fields" in given) == ("value" in given):
@@ -78,20 +77,55 @@ def _secret(number: int, name: str, given: Any, read_file: ReadFile) -> dict[str
     fields = given.get("fields", {names.PLAIN_FIELD: given.get("value")})
     if not isinstance(fields, dict) or not fields or not all(map(names.is_field, fields)):
         raise usage(f"`fields` of {name} is not a mapping of field names", FIELD_NAME)
-    out: dict[str, Any] = {
-        "name": name,
-        "fields": {field: base64.b64encode(_value(name, field, fields[field], read_file)).decode() for field in fields},
-    }
+    out: dict[str, Any] = {"name": name, "fields": _fields(name, fields, read_file, note)}
     if "for" in given:
-        workloads = given["for"]
-        if not isinstance(workloads, list) or not all(isinstance(one, str) and is_workload(one) for one in workloads):
-            raise usage(f"`for` of {name} is not a list of NAMESPACE/SERVICEACCOUNT", "[] for nobody; '*' in quotes")
-        out["grants"] = list(dict.fromkeys(workloads))
+        out["grants"] = _grants(name, given["for"])
     if "canary" in given:
         if given["canary"] not in ("true", "false"):
             raise usage(f"`canary` of {name} is neither true nor false", HOW)
         out["canary"] = given["canary"] == "true"
-    return out | {key.replace("-", "_") + "_ms": _moment(name, key, given) for key in _BOUNDS & given.keys()}
+    out |= {key.replace("-", "_") + "_ms": _moment(name, key, given) for key in _BOUNDS & given.keys()}
+    begin, end = out.get("not_before_ms"), out.get("expires_ms")
+    if begin is not None and end is not None and end <= begin:
+        raise _invalid(f"{name}: expires is not after not-before", "give the window an end after its beginning")
+    return out
+
+
+def _invalid(message: str, hint: str) -> ClientError:
+    """With the code and exit code that the store would give."""
+    return ClientError(message, code="invalid", exit_code=REFUSED, hint=hint)
+
+
+def _fields(name: str, given: Mapping[str, Any], read_file: ReadFile, note: Note) -> dict[str, str]:
+    """In base64."""
+    if len(given) > names.MAX_FIELDS:
+        raise files.too_large(f"{name} has more than {names.MAX_FIELDS} fields", "use several secrets")
+    out, size = {}, 0
+    for field, written in given.items():
+        what = f"the field {field} of {name}"
+        data = _value(what, written, read_file)
+        if (size := size + len(data)) > files.LIMIT:
+            raise files.too_large(f"the values of {name} are larger than {files.LIMIT} bytes together")
+        # What a template leaves of a variable that is not set.
+        word = next(iter(written.values())) if isinstance(written, dict) else written
+        if isinstance(word, tree.Null):
+            taken = f"is {word} without quotes, which is read as that text" if word else "has no value, so it is empty"
+            note(f"{what} {taken}; use quotes if that is meant, and for a text that begins with #")
+        if files.is_placeholder(data):
+            note(f"{what} {files.UNFILLED}")
+        out[field] = base64.b64encode(data).decode()
+    return out
+
+
+def _grants(name: str, workloads: Any) -> list[str]:
+    if not isinstance(workloads, list) or not all(isinstance(one, str) and is_workload(one) for one in workloads):
+        raise usage(f"`for` of {name} is not a list of NAMESPACE/SERVICEACCOUNT", "[] for nobody; '*' in quotes")
+    grants = list(dict.fromkeys(workloads))
+    if any(".." in one for one in grants):
+        raise _invalid(f"`for` of {name} has a service account with .. in its name", "Kubernetes has no such name")
+    if len(grants) > MAX_GRANTS:
+        raise files.too_large(f"{name} has more than {MAX_GRANTS} grants", "use * for the service account")
+    return grants
 
 
 def _moment(name: str, key: str, given: Mapping[str, Any]) -> int | None:
@@ -105,19 +139,18 @@ def _moment(name: str, key: str, given: Mapping[str, Any]) -> int | None:
     )
 
 
-def _value(name: str, field: str, given: Any, read_file: ReadFile) -> bytes:
+def _value(what: str, given: Any, read_file: ReadFile) -> bytes:
     """A text, {base64: text}, or {file: path}."""
-    what = f"the field {field} of {name}"
     data: bytes | None = None
     if given is None or (isinstance(given, dict) and None in given.values()):
-        # What a template leaves of a variable that is not set.
+        # In a Secret of Kubernetes; our own form has tree.Null.
         hint = 'if it is to be empty, write ""; a word such as null, or a text that begins with #, goes into quotes'
         raise usage(f"there is nothing for {what}", hint)
     if isinstance(given, str):
         with contextlib.suppress(UnicodeEncodeError):  # half of a character, which JSON can write
             data = given.encode("utf-8")
     elif isinstance(given, dict) and set(given) == {"file"} and isinstance(given["file"], str):
-        data = read_file(given["file"])
+        data = read_file(given["file"], what)
         if not data:
             raise usage(f"the file for {what} is empty", 'write "" if it is to be empty')
     elif isinstance(given, dict) and set(given) == {"base64"} and isinstance(given["base64"], str):

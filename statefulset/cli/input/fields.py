@@ -9,17 +9,17 @@ import base64
 import codecs
 import functools
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
 from sidecar.wire import names
-from statefulset import output
+from statefulset import output, reader
 from statefulset.cli import arguments, options
-from statefulset.cli.input import files, formats, patterns
-from statefulset.client.errors import usage
+from statefulset.cli.input import files, patterns
+from statefulset.client.errors import reading, usage
 
 _MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
@@ -49,7 +49,7 @@ source_options = options.together(
         "--from-dir",
         "from_dirs",
         multiple=True,
-        type=arguments.PATH,
+        type=arguments.FOLDER_OR_CURRENT,
         metavar="FOLDER",
         help="Add a field from each file of a folder, by its name. Repeatable.",
     ),
@@ -59,8 +59,7 @@ source_options = options.together(
         multiple=True,
         type=arguments.PATH,
         metavar="PATH",
-        help="Add fields from the NAME=VALUE lines of a .env file, read as dotenv libraries do; - is standard input. "
-        "Repeatable.",
+        help="Add fields from the NAME=VALUE lines of a .env file; - is standard input. Repeatable.",
     ),
     click.option(
         "--from-json",
@@ -68,7 +67,7 @@ source_options = options.together(
         multiple=True,
         type=arguments.PATH,
         metavar="PATH",
-        help="Add fields from a JSON object of texts; - is standard input. Repeatable.",
+        help="Add fields from a JSON object, or from `vault kv get -format=json`; - is standard input. Repeatable.",
     ),
     click.option(
         "--generate",
@@ -99,26 +98,20 @@ class FieldValues:
         show_generated: bool,
         allow_empty: bool,
     ) -> None:
-        stdin = sys.stdin.buffer if sys.stdin is not None else None
         ask = None
         if sys.stdin is not None and sys.stdin.isatty():
             ask = functools.partial(_ask, allow_empty=allow_empty)
-        paths = [*from_envs, *from_jsons, *(path for _, path in from_files), *([] if file is None else [file])]
-        if sum(str(path) == "-" for path in paths) + bool(fields and file is None) > 1:
-            raise usage("standard input is asked for twice", "give all but one of them as files")
+        if fields and file is None:
+            named = [(path, "another option") for path in (*from_envs, *from_jsons, *dict(from_files).values())]
+            with reading(""):
+                reader.require_distinct([(reader.STDIN, "--field"), *named])
         generated = [(field, patterns.make(pattern)) for field, pattern in generate]
         others = list(generated)
-        for path in from_envs:
-            others += formats.from_env(files.read(path, stdin, "--from-env-file"))
-        for path in from_jsons:
-            others += formats.from_json(files.read(path, stdin, "--from-json"))
+        others += _merged("--from-env-file", from_envs, _from_env)
+        others += _merged("--from-json", from_jsons, _from_json)
         explicit = {field for field, _ in others}  # there an empty text stands written out
-        for path in from_dirs:
-            found, left_out = formats.from_folder(path, files.LIMIT)
-            others += found
-            if left_out:
-                output.note(f"note: files left out of the folder: {left_out}, {formats.LEFT_OUT}")
-        self.data = files.gather(fields, from_files, file, stdin, ask, others)
+        others += _merged("--from-dir", from_dirs, files.from_folder)
+        self.data = files.gather(fields, from_files, file, ask, others)
         for field, value in self.data.items():
             if not value and not allow_empty and field not in explicit:
                 _refuse_empty(field)
@@ -144,9 +137,9 @@ class FieldValues:
             output.note(
                 f"note: {what} begins with a byte-order mark, which is part of it; save it as UTF-8 without one"
             )
-        for field in sorted(field for field, value in self.data.items() if formats.is_placeholder(value)):
+        for field in sorted(field for field, value in self.data.items() if files.is_placeholder(value)):
             what = "the value" if field == names.PLAIN_FIELD else f"the field {field}"
-            output.note(f"note: {what} {formats.UNFILLED}")
+            output.note(f"note: {what} {files.UNFILLED}")
         for field in self.weak:
             output.note(f"note: the pattern of {field} has less than {patterns.WEAK:.0f} bits of randomness")
 
@@ -160,6 +153,39 @@ class FieldValues:
         output.say(text)
         for field, value in shown.items():
             output.say(f"{field}={value}")
+
+
+Parsed = tuple[list[tuple[str, bytes]], list[str]]
+"""Fields, and notes about them."""
+
+
+def _from_env(path: Path) -> Parsed:
+    from statefulset.cli.input import env_file
+
+    return env_file.parse(files.read(path, "the .env file", files.FIELDS_FILE))
+
+
+def _from_json(path: Path) -> Parsed:
+    from statefulset.cli.input import json_file
+
+    return json_file.parse(files.read(path, "the JSON", files.FIELDS_FILE))
+
+
+def _merged(option: str, paths: Sequence[Path], parse: Callable[[Path], Parsed]) -> list[tuple[str, bytes]]:
+    """The fields from each use of one option. If two uses name the same field, the later one counts."""
+    out: list[tuple[str, bytes]] = []
+    for number, path in enumerate(paths, start=1):
+        which = f"{option} number {number}: " if len(paths) > 1 else ""
+        found, notes = parse(path)
+        later = dict(found)
+        kept = [pair for pair in out if pair[0] not in later]
+        if len(kept) < len(out):
+            notes.append(f"it replaces {len(out) - len(kept)} of the fields given before")
+        for note in notes:
+            output.note(f"note: {which}{note}")
+        out = kept + found
+        files.check_size(value for _, value in out)
+    return out
 
 
 def _is_line(value: bytes) -> bool:

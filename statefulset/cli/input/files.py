@@ -1,4 +1,4 @@
-"""Where the bytes of a secret come from: standard input, files, or a hidden prompt; byte for byte as they are.
+"""Where the bytes of a secret come from: standard input, files, a folder, or a hidden prompt; byte for byte.
 
 A value on a command line is in the shell's history and in every process list, so it never goes there. Errors repeat
 nothing that could be a value in the wrong place, file names included.
@@ -6,38 +6,44 @@ nothing that could be a value in the wrong place, file names included.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import os
+import re
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import BinaryIO
+from typing import Final
 
 from sidecar.settings import saved_text
 from sidecar.wire import names
-from statefulset import reader
+from statefulset import reader, structure
 from statefulset.cli.arguments import FIELD_NAME
 from statefulset.client.errors import REFUSED, ClientError, reading, usage
 
-LIMIT = names.MAX_SECRET_BYTES
-BODY = 2 << 20
-"""Bytes that a node takes as one body."""
-KEY_FILE = 64 << 10
+LIMIT: Final = names.MAX_SECRET_BYTES
+FIELDS_FILE: Final = 8 << 20
+"""Bytes of a .env or JSON file: escapes, UTF-32 and comments make it larger than its values."""
+KEY_FILE: Final = 64 << 10
 """Bytes of a file with one key and comments."""
-FILE = 64 << 20
-"""Bytes of a file that declares many. The releases of Helm, which stay out, are most of what kubectl prints."""
+LEFT_OUT: Final = (
+    "as programs keep files of their own under names with a dot first, and Windows too; "
+    "for one that is meant say --from-file FIELD=PATH"
+)
+UNFILLED: Final = "is a placeholder that nobody filled in; `envsubst` does it for those like ${NAME}"
+_PLACEHOLDER: Final = re.compile(rb"\s*(?:\$\{\w+\}|\{\{-?\s*\.[\w.]+\s*-?\}\})\s*")
+_OF_WINDOWS: Final = ("desktop.ini", "thumbs.db")
+_A_PATH: Final = "--file, --from-file and their like take the path of a file; a value itself goes to standard input"
 
 
 def gather(
     fields: Sequence[str],
     from_files: Sequence[tuple[str, Path]],
     file: Path | None,
-    stdin: BinaryIO | None,
     ask: Callable[[str], str] | None,
     others: Sequence[tuple[str, bytes]] = (),
 ) -> dict[str, bytes]:
     """Field name -> bytes.
 
-    `fields` are read from `file`, else from `stdin`, else by `ask(field name)` when standard input is a terminal (then
-    `ask` is given and `stdin` is not touched). Without fields, from_files and `others` (which have their bytes already)
-    there is one, "value".
+    `fields` are read from `file`, else by `ask(field name)`, which is given when standard input is a terminal, else
+    from standard input. Without fields, from_files and `others` (which have their bytes already) there is one, "value".
     Raises ClientError: usage (2) when the sources do not fit together, too_large (1)."""
     wanted = list(fields) or ([names.PLAIN_FIELD] if file is not None or not (from_files or others) else [])
     every = [*wanted, *(field for field, _ in from_files), *(field for field, _ in others)]
@@ -52,51 +58,36 @@ def gather(
         raise usage("one source cannot fill several fields", "give the others with --from-file FIELD=PATH")
     out: dict[str, bytes] = {}
     for field in wanted:
-        if file is not None:
-            out[field] = read(file, stdin, f"the field {field}")
-        elif ask is not None:
+        if file is None and ask is not None:
             out[field] = ask(field).encode("utf-8", "surrogateescape")
-        elif stdin is None:
-            raise usage("standard input is closed", "give the value there, or with --file PATH")
         else:
-            out[field] = _stdin(stdin)
+            out[field] = read(file or Path(reader.STDIN), f"the input for the field {field}")
     for field, path in from_files:
-        out[field] = read(path, stdin, f"the field {field}")
+        out[field] = read(path, f"the input for the field {field}")
     out |= dict(others)
-    if sum(map(len, out.values())) > LIMIT:
-        raise ClientError(
-            f"the values are larger than {LIMIT} bytes together",
-            code="too_large",
-            exit_code=REFUSED,
-            hint="a secret holds keys and credentials; encrypt larger data with a key from here, keep it elsewhere",
-        )
+    check_size(out.values())
     return out
 
 
-def _stdin(stdin: BinaryIO, limit: int = LIMIT) -> bytes:
-    try:
-        return stdin.read(limit + 1)
-    except OSError as error:
-        raise usage(f"standard input cannot be read: {error.strerror}", "or use --file PATH") from None
+def check_size(values: Iterable[bytes]) -> None:
+    """Raises ClientError too_large if one secret cannot hold them."""
+    if sum(map(len, values)) > LIMIT:
+        raise too_large(f"the values are larger than {LIMIT} bytes together")
 
 
-def read(path: Path, stdin: BinaryIO | None, what: str, *, limit: int = LIMIT) -> bytes:
-    """An input, of which at most `limit` + 1 bytes are read; "-" is standard input. Raises ClientError."""
-    if str(path) != "-":
-        return _file(what, path, limit)
-    if stdin is None:
-        raise usage("standard input is closed", "give the path of a file")
-    return _stdin(stdin, limit)
+def too_large(message: str, hint: str = "") -> ClientError:
+    """With the code and exit code that the store would give."""
+    usual = "a secret holds keys and credentials; encrypt larger data with a key from here, keep it elsewhere"
+    return ClientError(message, code="too_large", exit_code=REFUSED, hint=hint or usual)
 
 
-def _file(what: str, path: Path, limit: int = LIMIT) -> bytes:
-    try:
-        with path.open("rb") as file:
-            return file.read(limit + 1)
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "not a path"
-        hint = "--file, --from-file and their like take the path of a file; a value itself goes to standard input"
-        raise usage(f"the file given for {what} cannot be read: {reason}", hint) from None
+def read(path: Path, what: str, limit: int = LIMIT) -> bytes:
+    """An input with values. Raises ClientError: usage, too_large."""
+    with reading(_A_PATH):
+        try:
+            return reader.read(path, limit, what)
+        except reader.TooLargeError as error:
+            raise too_large(str(error)) from None
 
 
 def key_text(path: Path, what: str) -> str:
@@ -108,7 +99,37 @@ def key_text(path: Path, what: str) -> str:
 def text(data: bytes, what: str) -> str:
     """The characters of a file that somebody saved (sidecar/settings/saved_text.py). Raises ClientError (usage)."""
     try:
-        return saved_text.unfenced(saved_text.decode(data))
+        return structure.text_of(data)
     except saved_text.EncodingError as error:
         cause, hint = str(error), error.hint
+    except structure.TooComplexError as error:
+        cause, hint = f"is too large: {error}", "is it the right file?"
     raise usage(f"{what} {cause}", hint)
+
+
+def from_folder(folder: Path) -> tuple[list[tuple[str, bytes]], list[str]]:
+    """One field for each file, by its name; and a note about those left out: names that begin with a dot, and what
+    Windows puts into folders. Raises ClientError: usage, too_large."""
+    try:
+        # A mounted Secret has `..data` and a folder for it, into which its files are links.
+        entries = sorted(name for name in os.listdir(folder) if not name.startswith(".."))
+    except OSError as error:
+        raise usage(f"the folder cannot be read: {error.strerror}", "--from-dir takes the path of a folder") from None
+    taken = [name for name in entries if not name.startswith(".") and name.lower() not in _OF_WINDOWS]
+    if not taken:
+        raise usage("the folder has no file", "one file for each field; names that begin with a dot are left out")
+    if not all(names.is_field(name) and os.path.isfile(folder / name) for name in taken):
+        raise usage(
+            "the folder has an entry that is no file, or whose name cannot be that of a field",
+            f"{FIELD_NAME}; folders and pipes inside are not read",
+        )
+    if len(taken) > names.MAX_FIELDS:
+        raise usage(f"more than {names.MAX_FIELDS} fields", "split them into several secrets")
+    found = [(name, read(folder.absolute() / name, f"the input for the field {name}")) for name in taken]
+    left_out = len(entries) - len(taken)
+    return found, [f"files left out of the folder: {left_out}, {LEFT_OUT}"] if left_out else []
+
+
+def is_placeholder(value: bytes) -> bool:
+    """Whether it is what a template leaves of a variable that was not filled in: ${NAME}, or {{ .name }}."""
+    return _PLACEHOLDER.fullmatch(value) is not None

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import click
 
-from statefulset import output
+from statefulset import output, signals
 from statefulset.client.errors import usage
 
 LIMIT: Final = 1 << 20
@@ -128,6 +128,7 @@ def ask(label: str, check: Callable[[str], None]) -> str:
 
 def _asked(prompt: str) -> str:
     try:
-        return read_hidden(sys.stdin.fileno(), prompt).decode(sys.stdin.encoding, "surrogateescape")
+        with signals.as_interrupt():  # or the terminal would stay without echo
+            return read_hidden(sys.stdin.fileno(), prompt).decode(sys.stdin.encoding, "surrogateescape")
     finally:
         click.echo("", err=True)

@@ -1,7 +1,7 @@
 """YAML or JSON as a tree in which every word is the text that stands there: 007 is not 7, and yes is not true.
 
-JSON is read as JSON. YAML 1.1 would refuse its escapes of characters beyond 16 bits, and it is read elsewhere by rules
-of YAML 1.2: what the two take differently is refused.
+JSON is read as JSON, because YAML 1.1 would refuse its escapes of characters beyond 16 bits. YAML that is valid but
+probably not what was meant gets a note.
 """
 
 from __future__ import annotations
@@ -12,15 +12,26 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from sidecar.settings import saved_text
+from statefulset import output, structure
 from statefulset.kube.plain_yaml import why_not
 
-_NOTHING: Final = ("", "~", "null", "Null", "NULL")
+MAX_NODES: Final = 1_000_000
+"""Keys and values of one file. A Secret as kubectl prints it has about 25."""
+_NOTHING: Final = frozenset(("", "~", "null", "Null", "NULL"))
 _BREAKS: Final = re.compile("[\r\u0085\u2028\u2029]")
-"""Line ends of YAML 1.1 that are characters in 1.2, or cannot be seen: inside a text they would become a space."""
-
+"""Line ends of YAML 1.1 that are characters in 1.2, or cannot be seen: inside a text they become a space."""
 _GLUED: Final = re.compile(r"[ \t]+#[^\s#!]")
+"""A comment to YAML, and often the rest of a password."""
+_CUT_OFF: Final = "a comment right behind a value; if what begins with # belongs to it, put all of it into quotes"
+_ANCHOR: Final = "an anchor, which is not part of the value; a text that begins with & goes into quotes"
 _PLACEHOLDER: Final = re.compile(r"\{\{-?\s*(\.[A-Za-z_][\w.]*)?")
 """Of Helm and whatever else has Go's templates. Its name begins with a dot; other words may be a value."""
+
+
+class Null(str):
+    """Nothing at all, `null` or `~` without quotes, as it is written."""
+
+    __slots__ = ()
 
 
 class _OddKeyError(Exception):
@@ -35,39 +46,30 @@ class TreeError(Exception):
         self.hint = hint
 
 
-def load(text: str) -> list[dict[str, Any]]:
-    """The documents, at least one: mappings, lists, texts, and None where nothing stands: nothing at all, `null` or
-    `~`, without quotes. Raises TreeError."""
-    one = _json(text) if text.lstrip().startswith("{") else None
-    found = _yaml(text) if one is None else [one]
+def load(text: str) -> tuple[list[dict[str, Any]], list[str]]:
+    """The documents, at least one, made of mappings, lists and texts; and notes. Raises TreeError."""
+    try:
+        one = _json(text) if re.match(r"\s*\{", text) else None
+        found, notes = _yaml(text) if one is None else ([one], [])
+    except structure.TooComplexError as error:
+        raise TreeError(str(error), "if it is the right file, split it into several") from None
     if not found:
         raise TreeError("it is empty")
-    if not all(isinstance(each, dict) for each in found):
-        raise TreeError("it is no mapping")
-    return found
+    return found, notes
 
 
-def cut_off(text: str) -> list[int]:
-    """Lines of what `load` took in which a text without quotes ends at a ' #' with a letter right behind it: to YAML a
-    comment, and often the rest of a password."""
-    import yaml
-
-    if text.lstrip().startswith("{") or not _GLUED.search(text):
-        return []
-    lines = text.split("\n")
-    words = (event for event in _events(text) if isinstance(event, yaml.ScalarEvent) and not event.style)
-    ends = [word.end_mark for word in words if word.end_mark is not None]
-    return sorted({end.line + 1 for end in ends if _GLUED.match(lines[end.line], end.column)})
-
-
-def _events(text: str) -> Iterator[Any]:
-    import yaml
-
-    return yaml.parse(text, Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader))
+def with_none(node: Any) -> Any:
+    """A copy in which each Null is None, as Kubernetes reads it."""
+    if isinstance(node, dict):
+        return {key: with_none(value) for key, value in node.items()}
+    if isinstance(node, list):
+        return [with_none(value) for value in node]
+    return None if isinstance(node, Null) else node
 
 
 def _json(text: str) -> Any:
     """None for what is no JSON: YAML may begin with a brace too."""
+    structure.check_json(text, MAX_NODES)
     try:
         # Numbers and other words stay the text they are, as they do in YAML, and a line end within a text stays too.
         words: dict[str, Any] = dict.fromkeys(("parse_int", "parse_float", "parse_constant"), str)
@@ -84,30 +86,21 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _worded(value: Any) -> Any:
+    if value is None:
+        return Null("null")
     if isinstance(value, bool):
         return "true" if value else "false"
     return [_worded(one) for one in value] if isinstance(value, list) else value
 
 
-def _yaml(text: str) -> list[Any]:
-    """The documents that are not empty."""
+def _yaml(text: str) -> tuple[list[dict[str, Any]], list[str]]:
+    """The documents that are not empty, and notes."""
     import yaml
 
-    if found := _BREAKS.search(text):
-        line = text.count("\n", 0, found.start()) + 1
-        what = saved_text.odd(found[0]) or "a carriage return"
-        raise TreeError(
-            f"line {line} has {what} in it", 'write it as "\\\\r", "\\\\N", "\\\\L" or "\\\\P" in double quotes'
-        )
     problem: TreeError
-    events = _events(text)
     try:
-        return [
-            document
-            for event in events
-            if isinstance(event, yaml.DocumentStartEvent)
-            if (document := _node(next(events), events)) is not None
-        ]
+        builder = _Builder(text)
+        return builder.documents(), builder.notes()
     except _OddKeyError as error:
         line = error.args[0]
         problem = _unfilled(text, line) or TreeError(f"line {line + 1} has a key that is no text")
@@ -128,7 +121,7 @@ def _blamed(text: str, line: int | None) -> TreeError:
         return TreeError("it is no YAML")
     if unfilled := _unfilled(text, line) or _unfilled(text, line - 1):  # it may show only on the next line
         return unfilled
-    if text.lstrip().startswith(("{", "//", "/*")) and (cause := json_cause(text)):
+    if cause := _cause_if_json(text):
         return TreeError(cause)
     cause, hint = why_not(text, line)
     return TreeError(
@@ -136,9 +129,14 @@ def _blamed(text: str, line: int | None) -> TreeError:
     )
 
 
+def _cause_if_json(text: str) -> str:
+    """`json_cause` of a text that was meant to be JSON."""
+    return json_cause(text) if re.match(r"\s*(?:\{|//|/\*)", text) else ""
+
+
 def _unfilled(text: str, line: int) -> TreeError | None:
     """For a line (counted from 0) of a template that was not filled in."""
-    found = _PLACEHOLDER.search(text.split("\n")[line]) if 0 <= line <= text.count("\n") else None
+    found = _PLACEHOLDER.search(structure.line_of(text, line))
     if found is None:
         return None
     what = f"the placeholder {{{{ {found[1]} }}}}" if found[1] else "a placeholder in {{ }}"
@@ -149,7 +147,7 @@ def _unfilled(text: str, line: int) -> TreeError | None:
 def json_cause(text: str) -> str:
     """What is usually wrong where a reader of JSON stops, with its line; "" for anything else."""
     try:
-        json.loads(text, strict=False)
+        json.loads(text, strict=False, parse_int=str)
     except json.JSONDecodeError as error:
         place, line = error.pos, error.lineno
     except RecursionError:
@@ -171,42 +169,74 @@ def json_cause(text: str) -> str:
     return f"line {line} has {odd}" if odd else ""
 
 
-def _node(event: Any, events: Any) -> Any:
-    """The value that begins with this event. An alias may stand for gigabytes, and a tag for another type."""
-    import yaml
+class _Builder:
+    """Builds documents from the events of one text."""
 
-    scalar = isinstance(event, yaml.ScalarEvent)
-    if isinstance(event, yaml.AliasEvent) or event.tag or (scalar and event.anchor):
-        line = event.start_mark.line + 1
-        raise TreeError(f"line {line} has an alias or a tag", "a text that begins with &, * or ! goes into quotes")
-    if scalar:
-        return _scalar(event)
-    if isinstance(event, yaml.SequenceStartEvent):
-        items = []
-        while not isinstance(event := next(events), yaml.SequenceEndEvent):
-            items.append(_node(event, events))
-        return items
-    found: dict[str, Any] = {}
-    while not isinstance(event := next(events), yaml.MappingEndEvent):
-        key = event.value if isinstance(event, yaml.ScalarEvent) and not event.tag else None
-        if key is not None:
-            _scalar(event)
-        if key is None:
-            raise _OddKeyError(event.start_mark.line)
-        if key in found:
-            raise TreeError(f"line {event.start_mark.line + 1} has a key that stands there already")
-        found[key] = _node(next(events), events)
-    return found
+    def __init__(self, text: str) -> None:
+        import yaml
 
+        self._yaml, self._text = yaml, text
+        self._events: Iterator[Any] = structure.yaml_events(text, MAX_NODES)
+        self._may_be_cut = "#" in text
+        self._noted: dict[str, list[str]] = {}
+        if found := _BREAKS.search(text):
+            cause = f"{saved_text.odd(found[0]) or 'a carriage return'}, which YAML reads as a line break"
+            hint = 'to keep it write "\\r", "\\N", "\\L" or "\\P" in double quotes'
+            self._note(text.count("\n", 0, found.start()), f"{cause}; {hint}")
 
-def _scalar(event: Any) -> str | None:
-    text: str = event.value
-    if event.style in ("'", '"'):
-        return text
-    if text in _NOTHING:
-        return None
-    after_colon = "".join(part[:1] for part in text.split(":")[1:])  # `value:` and a space that is none
-    if not event.style and (odd := saved_text.doubtful(text) or saved_text.hidden(after_colon)):
-        where = f"line {event.start_mark.line + 1} has {odd} beside a text"
-        raise TreeError(where, "make it a usual space or delete it; a text that is to have it goes into quotes")
-    return text
+    def notes(self) -> list[str]:
+        return [f"line {output.few(lines, 5)} has {cause}" for cause, lines in self._noted.items()]
+
+    def documents(self) -> list[dict[str, Any]]:
+        found = []
+        for event in self._events:
+            if isinstance(event, self._yaml.DocumentStartEvent):
+                first = next(self._events)
+                document = None if isinstance(first, self._yaml.SequenceStartEvent) else self._node(first)
+                if isinstance(document, dict):
+                    found.append(document)
+                elif not isinstance(document, Null):
+                    raise TreeError(_cause_if_json(self._text) or "it is no mapping")
+        return found
+
+    def _note(self, line: int, cause: str) -> None:
+        self._noted.setdefault(cause, []).append(str(line + 1))
+
+    def _node(self, event: Any) -> Any:
+        """The value that begins with this event. An alias may stand for gigabytes, and a tag for another type."""
+        yaml, events = self._yaml, self._events
+        if isinstance(event, yaml.AliasEvent) or event.tag:
+            line = event.start_mark.line + 1
+            raise TreeError(f"line {line} has an alias or a tag", "a text that begins with &, * or ! goes into quotes")
+        if isinstance(event, yaml.ScalarEvent):
+            return self._scalar(event)
+        if isinstance(event, yaml.SequenceStartEvent):
+            items = []
+            while not isinstance(event := next(events), yaml.SequenceEndEvent):
+                items.append(self._node(event))
+            return items
+        found: dict[str, Any] = {}
+        while not isinstance(event := next(events), yaml.MappingEndEvent):
+            if not isinstance(event, yaml.ScalarEvent) or event.tag:
+                raise _OddKeyError(event.start_mark.line)
+            if not event.style and not event.value.isascii() and (odd := saved_text.doubtful(event.value)):
+                where = f"line {event.start_mark.line + 1} has {odd} beside a key"
+                raise TreeError(where, "make it a usual space or delete it, and use plain quotes")
+            if event.value in found:
+                raise TreeError(f"line {event.start_mark.line + 1} has a key that stands there already")
+            found[event.value] = self._node(next(events))
+        return found
+
+    def _scalar(self, event: Any) -> str:
+        text: str = event.value
+        if event.anchor:
+            self._note(event.start_mark.line, _ANCHOR)
+        if event.style:
+            return text if text or event.style in "'\"" else Null()
+        if self._may_be_cut and _GLUED.match(self._text, event.end_mark.index):
+            self._note(event.end_mark.line, _CUT_OFF)
+        if not text.isascii():
+            after_colon = "".join(re.findall(":(.)", text[:1024]))  # `value:` and a space that is none
+            if odd := saved_text.doubtful(text) or saved_text.hidden(after_colon):
+                self._note(event.start_mark.line, f"{odd} that is part of the text; if that is meant, use quotes")
+        return Null(text) if text in _NOTHING else text

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import io
 import os
@@ -70,3 +71,48 @@ def test_an_error_does_not_repeat_the_path(path):
     with pytest.raises(reader.ReadError, match="the key cannot be read") as caught:
         reader.read(path, 10, "the key")
     assert "hunter2" not in str(caught.value)
+
+
+PACKAGE = Path(reader.__file__).parent
+OWN_FILES = ("reader.py", "chaos/", "chart/", "controller/", "dev/", "identity/", "injector/", "manifests.py")
+"""These take no path to read from a user of `safe`: they read what the package ships, mounts or wrote itself."""
+READS = {"open", "fdopen", "read_text", "read_bytes", "readline", "readlines", "File", "input", "FileInput"}
+READS |= {"stdin.buffer", "stdin.read", "os.read", "load_verify_locations", "load_cert_chain", "cafile"}
+READS |= {f"yaml.{name}" for name in ("load", "load_all", "safe_load", "safe_load_all", "parse", "compose", "scan")}
+ALLOWED = {
+    ("cli/backup_file.py", "open"): "for writing",
+    ("cli/backup_file.py", "fdopen"): "for writing",
+    ("cli/input/prompt.py", "os.read"): "the terminal, up to LIMIT",
+    ("client/discovery.py", "open"): "a folder, to test its lock",
+    ("client/http.py", "cafile"): "a regular file that the reader has measured",
+    ("kube/endpoint.py", "load_cert_chain"): "from memory",
+    ("kube/endpoint.py", "load_verify_locations"): "from memory",
+    ("kube/files.py", "yaml.load"): "after structure.yaml_events",
+    ("output.py", "open"): "/dev/null",
+    ("structure.py", "yaml.parse"): "with its limits",
+}
+
+
+def reads(source: str) -> set[str]:
+    found = set()
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Attribute):
+            found.add(".".join(ast.unparse(node).split(".")[-2:]))
+        elif isinstance(node, ast.Call):
+            found |= {
+                ast.unparse(node.func).rpartition(".")[2],
+                *(each.arg for each in node.keywords if each.arg == "cafile"),
+            }
+    return found & READS
+
+
+def test_nothing_reads_past_the_reader():
+    assert reads("sys.stdin.buffer.read(); path.read_text(); open(x)") == {"stdin.buffer", "read_text", "open"}
+    modules = {str(path.relative_to(PACKAGE)): path for path in PACKAGE.rglob("*.py")}
+    found = {
+        (name, word)
+        for name, path in modules.items()
+        if not name.startswith(OWN_FILES)
+        for word in reads(path.read_text())
+    }
+    assert found == ALLOWED.keys(), "read what a user names with statefulset/reader.py"

@@ -140,7 +140,7 @@ async def test_what_a_refused_body_reserved_is_given_back(api):
 async def test_what_takes_long_to_parse_is_charged_for(api, monkeypatch):
     """2 MiB of empty lists take a thousand times as long as one value of that size."""
     charged = []
-    monkeypatch.setattr(RateLimits, "charge", lambda self, identity, tokens: charged.append(tokens))
+    monkeypatch.setattr(RateLimits, "charge", lambda self, identity, tokens, paid: charged.append(tokens))
     assert (await api.put("a/large", b"v" * (1 << 20))).status == 200
     assert sum(charged) == 1
     charged.clear()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 
 import click
@@ -30,7 +31,7 @@ EVERY = dict(commands(safe))
 def needed(command: click.Command) -> list[str]:
     """Words for the arguments that it cannot do without, so that it comes to the one too much."""
     arguments = [one for one in command.params if isinstance(one, click.Argument) and one.required]
-    return ["/dev/null" if isinstance(one.type, click.File) else "a/b" for one in arguments]
+    return ["a/b"] * len(arguments)
 
 
 @pytest.mark.parametrize("path", EVERY, ids=" ".join)
@@ -79,13 +80,18 @@ ONCE = [(*path, option) for path, command in EVERY.items() for option in taken_o
 
 
 @pytest.mark.parametrize("words", ONCE, ids=" ".join)
-def test_an_option_that_is_taken_once_is_not_given_twice(
+def test_an_option_that_is_taken_once_and_given_twice_gets_a_note(
     words: tuple[str, ...], capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """The last one would count, and what the first one said be lost."""
     *path, option = words
-    assert run([*path, f"{option}=1", f"{option}=2"]) == 2
-    assert f"{option} is given twice" in capfd.readouterr().err
+    with contextlib.suppress(click.UsageError):  # about the value, or what else is missing
+        EVERY[tuple(path)].make_context("safe", [f"{option}=1", f"{option}=2"])
+    assert f"{option} is given more than once; the last one is used" in capfd.readouterr().err
+
+
+def test_the_last_one_counts(capfd: pytest.CaptureFixture[str]) -> None:
+    assert run(["install", "--replicas", "3", "--replicas", "5"]) == 0
+    assert "raftsafe with 5 nodes" in capfd.readouterr().out
 
 
 def test_of_a_timeout_the_last_one_counts() -> None:

@@ -43,7 +43,8 @@ def test_several_files_are_one_change(safe, server, tmp_path):
     one, two = tmp_path / "one.yaml", tmp_path / "two.json"
     one.write_text("secrets: {a/b: {value: x}}")
     two.write_text('{"secrets": {"a/c": {"value": "y"}}}')
-    assert safe("apply", "-f", str(one), "-f", str(one)).code == 2 and len(server.node.store) == 0
+    again = safe("apply", "-f", "-", "-f", str(one), stdin=b"secrets: {a/b: {value: earlier}}")
+    assert "the last declaration is used" in again.error and server.node.store.get("a/b").version == 1
     assert safe("apply", "-f", str(one), "-f", str(two)).code == 0
     assert server.node.value("a/b") == {"value": b"x"} and server.node.value("a/c") == {"value": b"y"}
 
@@ -61,9 +62,11 @@ def test_a_folder_is_each_of_its_files(safe, server, tmp_path):
     assert [line.split()[0] for line in result.text.splitlines()[1:]] == ["a/a", "a/b"], result.error
     assert server.node.value("a/b") == {"value": b"x"}
 
-    (tmp_path / "c.yaml").write_text("secrets: {a/c: {value: }}")
+    (tmp_path / "c.yaml").write_text("secrets: {a/c: {value: []}}")
     refused = safe("apply", "-f", str(tmp_path))
-    assert refused.code == 2 and "c.yaml: there is nothing for the field value of a/c" in refused.error
+    assert refused.code == 2 and "c.yaml: the value of the field value of a/c" in refused.error
+    (tmp_path / "c.yaml").write_text("secrets: {a/b: {value: x}}")
+    assert "a/b is declared twice" in safe("apply", "-f", str(tmp_path)).error
     empty = safe("apply", "-f", str(tmp_path / "inside.yaml"))
     assert empty.code == 2 and "the folder has no file that ends in .yaml, .yml, .json" in empty.error
 
@@ -74,16 +77,6 @@ def test_files_that_the_shell_has_named_are_pointed_to_the_folder(safe, server, 
     result = safe("apply", "-f", *map(str, sorted(tmp_path.iterdir())))
     assert result.code == 2 and "-f FOLDER" in result.error and len(server.node.store) == 0
     assert safe("apply", "-f", str(tmp_path)).code == 0 and len(server.node.store) == 2
-
-
-def test_what_is_too_much_at_once_goes_in_several_files(safe, server, tmp_path):
-    """Each of them is as large as a secret may be."""
-    (tmp_path / "big").write_bytes(b"x" * (1 << 20))
-    for name in "ab":
-        (tmp_path / name).write_text(f"secrets: {{a/{name}: {{value: {{file: big}}}}}}")
-    result = safe("apply", "-f", str(tmp_path / "a"), "-f", str(tmp_path / "b"))
-    assert result.code == 1 and "several files" in result.error, result.error
-    assert safe("apply", "-f", str(tmp_path / "a")).code == safe("apply", "-f", str(tmp_path / "b")).code == 0
 
 
 def declare(name: str, **fields: str) -> dict:
@@ -110,10 +103,6 @@ def test_a_dry_run_names_what_would_change(safe, server, tmp_path):
     index = server.node.raft.index
     one, two = tmp_path / "one.yaml", tmp_path / "two.json"
     one.write_text("secrets: {a/b: {fields: {user: me, pw: new, long: xx, port: '1'}, for: [a/y]}, a/c: {value: v}}")
-    two.write_text(
-        '{"secrets": {"a/d": {"value": "hunter2"}, "a/c": {"value": "v", "expires": "2099-01-01T00:00:00Z"}}}'
-    )
-    assert safe("apply", "--dry-run", "-f", str(one), "-f", str(two)).code == 2  # a/c stands in both, as without it
     two.write_text('{"secrets": {"a/d": {"value": "hunter2"}}}')
     result = safe("apply", "--dry-run=client", "-f", str(one), "-f", str(two))
     assert result.code == 0 and server.node.raft.index == index, result.error

@@ -123,6 +123,12 @@ def test_a_put_says_that_all_get_it_where_they_had_none(safe, tried):
         assert tried.node.store.get(name).trying is None
 
 
+def test_an_apply_says_which_values_are_untried(safe, tried):
+    both = b"secrets: {payments/db: {value: x, canary: true}, payments/new: {value: x, canary: true}}"
+    error = safe("apply", "-f", "-", stdin=both).error
+    assert "untried: there is no value of payments/new to" in error and "payments/db: one pod gets it first" in error
+
+
 def test_a_put_says_that_one_pod_gets_it_where_a_canary_was_deleted(safe, tried):
     assert safe("delete", "payments/db").code == 0
     assert "one pod gets it first" in safe("put", "payments/db", "--canary", stdin=b"two").error

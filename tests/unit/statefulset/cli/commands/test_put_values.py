@@ -7,6 +7,8 @@ import os
 
 import pytest
 
+from .....fakes.safe_command import shell
+
 
 def test_put_get_list_delete_undelete(safe, server):
     result = safe("put", "payments/db", "--for", "payments/api", stdin=b"s3cret")
@@ -167,12 +169,24 @@ def test_all_files_that_are_named_count(safe, server, tmp_path):
 
 
 def test_a_variable_that_is_not_set_is_no_path(safe, server, tmp_path):
-    """An empty path is the folder one is in, and an empty context the usual store."""
-    for option in ("--from-dir", "--file", "--from-env-file", "--from-json"):
+    for option in ("--file", "--from-env-file", "--from-json"):
         result = safe("put", "a/b", option, "", stdin=b"x")
         assert result.code == 2 and "Is a variable not set?" in result.error
-    assert safe("--context", "", "put", "a/b", stdin=b"x").code == 2
     assert safe("apply", "-f", "").code == 2 and len(server.node.store) == 0
+
+
+def test_an_empty_context_or_folder_is_the_usual_one_with_a_note(safe, server, tmp_path):
+    (folder := tmp_path / "fields").mkdir()
+    (folder / "user").write_text("app")
+    result = shell(safe, f"cd {folder} && safe --context '' put a/b --from-dir ''")
+    assert result.stderr.count(b"Is a variable not set?") == 2 and server.node.value("a/b") == {"user": b"app"}
+
+
+def test_of_two_files_with_the_same_field_the_later_one_counts(safe, server, tmp_path):
+    (tmp_path / "base").write_text("A=1\nB=1")
+    envs = ("--from-env-file", str(tmp_path / "base"), "--from-env-file", "-")
+    result = safe("put", "a/b", *envs, stdin=b"B=2")
+    assert "replaces 1 of the fields" in result.error and server.node.value("a/b") == {"A": b"1", "B": b"2"}
 
 
 def test_a_field_that_is_new_is_named(safe, server):

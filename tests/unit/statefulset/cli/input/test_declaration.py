@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import base64
+import json
 
 import pytest
 
-from statefulset.cli.input import declaration
+from statefulset.cli.input import declaration, files
 from statefulset.client.errors import ClientError
 
 CANARY = "hunter2canary"
 
 
-def read_file(path: str) -> bytes:
+def read_file(path: str, _: str) -> bytes:
     return {"pw": b"from a file\n"}[path]
 
 
+def read(text: str):
+    notes = []
+    decoded = files.text(text.encode("utf-8", "surrogateescape"), "the file")
+    return list(declaration.secrets(decoded, read_file, notes.append)), notes
+
+
 def body(text: str):
-    return declaration.secrets(text.encode("utf-8", "surrogateescape"), read_file)[0]
+    return read(text)[0]
 
 
 def fields(secret) -> dict[str, bytes]:
@@ -70,15 +77,49 @@ def test_a_file():
 
 
 @pytest.mark.parametrize(
-    "value", ["", "~", "null", "NULL", "|", ">-", "{base64: null}", "{base64: }", "{file: ~}", "{file: }", "&x"]
+    ("written", "value", "note"),
+    [
+        ("", "", "x of a/b has no value"),
+        ("#1pass", "", "begins with #"),
+        ("|", "", "has no value"),
+        ("{base64: }", "", "has no value"),
+        ("~", "~", "is ~ without quotes"),
+        ("NULL", "NULL", "is NULL without quotes"),
+        ("|-\n        null", "null", ""),
+        (">-\n        ~", "~", ""),
+        ("«word»", "«word»", "line 4 has a typographic quote"),
+        ("x\u200b", "x\u200b", "line 4 has a character that is not seen"),
+        ("'x\u0085y'", "x y", "line 4 has a next-line character"),
+        ("'x\ry'", "x y", "line 4 has a carriage return"),
+        (f"&{CANARY} y", "y", "line 4 has an anchor"),
+    ],
 )
-def test_nothing_is_no_value(value):
-    """What a template leaves of a variable that is not set would replace a good value."""
-    with pytest.raises(ClientError) as caught:
-        body(f"secrets:\n  a/b:\n    fields:\n      x: {value}\n")
-    assert caught.value.exit_code == 2 and caught.value.hint
-    with pytest.raises(ClientError, match="nothing for the field value of a/b"):
-        body('{"secrets": {"a/b": {"value": null}}}')
+def test_a_doubtful_value_is_stored_as_the_first_release_does_with_a_note(written, value, note):
+    (secret,), notes = read(f"secrets:\n  a/b:\n    fields:\n      x: {written}\n")
+    assert fields(secret) == {"x": value.encode()}
+    assert any(note in line for line in notes) if note else not notes
+    assert CANARY not in "".join(notes)
+
+
+def test_null_in_json_is_that_text_with_a_note():
+    (secret,), (note,) = read('{"secrets": {"a/b": {"value": null}}}')
+    assert fields(secret) == {"value": b"null"} and "is null without quotes" in note
+
+
+@pytest.mark.parametrize(
+    ("keys", "code"),
+    [
+        ({"fields": {f"f{number}": "x" for number in range(65)}}, "too_large"),
+        ({"fields": {"a": "x" * (1 << 20), "b": "x"}}, "too_large"),
+        ({"value": "x", "for": [f"a/n{number}" for number in range(4097)]}, "too_large"),
+        ({"value": "x", "for": ["a/b..c"]}, "invalid"),
+        ({"value": "x", "not-before": "2030-01-01T00:00:00Z", "expires": "2030-01-01T00:00:00Z"}, "invalid"),
+    ],
+)
+def test_what_the_store_refuses_in_any_state_is_refused_here_by_name(keys, code):
+    with pytest.raises(ClientError, match="a/b") as caught:
+        body(json.dumps({"secrets": {"a/b": keys}}))
+    assert (caught.value.code, caught.value.exit_code) == (code, 1)
 
 
 @pytest.mark.parametrize("value", ['""', "''", '{base64: ""}'])
@@ -102,11 +143,11 @@ def test_a_key_pasted_into_json_keeps_its_lines():
     [
         ("secrets:\n\ta/b: {value: x}", "line 2 is indented with a tab", "spaces"),
         ("secrets:\n\u00a0 a/b: {value: x}", "line 2 has a no-break space", "quotes"),
-        ("secrets:\n  a/b:\n    value:\u00a0x", "line 3 has a no-break space", "quotes"),
-        ("secrets:\n  a/b:\n    value: x\u200b", "line 3 has a character that is not seen", "quotes"),
-        ("secrets:\n  a/b:\n    value: “x”", "line 3 has a typographic quote", "quotes"),
-        ("secrets:\n  a/b:\n    value: 'x\u0085y'", "line 3 has a next-line character", "double quotes"),
-        ("secrets:\n  a/b:\n    value: 'x\ry'\n", "line 3 has a carriage return", "double quotes"),
+        ("[" + "x," * 200_000 + "]", "it is no mapping", "--help"),
+        ("secrets: [" + "x," * 100_001 + "]", "more than 100000 entries", "split"),
+        ("secrets: " + "[" * 200, "nested more than 100 levels", "split"),
+        ('{"secrets": [' + "[]," * 500_001 + "[]]}", "more than 1000000 values", "split"),
+        ('{"a": ' + "1" * 5000 + ', "b": "x"', "line 1 has its end", "--help"),
         ("secrets:\n  a/b:\n    value: @x", "line 3 is no YAML", "quotes"),
         ('{"secrets": {\n// x\n"a/b": {"value": "x"}}}', "line 2 has a comment, which JSON does not know", "--help"),
         ('// x\n{"secrets": {"a/b": {"value": "x"}}}', "line 1 has a comment, which JSON does not know", "--help"),
@@ -121,6 +162,7 @@ def test_a_key_pasted_into_json_keeps_its_lines():
         ("{{- if .Values.x }}\nsecrets: {a/b: {value: x}}\n{{ end }}", "line 1 has a placeholder in {{ }}", "helm"),
         ("secrets:\n  a/b:\n    value: x\n  {{- with .Values.x }}\n", "line 4 has a placeholder", "helm"),
     ],
+    ids=lambda text: text[:40],
 )
 def test_the_cause_and_the_remedy(text, cause, remedy):
     with pytest.raises(ClientError, match=cause) as caught:
@@ -170,7 +212,6 @@ def test_json_is_taken_too():
         f"secrets: {{a/b: {{value: {{{{ {CANARY} }}}}}}}}",
         "[" * 3000,
         "secrets: {a/b: {value: x}}\n--- x",
-        f"secrets: {{a/b: {{value: &{CANARY} x}}}}",
         '{"secrets": {"a/b": {"value": "x"}, "a/b": {"value": "y"}}}',
         '{"secrets": {"a/b": {"value": "\\ud83d"}}}',
         '{"a":' * 30_000,
@@ -203,7 +244,7 @@ def test_the_line_is_named():
     ],
 )
 def test_a_password_that_yaml_cuts_off_at_a_comment_is_told(value, told):
-    _, notes = declaration.secrets(f"secrets:\n a/b:\n  value: {value}\n".encode(), read_file)
+    _, notes = read(f"secrets:\n a/b:\n  value: {value}\n")
     assert [note.startswith("line 3 has a comment right behind") for note in notes] == [True] * told
 
 
@@ -213,15 +254,9 @@ def test_a_password_that_yaml_cuts_off_at_a_comment_is_told(value, told):
 )
 def test_a_placeholder_that_nobody_filled_in_is_told(value, told):
     """It may be meant: the application may fill it in."""
-    _, notes = declaration.secrets(f"secrets:\n a/b:\n  value: {value}\n".encode(), read_file)
+    _, notes = read(f"secrets:\n a/b:\n  value: {value}\n")
     assert [note.startswith("the field value of a/b is a placeholder") for note in notes] == [True] * told
 
 
 def test_json_has_no_comments():
-    assert declaration.secrets(b'{"secrets": {"a/b": {"value": "\\ud83d\\ude00 #1"}}}', read_file)[1] == []
-
-
-def test_a_password_that_begins_as_a_comment_gets_its_remedy():
-    with pytest.raises(ClientError, match="nothing for the field value") as caught:
-        body("secrets: \n a/b:\n  value: #1pass\n")
-    assert "begins with #, goes into quotes" in caught.value.hint
+    assert read('{"secrets": {"a/b": {"value": "\\ud83d\\ude00 #1"}}}')[1] == []

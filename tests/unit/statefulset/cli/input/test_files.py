@@ -5,11 +5,21 @@ from __future__ import annotations
 import io
 import os
 from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
-from statefulset.cli.input.files import LIMIT, gather
+from statefulset import reader
+from statefulset.cli.input import files
+from statefulset.cli.input.files import LIMIT
 from statefulset.client.errors import REFUSED, USAGE, ClientError
+
+
+def gather(fields, from_files, file, stdin, ask):
+    reader.reset()
+    with mock.patch("sys.stdin", stdin and SimpleNamespace(buffer=stdin)):
+        return files.gather(fields, from_files, file, ask)
 
 
 class Untouchable(io.BytesIO):
@@ -86,7 +96,7 @@ def test_a_standard_input_that_gives_nothing_is_usage():
             raise IsADirectoryError(21, "Is a directory")
 
     for stdin in (None, Broken()):
-        with pytest.raises(ClientError, match="standard input") as caught:
+        with pytest.raises(ClientError, match="cannot be read") as caught:
             gather((), (), None, stdin, None)
         assert caught.value.exit_code == USAGE and "--file" in caught.value.hint
 
@@ -98,3 +108,37 @@ def test_an_unreadable_file_is_not_quoted(path: str):
     assert caught.value.exit_code == USAGE
     assert "password" in caught.value.message
     assert "hunter2" not in caught.value.message + caught.value.hint
+
+
+def test_a_folder(tmp_path):
+    (tmp_path / "tls.crt").write_bytes(b"\0\xff\n")
+    (tmp_path / "empty").write_bytes(b"")
+    (tmp_path / ".hidden").write_bytes(b"no")
+    (tmp_path / "..data").mkdir()
+    (tmp_path / "link").symlink_to("tls.crt")
+    (tmp_path / "desktop.ini").write_bytes(b"no")
+    (tmp_path / "Thumbs.db").write_bytes(b"no")
+    found, (note,) = files.from_folder(tmp_path)
+    assert found == [("empty", b""), ("link", b"\0\xff\n"), ("tls.crt", b"\0\xff\n")] and "folder: 3," in note
+    (tmp_path / "empty").write_bytes(b"x" * (LIMIT + 1))
+    with pytest.raises(ClientError, match="field empty is larger than"):
+        files.from_folder(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda folder: None,
+        Path.rmdir,
+        lambda folder: (folder / "hunter2").mkdir(),
+        lambda folder: os.mkfifo(folder / "hunter2"),
+        lambda folder: (folder / "hunter2 with a space").touch(),
+        lambda folder: [(folder / f"f{number}").touch() for number in range(65)],
+    ],
+)
+def test_folders_that_are_refused(tmp_path, make):
+    (folder := tmp_path / "hunter2").mkdir()
+    make(folder)
+    with pytest.raises(ClientError) as caught:
+        files.from_folder(folder)
+    assert caught.value.exit_code == USAGE and "hunter2" not in caught.value.message + caught.value.hint

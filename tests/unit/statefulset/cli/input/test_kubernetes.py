@@ -8,7 +8,7 @@ import json
 import pytest
 import yaml
 
-from statefulset.cli.input import declaration
+from statefulset.cli.input import declaration, files
 from statefulset.client.errors import ClientError
 
 CANARY = "hunter2canary"
@@ -26,7 +26,8 @@ def data(**fields: bytes) -> dict:
 
 def read(text: str | bytes, namespace: str = ""):
     given = text if isinstance(text, bytes) else text.encode()
-    secrets, left = declaration.secrets(given, lambda _: b"", namespace)
+    left: list[str] = []
+    secrets = list(declaration.secrets(files.text(given, "the file"), lambda *_: b"", left.append, namespace))
     found = {one["name"]: {field: base64.b64decode(value) for field, value in one["fields"].items()} for one in secrets}
     assert not any("grants" in one or "expires_ms" in one for one in secrets), "what the store has stays"
     return found, left

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import base64
-import io
 import json
+import re
 
 import yaml
 from hypothesis import given, settings
@@ -14,7 +14,7 @@ from node.crypto.sealing import SealKey, new_seal_key
 from sidecar.wire import names
 from statefulset import manifests
 from statefulset.cli.commands.seal import manifest
-from statefulset.cli.input import declaration, files, formats
+from statefulset.cli.input import declaration, env_file, json_file
 from statefulset.cli.sealing import seal
 from statefulset.client.errors import ClientError
 
@@ -52,11 +52,14 @@ seeded = settings(derandomize=True, max_examples=150)
 
 
 def declared(text: str) -> tuple[str, dict[str, bytes]] | None:
-    """The one secret of a file for `safe apply`; None if it is refused, with a cause."""
+    """The one secret of a file for `safe apply`; None if it is refused with a cause, or warned about."""
+    notes: list[str] = []
     try:
-        ((secret,), _) = declaration.secrets(text.encode(), lambda _: b"")
+        (secret,) = declaration.secrets(text, lambda *_: b"", notes.append)
     except ClientError as error:
         assert error.message and error.hint
+        return None
+    if any("line break" in note for note in notes):
         return None
     return secret["name"], {field: base64.b64decode(value) for field, value in secret["fields"].items()}
 
@@ -78,21 +81,23 @@ def test_apply(name: str, field: str, text: str) -> None:
 @given(FIELDS.filter(names.is_field), TEXTS)
 def test_env_and_json(field: str, text: str) -> None:
     wanted = [(field, text.encode())]
-    assert formats.from_json(json.dumps({field: text}).encode()) == wanted
+    assert json_file.parse(json.dumps({field: text}).encode())[0] == wanted
     for line in (f"{field}='{text}'\n", f'{field}="{text}"\n', f"{field}={text}\n"):
         try:
-            found = formats.from_env(line.encode())
+            found, _ = env_file.parse(line.encode())
         except ClientError as error:
             assert error.message and error.hint
             continue
         quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
-        assert found == wanted or quoted or "\\" in text or found == [(field, text.strip(" \t\r\n").encode())]
+        comment = re.search(r"\s#", text)
+        assert (
+            found == wanted or quoted or comment or "\\" in text or found == [(field, text.strip(" \t\r\n").encode())]
+        )
 
 
 @seeded
 @given(SECRETS.filter(names.is_secret), FIELDS.filter(names.is_field), st.binary(max_size=40))
-def test_put_and_seal(name: str, field: str, value: bytes) -> None:
-    assert files.gather((field,), (), None, io.BytesIO(value), None) == {field: value}
+def test_seal(name: str, field: str, value: bytes) -> None:
     text = manifests.render([manifest(name, seal(KEY.public, name, {field: value}), (), {}, "Delete")])
     document = yaml.load(text, yaml.BaseLoader)
     metadata = document["metadata"]

@@ -1,0 +1,86 @@
+"""Any number of declared secrets as requests to POST /v1/apply. Each request is atomic; several together are not."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from statefulset import signals
+from statefulset.cli.input.files import too_large
+from statefulset.client.errors import INTERRUPTED, ClientError, UnknownOutcomeError
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+MAX_SECRETS: Final = 256
+MAX_BODY: Final = 2 << 20
+"""What a node accepts in one request: secrets, and bytes."""
+_EMPTY_BODY: Final = len(json.dumps({"secrets": []}))
+_SEPARATOR: Final = len(", ")
+
+Batch = list[dict[str, Any]]
+
+
+def split(secrets: Sequence[dict[str, Any]]) -> list[Batch]:
+    """As few batches as keep the order, so whatever fits into one request stays atomic. Raises ClientError."""
+    batches: list[Batch] = []
+    room = 0
+    for one in secrets:
+        size = len(json.dumps(one))
+        if size > MAX_BODY - _EMPTY_BODY:
+            hint = "use * for the service account in `for`, or smaller values"
+            raise too_large(f"{one['name']} with its grants is larger than a request of {MAX_BODY} bytes", hint)
+        if size + _SEPARATOR > room or len(batches[-1]) == MAX_SECRETS:
+            batches.append([])
+            room = MAX_BODY - _EMPTY_BODY + _SEPARATOR
+        batches[-1].append(one)
+        room -= size + _SEPARATOR
+    return batches
+
+
+@dataclasses.dataclass
+class Outcome:
+    """`applied`: the store's entry for each secret. `unknown`: names in a batch that was sent and not answered.
+    `error`: why it stopped, None if all were applied."""
+
+    index: int = 0
+    applied: list[dict[str, Any]] = dataclasses.field(default_factory=list)
+    unknown: list[str] = dataclasses.field(default_factory=list)
+    not_applied: list[str] = dataclasses.field(default_factory=list)
+    error: ClientError | None = None
+
+
+def send(client: Client, batches: Sequence[Batch]) -> Outcome:
+    """In order, until one fails or a signal arrives."""
+    from statefulset.client.http import APPLY
+
+    out = Outcome()
+    answers: list[dict[str, Any]] = []
+    started = 0
+    try:
+        with signals.as_interrupt():
+            for batch in batches:
+                started += 1
+                answers.append(client.change("POST", APPLY, body={"secrets": batch}).data)
+    except KeyboardInterrupt:
+        kind = UnknownOutcomeError if started > len(answers) else ClientError
+        out.error = kind("stopped", code="stopped", exit_code=INTERRUPTED)
+    except ClientError as error:
+        out.error = _named(error, batches[len(answers)])
+    rest = [[one["name"] for one in batch] for batch in batches[len(answers) :]]
+    out.index = max((answer["index"] for answer in answers), default=0)
+    out.applied = [one for answer in answers for one in answer["secrets"]]
+    out.unknown = rest.pop(0) if isinstance(out.error, UnknownOutcomeError) else []
+    out.not_applied = [name for names in rest for name in names]
+    return out
+
+
+def _named(error: ClientError, batch: Batch) -> ClientError:
+    """A node counts secrets within its request, which the user never sees."""
+    found = re.match(r"secret number (\d+)", error.message)
+    if found and 1 <= int(found[1]) <= len(batch):
+        error.message = batch[int(found[1]) - 1]["name"] + error.message[found.end() :]
+    return error

@@ -1,0 +1,149 @@
+""".env files: what all readers agree on is accepted, the rest is warned about or refused without being repeated."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from statefulset.cli.input import env_file
+from statefulset.client.errors import ClientError
+
+CANARY = "hunter2canary"
+
+
+def refused(data: bytes) -> ClientError:
+    with pytest.raises(ClientError) as caught:
+        env_file.parse(data)
+    error = caught.value
+    assert error.exit_code == 2 and error.hint and CANARY not in error.message + error.hint
+    assert error.__cause__ is None and (error.__context__ is None or error.__suppress_context__)
+    return error
+
+
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [
+        ("A=me", "me"),
+        ("  export  A='a b#$' \r", "a b#$"),
+        ("A=", ""),
+        ("A= # nothing", ""),
+        ("A=5432 # the default", "5432"),
+        ('A="blue"\t# it\'s "ours"', "blue"),
+        ('A="-----BEGIN-----\n# abc\nB=c\n-----END-----"', "-----BEGIN-----\n# abc\nB=c\n-----END-----"),
+        ('A=\'{\r\n  "a": "b\\n"\r\n}\' # JSON', '{\n  "a": "b\\n"\n}'),
+        ("A=postgres://h:5432/db?x=y", "postgres://h:5432/db?x=y"),
+        ("A=pa$%s$", "pa$%s$"),
+        ('A="5$ off"', "5$ off"),
+        ('A="C:\\Users\\me"', "C:\\Users\\me"),
+        ("A='\u00a0ä'", "\u00a0ä"),
+        ("A=it’s", "it’s"),
+    ],
+)
+def test_what_all_readers_read_alike(line, value):
+    found = env_file.parse(f"# a comment\n\n{line}\nLAST=1".encode())
+    assert found == ([("A", value.encode()), ("LAST", b"1")], [])
+
+
+@pytest.mark.parametrize(
+    ("line", "value", "cause"),
+    [
+        ('A="pa\\$s"', "pa$s", "stored without the backslash"),
+        ('A="a\\"b\\\\"', 'a"b\\', "stored without the backslash"),
+        ('A="a\\nb"', "a\nb", "a shell keeps the text"),
+        ("A=https://h/?a=1&b=2", "https://h/?a=1&b=2", "a shell interprets it"),
+        ("A=~/x", "~/x", "a shell interprets it"),
+        ("A='a\\\\b'", "a\\\\b", "python-dotenv reads an escape"),
+        ("A='${B}'", "${B}", "python-dotenv substitutes"),
+        ("A=«x»", "«x»", "a typographic quote"),
+        ("A=x\u200b", "x\u200b", "a character that is not seen"),
+        ("GOOD=2", "2", "the last value is used"),
+        ("tls.crt=x", "x", "a shell does not"),
+    ],
+)
+def test_what_is_accepted_with_a_warning(line, value, cause):
+    fields, (note,) = env_file.parse(f'GOOD="1\n"\n{line}\n'.encode())
+    assert fields[-1][1] == value.encode() and note.startswith("line 3 ") and cause in note
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        (CANARY, "has no ="),
+        (f"A B={CANARY}", "a name with characters"),
+        (f"={CANARY}", "a name with characters"),
+        ("TÖKEN=x", "other letters than A to Z"),
+        (f"A={CANARY} x", "a space in it"),
+        (f"A={CANARY}#x", "a # in it"),
+        (f"A=${CANARY}", "a $ in it"),
+        (f"A={CANARY}\\x", "a backslash in it"),
+        ("A=`x`", "a ` in it"),
+        (f"A='{CANARY}", "a quote that is not closed"),
+        (f'A="{CANARY}\nB="x"', "a quote that is not closed"),
+        (f"A='{CANARY}'x'", "readers differ"),
+        (f'A="{CANARY}"#x', "readers differ"),
+        (f'A="${CANARY}"', "readers differ"),
+        (f'A="\\a{CANARY}"', "readers differ"),
+        (f'A="{CANARY}\\"', "readers differ"),
+        (f'A="{CANARY}\n\\n"', "readers differ"),
+        ("A=a&b # why", "a comment after a value on which readers differ"),
+        ("A=\u00a0x", "a no-break space"),
+        ("A\u00a0=x", "a no-break space"),
+        ("A = x", "a space beside its ="),
+        ("A= 'x'", "a space beside its ="),
+    ],
+)
+def test_what_is_refused_has_its_line_and_cause_named(line, cause):
+    message = refused(f"GOOD=1\n{line}\n".encode()).message
+    assert message.startswith("line 2 ") and cause in message
+
+
+@pytest.mark.parametrize("value", ["two words", "it's", 'it\'s $5 or "6"', "back\\slash", "a#b", "`x`", "`it's`"])
+@pytest.mark.parametrize("quote", ["", '"'])
+def test_a_value_quoted_as_the_hint_says_is_taken(value, quote):
+    written = f"{quote}{value}{quote}"
+    try:
+        env_file.parse(f"A={written}".encode())
+    except ClientError as error:
+        if "--from-file" in error.hint:
+            assert value == "`it's`"
+            return
+        written = f"'{value}'" if "single quotes" in error.hint else '"' + re.sub(r'[\\"$]', r"\\\g<0>", value) + '"'
+    assert env_file.parse(f"A={written}".encode())[0] == [("A", value.encode())]
+
+
+@pytest.mark.parametrize(
+    ("data", "cause"),
+    [
+        (b"", "no line"),
+        (b"# nothing\n", "no line"),
+        (b"A=\xff", "not UTF-8"),
+        (b"A=\0", "not text"),
+        (b'{"A": "x"}', "is JSON"),
+        (b"A=ENC[AES256_GCM,data:x]\nsops_age=-----BEGIN AGE\nsops_mac=ENC[AES256_GCM,data:y]\n", "SOPS"),
+        (b"A=1\n" * 10_001, "more than 10000 assignments"),
+    ],
+    ids=lambda value: value[:20],
+)
+def test_what_is_no_env_file(data, cause):
+    assert cause in refused(data).message
+
+
+PARTS = st.lists(st.sampled_from([*"an'\"\\$#{}~=:%* \t\nä", " # "]), max_size=6).map("".join)
+
+
+@settings(derandomize=True, max_examples=300, deadline=None)
+@given(st.sampled_from(["", "'", '"']), PARTS, st.sampled_from(["", " # c"]))
+def test_what_gets_no_warning_is_what_a_shell_reads(quote, text, comment):
+    line = f"A={quote}{text}{quote}{comment}\n"
+    try:
+        fields, notes = env_file.parse(line.encode())
+    except ClientError as error:
+        assert error.hint
+        return
+    if not notes:
+        shell = subprocess.run(["/bin/sh", "-c", f'{line}printf %s "$A"'], capture_output=True, check=True, env={})
+        assert shell.stdout == dict(fields)["A"]

@@ -1,0 +1,88 @@
+"""`safe apply` of more than one request holds: how it is split, and what is reported when a batch fails."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import signal
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from node.api import bodies
+from node.store import command_checks
+from statefulset import signals
+from statefulset.cli import batches
+from statefulset.cli.input import declaration
+from statefulset.client.errors import ClientError
+from statefulset.client.http import Answer
+
+
+def declared(count: int, **last: object) -> bytes:
+    secrets = {f"a/n{number}": {"value": "v"} for number in range(count)}
+    secrets[f"a/n{count - 1}"] |= last
+    return json.dumps({"secrets": secrets}).encode()
+
+
+def test_the_limits_are_those_of_a_node():
+    ours = (batches.MAX_SECRETS, batches.MAX_BODY, declaration.MAX_GRANTS)
+    assert ours == (command_checks.MAX_BATCH, bodies.MAX_BODY, command_checks.MAX_GRANTS)
+
+
+@settings(derandomize=True)
+@given(st.lists(st.integers(0, 60), max_size=12))
+def test_each_batch_fits_and_has_no_room_for_the_next_secret(sizes):
+    def fits(batch):
+        return len(batch) <= 3 and len(json.dumps({"secrets": batch})) <= 100
+
+    secrets = [{"name": "x" * size} for size in sizes]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(batches, "MAX_SECRETS", 3)
+        patch.setattr(batches, "MAX_BODY", 100)
+        found = batches.split(secrets)
+    assert [one for batch in found for one in batch] == secrets and all(map(fits, found))
+    assert not any(fits([*batch, after[0]]) for batch, after in itertools.pairwise(found))
+
+
+def test_a_secret_that_fits_no_request_is_named():
+    with pytest.raises(ClientError, match="a/b with its grants"):
+        batches.split([{"name": "a/b", "grants": ["x" * batches.MAX_BODY]}])
+
+
+def test_many_and_large_secrets_are_applied(safe, server, tmp_path):
+    (tmp_path / "big").write_bytes(b"x" * (1 << 20))
+    (tmp_path / "f").write_text("secrets: {b/one: {value: {file: big}}, b/two: {value: {file: big}}}")
+    result = safe("apply", "-f", "-", "-f", str(tmp_path / "f"), "--json", stdin=declared(600))
+    assert "602 secrets take 4 batches; only each batch is atomic" in result.error
+    assert len(json.loads(result.text)["secrets"]) == len(server.node.store) == 602
+
+
+def test_a_batch_that_costs_more_than_the_rate_limit_holds_is_applied(make_server, make_safe):
+    server = make_server(admin_rate=100)
+    result = make_safe(server.url)("apply", "-f", "-", stdin=declared(250))
+    assert result.code == 0 and len(server.node.store) == 250, result.error
+
+
+def test_after_a_failure_each_secret_is_accounted_for(safe, server):
+    server.node.raft.quorum_until = server.node.raft.index + 1
+    result = safe("apply", "-f", "-", stdin=declared(300))
+    assert result.code == 3 and "256 secrets were applied, 44 were not" in result.error
+    rows = dict(line.split(None, 1) for line in result.text.splitlines()[1:])
+    assert len(rows) == 300
+    assert all(row.endswith("created" if server.node.store.get(name) else "not applied") for name, row in rows.items())
+
+
+def test_a_signal_leaves_the_batch_under_way_unknown():
+    class Client:
+        def change(self, method, path, body):
+            if body["secrets"][0]["name"] == "second":
+                os.kill(os.getpid(), signal.SIGINT)
+            return Answer({"index": 1, **body}, False, "")
+
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    done = batches.send(Client(), [[{"name": name}] for name in ("first", "second", "third")])
+    signal.signal(signal.SIGINT, before)
+    assert (done.applied, done.unknown, done.not_applied) == ([{"name": "first"}], ["second"], ["third"])
+    assert signals.exit_code(done.error.exit_code) == 130
