@@ -100,9 +100,9 @@ async def verify(api: AdminApi, request: web.Request) -> web.Response:
         proof = Proof(reader)
         async for records in received(request, reader):
             proof.add(records)
-        found = proof.view()
-        noted = await proven.note(api, request, found, request.content.total_bytes)
-        return web.json_response({**found, "noted": noted})
+        found = proof.verified()
+        obstacle = await proven.note(api, request, found, request.content.total_bytes)
+        return web.json_response({**found, "noted": not obstacle, "not_noted": obstacle})
 
 
 async def received(request: web.Request, reader: Reader) -> AsyncIterator[list[Record]]:

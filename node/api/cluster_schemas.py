@@ -5,8 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from node.api.bodies import KEYS, MAX_INT
-from node.api.schemas import MS, Json, ref
+from node.api.schemas import MS, MS_OR_NULL, Json, ref
+from node.backup.plan import ACTIONS
 
+_TEXTS: Final[Json] = {"type": "array", "items": {"type": "string"}}
+_WINDOW: Final[Json] = {
+    "type": ["object", "null"],
+    "properties": {"not_before_ms": MS_OR_NULL, "expires_ms": MS_OR_NULL},
+}
 _KEY_DATES: Final[Json] = {"id": {"type": "string"}, "made_ms": MS, "since_ms": MS}
 CLUSTER_SCHEMAS: Final[Json] = {
     "Size": {
@@ -98,21 +104,42 @@ CLUSTER_SCHEMAS: Final[Json] = {
                 "type": "boolean",
                 "description": "the store remembers it, or a newer one, as its newest proven backup",
             },
+            "not_noted": {"type": "string", "description": "the code of what kept the store from remembering it"},
+            "notes": {
+                "type": "array",
+                "items": {"type": "object", "properties": {key: {"type": "string"} for key in ("name", "note")}},
+                "description": "secrets that a restore does not bring back exactly as they were; 1000 at most",
+            },
+            "notes_count": {"type": "integer"},
         },
     },
     "Restored": {
         "type": "object",
         "description": "What became of a backup's secrets, with the keys of Backup. `restored`: put back; `replaced`: "
-        "by the backup's; `removed`: deleted, as the backup has them not; `same`: there already; `kept`: they differ "
-        "from the backup and stay as they are. Of names there are 1000 at most. `as_of`: for the request that follows.",
+        "by the backup's; `regranted`: it was recreated before the restore, and gets its grants back; `removed`: "
+        "deleted, since the backup does not have it; `skipped`: it could not be restored; `same`: there already; "
+        "`kept`: it differs from the backup and stays as it is. Each list has 1000 at most. `as_of`: for the request "
+        "that follows. `undoable`: the store saves the grants that it replaces.",
         "required": ["restored", "replaced", "removed", "same", "kept", "dry_run"],
         "properties": {
-            **{key: {"type": "integer"} for key in ("restored", "replaced", "removed", "same", "kept", "as_of")},
-            **{
-                f"{key}_names": {"type": "array", "items": {"type": "string"}}
-                for key in ("restored", "replaced", "removed", "kept")
-            },
-            "dry_run": {"type": "boolean"},
+            **{key: {"type": "integer"} for key in (*ACTIONS, "as_of")},
+            **{f"{key}_names": _TEXTS for key in ACTIONS if key != "same"},
+            "changes": {"type": "array", "items": ref("RestoreChange")},
+            **{key: {"type": "boolean"} for key in ("dry_run", "undoable")},
+        },
+    },
+    "RestoreChange": {
+        "type": "object",
+        "description": "One secret of a restore. For `kept`, grants and window are what `replace` would change. "
+        "`other_value`: the store's value differs from the backup's. `code`, `reason`: why it is skipped.",
+        "required": ["name", "action"],
+        "properties": {
+            **{key: {"type": "string"} for key in ("name", "code", "reason")},
+            "action": {"enum": list(ACTIONS)},
+            **dict.fromkeys(("grants_added", "grants_removed"), _TEXTS),
+            **{key: {"type": "integer"} for key in ("grants_added_count", "grants_removed_count")},
+            **dict.fromkeys(("window_before", "window"), _WINDOW),
+            "other_value": {"type": "boolean"},
         },
     },
     "Status": {

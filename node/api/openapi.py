@@ -388,6 +388,13 @@ DOCUMENT: Final[Json] = {
                         {"type": "boolean"},
                         "take the store back to the backup: replace what differs, and delete what the backup has not",
                     ),
+                    _query(
+                        "partial",
+                        {"type": "boolean"},
+                        "list skipped secrets in the answer, and count what an earlier attempt has done since `as_of`. "
+                        "Without it a secret that was changed meanwhile is `kept`, and one that is refused makes the "
+                        "answer an error, after all others were restored",
+                    ),
                     _query("only", {"type": "string", "maxLength": 4096}, "a part, for example shop/db,payments/*"),
                     _query(
                         "as_of",

@@ -43,11 +43,12 @@ def newest(services: Services) -> dict[str, int] | None:
     return counts if whole and counts["made_ms"] <= services.clock.wall_ms() + AHEAD else None
 
 
-async def note(api: AdminApi, request: web.Request, proof: dict[str, Any], size: int) -> bool:
-    """Whether the store knows of it, or of a newer one: not without a quorum, nor of another store's backup."""
+async def note(api: AdminApi, request: web.Request, proof: dict[str, Any], size: int) -> str:
+    """ "" if the store knows of it, or of a newer one. Else the code of what is in the way: no quorum, a full store, or
+    "conflict" for another store's backup."""
     services, at = api.services, context.current()
     if proof["store"] != services.keyring.store:
-        return False
+        return "conflict"
     at.deadline = services.clock.now() + services.deadline  # that of the request was for its first bytes
 
     def decide(origin: Origin) -> commands.Command | None:
@@ -77,12 +78,13 @@ async def note(api: AdminApi, request: web.Request, proof: dict[str, Any], size:
 
     try:
         result = await api.retry_on_conflict(request, b"", decide, once=False)
-    except (Rejected, Retry):
-        return False
+    except (Rejected, Retry) as error:
+        result = {"ok": False, "code": error.code}
     if result is None or not result["ok"]:
-        return False
+        at.name = None
+        return "unavailable" if result is None else str(result["code"])
     at.version, at.index = result.get("version"), result["index"] or None
-    return True
+    return ""
 
 
 def _version(record: Record | None) -> int:

@@ -1,16 +1,16 @@
-"""Puts back what a backup holds, by the ordinary commands of the log: so grants, limits and delivery go by their rules.
+"""Restores a backup by the ordinary commands of the log, so that grants, limits and delivery go by their rules.
 
-What the store has already is left alone, unless it is to be replaced. Each secret comes back by one command, so a
-restore that broke off is finished by the next one. After a whole one comes the inheritance (node/crypto/keyring.py):
-from then on pods lose what is in neither the backup nor the store.
+node/backup/plan.py decides. Each secret comes back by one command, so the next restore finishes one that was
+interrupted, and a dry run rehearses those very commands. After a whole restore comes the inheritance
+(node/crypto/keyring.py): from then on pods lose what is in neither the backup nor the store.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
-import functools
-from collections.abc import Callable
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgpack
@@ -20,81 +20,64 @@ from node.api import bodies, context, problems
 from node.api.admin_api import AdminApi
 from node.api.audit import AdminAudit
 from node.api.backup import reading, received
-from node.backup.header import RECOVERY_KEY, Header
+from node.backup.entry import Entry, entry
+from node.backup.header import Header
+from node.backup.plan import Part, Plan, Step, Tally
 from node.backup.reader import Proof, Reader
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected, Retry
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.commands import Origin
-from node.store.records import Record
-from sidecar.wire import names
+from node.store.levels import MARKS
+from node.store.records import Access, Record
+from sidecar.wire.reasons import STATUS
 
 AT_ONCE: Final = 64
 """Commands under way: enough to share the syncs of the disks, and a fraction of what the leader takes."""
 PATIENCE: Final = 30.0
 """Seconds for one command. A new leader takes writes within one, a node that was restarted within some ten."""
-NAMED: Final = 1000
-"""Names in the answer."""
+TRIES: Final = 4
+"""Commands for one secret that changes between the decision and the log, as by the next wave of a canary."""
 PLACE: Final = ("raftsafe/backup", "key")
 """What the key of a backup is sealed for when `safe` hands it over: `safe seal` makes no such secret by mistake, and a
 node opens it here only."""
-
-
-CHANGED: Final = ("conflict", "deleted", "not_found")
-"""What the store says of a secret that was changed meanwhile."""
-COMPARED: Final = ("grants", "fields", "not_before_ms", "expires_ms")
 MAX_ONLY: Final = 4096
 """Characters of the names of a part. A request's first line may have 8190, and a comma takes three."""
-OWN: Final = RECOVERY_KEY.partition("/")[0] + "/"
-"""Namespace of the secrets about the store itself, such as the recovery key. They are put back if they are gone, and
-never replaced or deleted: an older key may be one that was stolen."""
+CHANGED: Final = ("conflict", "deleted", "not_found")
+"""What the store says of a secret that was changed meanwhile."""
 
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Part:
-    """Secrets and whole namespaces; everything if there are neither."""
-
-    names: frozenset[str]
-    namespaces: frozenset[str]
-
-    @classmethod
-    def parse(cls, text: str | None) -> Part:
-        """From `shop/db,payments/*`. Raises Rejected invalid."""
-        words = frozenset(text.split(",")) if text is not None else frozenset()
-        spaces = frozenset(word.removesuffix("/*") for word in words if word.endswith("/*"))
-        single = frozenset(word for word in words if not word.endswith("/*"))
-        if not all(map(names.is_secret, single)) or not all(map(names.is_namespace, spaces)):
-            raise Rejected("only has a name that is not well-formed", hint="write for example shop/db,payments/*")
-        return cls(single, spaces)
-
-    @property
-    def everything(self) -> bool:
-        return not (self.names or self.namespaces)
-
-    def has(self, name: str) -> bool:
-        return self.everything or name in self.names or name.partition("/")[0] in self.namespaces
+Change = commands.Batch | commands.Delete
 
 
 async def restore(api: AdminApi, request: web.Request) -> web.Response:
-    query = bodies.query(request, "key", "dry_run", "only", "replace", "as_of", longest=MAX_ONLY)
-    dry, replace = bodies.query_flag(query, "dry_run"), bodies.query_flag(query, "replace")
+    query = bodies.query(request, "key", "dry_run", "only", "replace", "as_of", "partial", longest=MAX_ONLY)
+    dry, replace, partial = (bodies.query_flag(query, key) for key in ("dry_run", "replace", "partial"))
     part, as_of = Part.parse(query.get("only")), bodies.query_integer(query, "as_of", 0, bodies.MAX_INT)
+    details = context.current().details
+    details |= {"dry_run": dry, "replace": replace}
     async with reading(api, request):
         await api.consistent({})
         reader = Reader(lambda header: _key(api, header, query.get("key")))
         as_of = api.services.store.index if as_of is None else as_of
-        proof, work = Proof(reader), Restore(api, reader, part, as_of if replace else -1)
+        proof, tally = Proof(reader), Tally(planned=partial)
+        work = Restore(api, reader, tally, part, as_of, replace=replace, dry=dry)
         async for records in received(request, reader):
             proof.add(records)
-            work.look(records)
-            await work.put_back(dry=dry)
-        found = proof.view()
-        await work.look_for_others()
-        await work.put_back(dry=dry)
-        if part.everything and not dry:
-            await work.inherit()
-        return web.json_response({**found, "dry_run": dry, "as_of": as_of, **work.view()})
+            await work.restore(records)
+        found = proof.view(part)
+        await work.finish()
+    details |= tally.counts
+    if not dry and not partial and (skipped := tally.steps["skipped"]):
+        raise _incomplete(skipped[0], tally.counts["skipped"])
+    undoable = api.services.store.level >= MARKS
+    return web.json_response({**found, "dry_run": dry, "as_of": as_of, "undoable": undoable, **tally.view()})
+
+
+def _incomplete(first: Step, count: int) -> Exception:
+    """For callers that do not look for skipped secrets in the answer."""
+    message = f"{count} secrets were skipped, and all others restored; the first is {first.name}: {first.reason}"
+    return problems.from_result(first.code, message, "a dry run, or partial=true, lists them all")
 
 
 def _key(api: AdminApi, header: Header, handed: str | None) -> bytes:
@@ -109,120 +92,141 @@ def _key(api: AdminApi, header: Header, handed: str | None) -> bytes:
 
 
 class Restore:
-    """look() at records and put_back() those that are due. Once the backup has been read to its end look_for_others(),
-    which it has not; and once all is as it should be, inherit(). `as_of`: what the store has changed since that index
-    stays as it is; -1 if nothing is to be replaced."""
+    """restore() the records of the backup as they arrive, then finish(). Both raise Retry if the store does not answer.
+    A secret that cannot be restored is skipped."""
 
-    def __init__(self, api: AdminApi, reader: Reader, part: Part, as_of: int) -> None:
-        self._api, self._reader = api, reader
-        self._part, self._as_of = part, as_of
-        self._due: list[Callable[[], commands.Command]] = []  # a value is sealed when its turn comes
+    def __init__(
+        self, api: AdminApi, reader: Reader, tally: Tally, part: Part, as_of: int, *, replace: bool, dry: bool
+    ) -> None:
+        self._api, self._reader, self._store = api, reader, api.services.store
+        self._plan = Plan(part, replace, as_of, self._equal, self._is_newcomer)
+        self._rehearsal = self._store.rehearsal() if dry else None
+        self._audit = AdminAudit(api.services.settings.name, api.services.clock)
         self._in_backup: set[str] = set()
-        self._names: dict[str, list[str]] = {"restored": [], "replaced": [], "removed": [], "kept": []}
-        self._same = 0
+        self._complete = True  # every secret of the backup is in the store, in some form
+        self._tally = tally
 
-    def look(self, records: list[Record]) -> None:
-        """What was deleted when the backup was taken counts as not in it."""
-        for record in records:
-            if record.deleted or not self._part.has(record.name):
-                continue
-            self._in_backup.add(record.name)
-            there = self._api.services.store.get(record.name)
-            # Of a secret of which a version was being tried, what everybody had.
-            back = record if record.trying is None else record.former()
-            if there is not None and (
-                self._is_same(back, there) or (back is not record and self._is_same(record, there))
-            ):
-                self._same += 1
-            elif there is None or self._may_go(there) or (there.deleted and record.name in self._part.names):
-                version = 0 if there is None or there.deleted else there.version
-                self._names["replaced" if version else "restored"].append(record.name)
-                self._due.append(functools.partial(self._put, back, version))
-            else:
-                self._names["kept"].append(record.name)
+    async def restore(self, records: list[Record]) -> None:
+        found = [entry(record, self._header.made_ms) for record in records if self._plan.part.has(record.name)]
+        entries = [(one.name, one) for one in found if one is not None]
+        self._in_backup.update(name for name, _ in entries)
+        await self._each(entries)
 
-    async def look_for_others(self) -> None:
-        """What the store has and the backup has not. Raises Rejected for a name that was asked for and is nowhere."""
-        after, store, known = "", self._api.services.store, set(self._in_backup)
-        while self._as_of >= 0 and (page := store.list(after=after, limit=bodies.MAX_PAGE)):
-            for record in page:
-                known.add(record.name)
-                asked = self._part.has(record.name) and record.name not in self._in_backup
-                if asked and not record.deleted and self._may_go(record):
-                    self._names["removed"].append(record.name)
-                    self._due.append(functools.partial(self._delete, record))
+    async def finish(self) -> None:
+        """Deletes what the backup does not have, if that was asked for. Raises Rejected for a name that is nowhere."""
+        after, part, known = "", self._plan.part, set(self._in_backup)
+        while self._plan.replace and (page := self._store.list(after=after, limit=AT_ONCE)):
+            await self._each([(one.name, None) for one in page if part.has(one.name) and one.name not in known])
+            known.update(one.name for one in page)
             after = page[-1].name
             await asyncio.sleep(0)
-        self._refuse_unknown(known)
+        part.check(known)
+        if part.everything and self._rehearsal is None and self._complete:
+            await self._inherit()
 
-    def _refuse_unknown(self, known: set[str]) -> None:
-        spaces = {name.partition("/")[0] for name in known}
-        missing = [f"secret {name}" for name in sorted(self._part.names - known)]
-        missing += [f"secret in the namespace {space}" for space in sorted(self._part.namespaces - spaces)]
-        if missing:
-            hint = "`safe backup verify FILE` shows which namespaces it has"
-            raise Rejected(f"the backup has no {missing[0]}", code="not_found", hint=hint)
+    async def _each(self, entries: Sequence[tuple[str, Entry | None]]) -> None:
+        steps = await asyncio.gather(*(self._one(name, one) for name, one in entries), return_exceptions=True)
+        for step in steps:
+            if isinstance(step, BaseException):
+                raise step
+            if step is not None:
+                self._tally.add(step, step.name in self._in_backup)
 
-    def _may_go(self, there: Record) -> bool:
-        return there.index <= self._as_of and not there.name.startswith(OWN)
+    async def _one(self, name: str, saved: Entry | None) -> Step | None:
+        for _ in range(TRIES):
+            there, step = self._store.get(name), Step(name, "skipped")
+            try:
+                decided = self._plan.step(name, saved, there)
+                if decided is None or decided.done or decided.action in ("same", "kept"):
+                    return decided
+                step = decided
+                if step.action == "skipped":
+                    break
+                result = await self._apply(step, self._command(step, saved, there))
+            except Rejected as error:
+                result = {"ok": False, "code": error.code, "message": error.message}
+            if result["ok"]:
+                self._note(step, "ok", result)
+                return step
+            step = step.skipped(result["code"], result["message"])
+            if result["code"] not in CHANGED:
+                break
+            await self._catch_up()
+        self._complete &= there is not None
+        self._note(step, step.code, {})
+        return step
 
-    def view(self) -> dict[str, Any]:
-        counts = {what: len(each) for what, each in self._names.items()}
-        return {"same": self._same, **counts, **{f"{what}_names": each[:NAMED] for what, each in self._names.items()}}
+    async def _apply(self, step: Step, command: Change) -> dict[str, Any]:
+        if self._rehearsal is not None:
+            return self._api.predict(self._rehearsal, command)
+        try:
+            return await self._propose(command)
+        except Retry as error:
+            self._note(step, error.code, {})  # it may still take effect
+            raise
 
-    async def put_back(self, *, dry: bool) -> None:
-        """Raises Retry, and Rejected if the store refuses one: those before it are done."""
-        while self._due:
-            some, self._due = self._due[:AT_ONCE], self._due[AT_ONCE:]
-            if dry:
-                continue
-            began = self._api.services.clock.now()
-            results = await asyncio.gather(*(self._propose(command()) for command in some))
-            self._noted(results, began)
-            for result in results:
-                if result.get("code") not in CHANGED:  # somebody was faster, and what is there stays
-                    _accepted(result)
+    async def _catch_up(self) -> None:
+        services = self._api.services
+        context.current().deadline = services.clock.now() + services.deadline
+        await self._api.consistent({})
 
-    def _noted(self, results: list[dict[str, Any]], began: float) -> None:
-        """A line in the audit log for each; those of a whole store at once would hold up the loop."""
-        done = tuple((result["name"], result["version"]) for result in results if result["ok"])
-        if done:
-            at, clock = context.current(), self._api.services.clock
-            at.several = done
-            AdminAudit(self._api.services.settings.name, clock).write(at, int((clock.now() - began) * 1000), 200, "ok")
-            at.several = ()
+    # -- what the plan asks ---------------------------------------------------------------------------------------
 
-    async def inherit(self) -> None:
-        """Makes this the heir of the store that the backup is of, if it is not that one, nor its heir already."""
-        for generation, wrapped in self._api.services.keyring.inheritance(self._reader.keyring).items():
-            _accepted(await self._propose(commands.AddKey(**self._origin(), generation=generation, wrapped=wrapped)))
+    @property
+    def _header(self) -> Header:
+        assert self._reader.header is not None, "it comes before the first record"
+        return self._reader.header
 
-    def _is_same(self, record: Record, there: Record) -> bool:
-        if there.deleted or any(getattr(there, each) != getattr(record, each) for each in COMPARED):
+    def _equal(self, saved: Record, there: Record) -> bool:
+        if saved.fields != there.fields:
             return False
         opened = self._api.services.keyring.open_value(there.name, there.generation, there.write_id, there.sealed)
-        return opened == self._reader.open(record.name, record.content())
+        return opened == self._reader.open(saved.name, saved.content())
 
-    def _delete(self, record: Record) -> commands.Delete:
-        return commands.Delete(**self._origin(), name=record.name, if_version=record.version)
+    def _is_newcomer(self, there: Record) -> bool:
+        keyring, header = self._api.services.keyring, self._header
+        lost = header.store != keyring.store and not keyring.inherits(header.store)
+        undecided = there.open_grants if self._store.level >= MARKS else not there.grants
+        return lost and undecided and there.created_ms >= header.made_ms
 
-    def _put(self, record: Record, version: int) -> commands.Put:
-        """With the time at which the value was written, for whoever asks how old it is."""
-        return self._api.sealed_put(
-            {**self._origin(), "t": record.written_ms},
-            record.name,
-            self._reader.open(record.name, record.content()),
-            grants=record.grants,
-            if_version=version,
-            not_before_ms=record.not_before_ms,
-            expires_ms=record.expires_ms,
-            canary=False,
-        )
+    # -- commands -------------------------------------------------------------------------------------------------
+
+    def _command(self, step: Step, saved: Entry | None, there: Record | None) -> Change:
+        """Guarded by the state that `step` was decided from. Raises Rejected if no command can hold the secret."""
+        origin = self._origin()
+        if step.after is None or saved is None:
+            assert there is not None
+            return commands.Delete(**origin, name=step.name, if_version=there.version)
+        expect = ((step.name, 0 if there is None else there.index),)
+        if step.action == "regranted":
+            return commands.Batch(**origin, expect=expect, changes=_regrants(step, origin))
+        origin["t"] = (saved.settled or saved.saved).written_ms  # for whoever asks how old the value is
+        settled = () if saved.settled is None else (self._put(origin, saved.settled, step.after),)
+        if saved.trial is not None and (self._store.level >= MARKS or not settled):
+            held = self._put(origin, saved.trial, Access(() if settled else step.after.grants, None, None), held=True)
+            both = commands.Batch(**origin, expect=expect, changes=(held, *settled))
+            with contextlib.suppress(Rejected):  # two of the largest values with the most grants fit no command
+                encode(both, MARKS)
+                return both
+        return commands.Batch(**origin, expect=expect, changes=settled)
+
+    def _put(self, origin: Origin, record: Record, access: Access, held: bool = False) -> commands.Put:
+        fields = self._reader.open(record.name, record.content())
+        put = self._api.sealed_put(origin, record.name, fields, if_version=None, canary=False, **access._asdict())
+        return dataclasses.replace(put, restore=self._store.level >= MARKS, held_back=held)
 
     def _origin(self) -> Origin:
         clock, subject = self._api.services.clock, context.current().subject
         assert subject is not None
         return commands.new_origin(clock, subject)
+
+    async def _inherit(self) -> None:
+        """Makes this the heir of the store that the backup is of, if it is not that one, nor its heir already."""
+        for generation, wrapped in self._api.services.keyring.inheritance(self._reader.keyring).items():
+            result = await self._propose(commands.AddKey(**self._origin(), generation=generation, wrapped=wrapped))
+            if not result["ok"]:
+                raise problems.from_result(result["code"], result["message"], result["hint"])
+            context.current().details["inherits"] = self._header.store
 
     async def _propose(self, command: commands.Command) -> dict[str, Any]:
         """The store's answer. A repeat has the same id, so it is applied once. Raises Retry after a while."""
@@ -239,8 +243,27 @@ class Restore:
                     raise error.unsure() from None  # whatever this try did: others came before it
                 await asyncio.sleep(min(error.after, 1.0))
 
+    def _note(self, step: Step, outcome: str, result: dict[str, Any]) -> None:
+        """The audit line of one secret."""
+        if self._rehearsal is not None:
+            return
+        version = result["changed"][0][1] if result.get("changed") else result.get("version")
+        line = dataclasses.replace(
+            context.current(), name=step.name, version=version, index=result.get("index"), reason=step.reason or None
+        )
+        line.details, line.proposed = {"restore": step.action}, True
+        if step.after is not None:
+            line.grants = {step.name: {"set": step.after.grants, **step.grants()}}
+            line.details |= {"not_before_ms": step.after.not_before_ms, "expires_ms": step.after.expires_ms}
+        self._audit.write(line, 0, STATUS.get(outcome, 200), outcome)
 
-def _accepted(result: dict[str, Any]) -> None:
-    """Raises what the store has refused."""
-    if not result["ok"]:
-        raise problems.from_result(result["code"], result["message"], result["hint"])
+
+def _regrants(step: Step, origin: Origin) -> tuple[commands.Part, ...]:
+    assert step.before is not None and step.after is not None
+    out: list[commands.Part] = []
+    if added := step.grants()["added"]:
+        out.append(commands.Grant(**origin, name=step.name, grants=added))
+    _, begin, end = step.after
+    if (begin, end) != step.before[1:]:
+        out.append(commands.PatchMeta(**origin, name=step.name, not_before_ms=begin, expires_ms=end))
+    return tuple(out)

@@ -12,8 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from node.backup import header as head
+from node.backup.entry import entry
 from node.backup.header import Header
 from node.backup.pieces import AGAIN, Opener, Sealer
+from node.backup.plan import NAMED, Part
 from node.crypto.keyring import Keyring
 from node.crypto.primitives import NotAuthentic
 from node.crypto.rootkey import RootKey
@@ -76,7 +78,7 @@ class Reader:
             except NotAuthentic:
                 found = {}
         if sorted((field, len(value)) for field, value in found.items()) != list(content.fields):
-            raise Rejected(f"the backup is of no use: version {content.version} of {name} does not open", hint=AGAIN)
+            raise Rejected(f"version {content.version} of {name} does not open", hint=AGAIN)
         return found
 
     def _begin(self, header: bytes) -> Opener:
@@ -117,19 +119,35 @@ class Proof:
         self._reader = reader
         self._secrets: Counter[str] = Counter()
         self._deleted = self._versions = 0
+        self._notes: list[tuple[str, str]] = []
+        self._damaged: list[tuple[str, str]] = []
 
     def add(self, records: list[Record]) -> None:
-        """Opens every version of each. Raises Rejected."""
+        """Opens every version of each."""
         for record in records:
             for content in (*record.history, record.content()):
-                self._reader.open(record.name, content)
+                try:
+                    self._reader.open(record.name, content)
+                except Rejected as error:
+                    self._damaged.append((record.name, error.message))
+            assert self._reader.header is not None
+            if found := entry(record, self._reader.header.made_ms):
+                self._notes += [(record.name, note) for note in found.notes]
             self._versions += 1 + len(record.history)
             self._deleted += record.deleted
             if not record.deleted:
                 self._secrets[record.name.partition("/")[0]] += 1
 
-    def view(self) -> dict[str, Any]:
-        """After finish(). Raises Rejected if the header promised something else."""
+    def verified(self) -> dict[str, Any]:
+        """The view, if every version opens. Raises Rejected."""
+        if self._damaged:
+            message = f"the backup is incomplete: {self._damaged[0][1]} ({len(self._damaged)} in all)"
+            raise Rejected(message, hint=f"a restore skips what does not open; {AGAIN}")
+        return self.view()
+
+    def view(self, part: Part | None = None) -> dict[str, Any]:
+        """After finish(), with the notes about `part`. Raises Rejected if the header promised something else."""
+        notes = [each for each in (*self._damaged, *self._notes) if part is None or part.has(each[0])]
         header = self._reader.header
         assert header is not None, "finish() has seen to that"
         if header.secrets != self._secrets.total():
@@ -145,6 +163,8 @@ class Proof:
             "versions": self._versions,
             "namespaces": dict(sorted(self._secrets.items())),
             "recovery_keys": sorted(header.recovery),
+            "notes": [{"name": name, "note": note} for name, note in notes[:NAMED]],
+            "notes_count": len(notes),
         }
 
 
@@ -156,4 +176,4 @@ def prove(path: Path, key: bytes) -> dict[str, Any]:
         while data := file.read(READ):
             proof.add(reader.feed(data))
     proof.add(reader.finish())
-    return proof.view()
+    return proof.verified()

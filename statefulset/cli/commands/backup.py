@@ -19,6 +19,7 @@ from statefulset import output, signals
 from statefulset.cli import arguments, backup_file, options, parsing
 from statefulset.cli.backup_file import Backup, disk_errors, new_file, shown
 from statefulset.cli.commands.restore import restore
+from statefulset.cli.restore_report import show_notes
 from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
 
 if TYPE_CHECKING:
@@ -220,7 +221,12 @@ def _from_disk(out: BinaryIO) -> Backup:
 
 def _prove(client: Client, saved: Backup, *, local: bool) -> None:
     """Has the store open every value. Recording that needs a quorum, which --local does without. Raises ClientError."""
-    if client.upload("/v1/backup/verify", saved.upload()).data.get("noted"):
+    found = client.upload("/v1/backup/verify", saved.upload()).data
+    show_notes(found)
+    if found.get("noted"):
+        return
+    if found.get("not_noted") == "too_large":
+        output.note("warning: the backup is verified, but the store is full and cannot record that; purge some secrets")
         return
     if not local:
         hint = "run it again; `safe status` shows whether there is a quorum"
@@ -268,6 +274,7 @@ def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> 
                 if error.exit_code == UNAVAILABLE:
                     error.hint = f"{error.hint}; with the recovery key no store is needed: --key FILE".lstrip("; ")
                 raise
+    show_notes(found)
     if as_json:
         output.say_json({"ok": True, "file": str(file), **found})
         return

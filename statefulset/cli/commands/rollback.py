@@ -2,41 +2,71 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import click
 
+from statefulset import output
 from statefulset.cli import answers, options, parsing
 from statefulset.client.errors import REFUSED, ClientError
 
-
-def _before(found: dict[str, Any]) -> int:
-    """The version that a rollback means which names none. One that was only tried is never given to everybody so."""
-    canary = found.get("canary")
-    before: int = canary["before"] if canary else found["versions"][1]["version"]
-    return before
+TRIED: Final = ("undone", "superseded")
+"""Marks of versions that never passed their canary."""
 
 
 @parsing.command()
 @options.secret_argument
 @click.option("--to", type=click.IntRange(min=1), metavar="N", help="The version to bring back; without it the last.")
+@click.option("--with-grants", is_flag=True, help="Undo a restore: also the grants and window that it replaced.")
 @options.if_version_option
 @options.json_and_timeout
-def rollback(name: str, to: int | None, if_version: int | None, as_json: bool, timeout: float) -> None:
+def rollback(
+    name: str, to: int | None, with_grants: bool, if_version: int | None, as_json: bool, timeout: float
+) -> None:
     """Bring the fields of an older version back, as a new version. Grants and window stay as they are.
 
-    `safe history` shows which there are. Without --to it is the one before the current; twice is back again. While a
-    version is tried (`safe put --canary`), and after it was undone, it is the one before that.
+    `safe history` lists the versions. Without --to it is the one before the current; twice is back again. A version
+    that was only tried as a canary, or that was deleted, comes back only if --to names it.
+
+    \b
+    To undo `safe backup restore --replace` for one secret:
+      safe rollback shop/db --with-grants
     """
     with options.client(timeout) as client:
+        old: dict[str, Any] = {}
         if to is None:
             found = client.read(f"/v1/secrets/{name}/history", patient=True).data
-            versions: list[dict[str, Any]] = found["versions"]
-            if len(versions) < 2:
-                hint = "there is nothing to go back to; put a new value"
-                raise ClientError(f"no older version of {name} is kept", code="not_found", exit_code=REFUSED, hint=hint)
+            old = _previous(found)
             # What was looked at is what is replaced, or nothing is.
-            to, if_version = _before(found), if_version or versions[0]["version"]
-        body = {"to": to} if if_version is None else {"to": to, "if_version": if_version}
+            to, if_version = old["version"], if_version or found["versions"][0]["version"]
+        body: dict[str, Any] = {"to": to} if if_version is None else {"to": to, "if_version": if_version}
+        body |= {"with_grants": True} if with_grants else {}
         answer = client.change("POST", f"/v1/secrets/{name}/rollback", body=body).data
-    answers.show(answer, as_json, f"{name} is at version {answer['version']}, with the fields of version {to}")
+    what = "fields, grants and window" if with_grants else "fields"
+    answers.show(answer, as_json, f"{name} is at version {answer['version']}, with the {what} of version {to}")
+    if old.get("before_restore") and not with_grants:
+        output.note(
+            f"note: a restore replaced version {to}, and its grants and window stay in force; to undo those too: "
+            f"safe rollback {name} --to {to} --with-grants"
+        )
+
+
+def _previous(found: dict[str, Any]) -> dict[str, Any]:
+    """The newest older version that all pods have had. Nodes older than 0.3.0 mark no versions. Raises ClientError."""
+    name, older, canary = found["name"], found["versions"][1:], found.get("canary")
+    settled = [one for one in older if one.get("mark") not in TRIED]
+    if canary:
+        settled = [one for one in settled if one["version"] == canary["before"]]
+    if not older:
+        hint = "there is nothing to go back to; put a new value"
+        raise ClientError(f"no older version of {name} is kept", code="not_found", exit_code=REFUSED, hint=hint)
+    if not settled:
+        message = f"the older versions of {name} that are kept were only tried as canaries"
+        hint = f"put a new value, or name one of `safe history {name}` with --to"
+        raise ClientError(message, code="not_found", exit_code=REFUSED, hint=hint)
+    previous: dict[str, Any] = settled[0]
+    if previous.get("mark") == "deleted" and not found["deleted"]:
+        message = f"{name} was deleted at version {previous['version']}, so that value comes back only when it is named"
+        hint = f"safe rollback {name} --to {previous['version']}"
+        raise ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
+    return previous
