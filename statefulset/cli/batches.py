@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import re
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -39,6 +40,29 @@ def split(secrets: Sequence[dict[str, Any]]) -> list[Batch]:
         batches[-1].append(one)
         room -= size + _SEPARATOR
     return batches
+
+
+def predict(client: Client, batches: Sequence[Batch]) -> list[dict[str, Any]] | None:
+    """The store's entry for each secret if the batches were sent now; None if a node is too old to say. Nothing is
+    changed. Raises ClientError with the refusal that sending them would get."""
+    from statefulset.client.http import APPLY
+
+    entries: list[dict[str, Any]] = []
+    needs: Counter[str] = Counter()
+    for batch in batches:
+        try:
+            answer = client.dry_run(APPLY, {"secrets": batch}).data
+        except ClientError as error:
+            if error.is_unknown_query:
+                return None
+            raise _named(error, batch) from None
+        entries += answer["secrets"]
+        needs.update(answer["needs"])  # the node compares only one batch with its room
+        for what, room in answer["room"].items():
+            if answer["needs"][what] > 0 and needs[what] > room:
+                message = f"the store has room for {max(room, 0)} more {what}, and these need at least {needs[what]}"
+                raise too_large(message, "purge secrets that are not needed; deleted ones and old versions count")
+    return entries
 
 
 @dataclasses.dataclass

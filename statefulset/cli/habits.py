@@ -53,7 +53,8 @@ def command_words(command: click.Command, args: list[str]) -> list[str]:
             return [*out, word, *args[place:]]
         form, taken = (after, 1) if word in ("-o", "--output") else (_form(word), 0)
         if word in ("--dry-run=client", "--dry-run=server"):
-            out.append("--dry-run")
+            own = word.replace("=", "-")
+            out.append(own if any(own in one.opts for one in options) else "--dry-run")
         elif has_json and form == "json":
             out.append("--json")
             place += taken

@@ -1,13 +1,13 @@
 """What `safe apply` would change, by name: each secret as it is declared beside what the store has.
 
-Whether a value is the same shows only to who may read it, so the comparison is made here, with the rights of
-whoever asks. A dry run of the API would let an editor try out guesses.
+The store's dry run gives the result for each secret. Which fields and grants differ is found here, with the rights of
+whoever asks: whether a value is the same shows only to those who may read it.
 """
 
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from statefulset.client.errors import ClientError
@@ -16,13 +16,36 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 NEW, CHANGED, GONE, PERHAPS, SAME = "new", "changed", "gone", "perhaps changed", "the same"
+PERHAPS_UPDATED: Final = "perhaps updated"
 _ORDER: Final = (NEW, CHANGED, GONE, PERHAPS, SAME)
 
 
-def ask(client: Client, declared: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+def ask(
+    client: Client, declared: Iterable[Mapping[str, Any]], predicted: Sequence[Mapping[str, Any]] | None
+) -> list[dict[str, Any]]:
     """An entry for each: its name, the `result` that apply would have, the word for each field, and what becomes of
-    grants and window. Raises ClientError."""
-    return [_entry(client, one) for one in declared]
+    grants and window. `predicted`: the entries of the store's dry run, if there was one. Raises ClientError."""
+    if predicted is None:
+        return [_entry(client, one) for one in declared]
+    return [_explained(client, one, said) for one, said in zip(declared, predicted, strict=True)]
+
+
+def _explained(client: Client, one: Mapping[str, Any], said: Mapping[str, Any]) -> dict[str, Any]:
+    """The store's entry with the details. Most of a large file is new or unchanged, which takes no request."""
+    entry: dict[str, Any] = {"fields": {}, "given": [], "taken": [], "window": False}
+    if said["result"] == "unchanged":
+        entry["fields"] = dict.fromkeys(one["fields"], SAME)
+    elif (said["result"], said["version"]) == ("created", 1):
+        entry |= {"fields": dict.fromkeys(one["fields"], NEW), "given": sorted(one.get("grants", ()))}
+    else:
+        try:
+            entry = _entry(client, one)
+        except ClientError as error:
+            if error.code != "forbidden":  # somebody may write and not look
+                raise
+    if said["result"] == "unknown":
+        return {"name": one["name"], **entry, "result": PERHAPS_UPDATED}
+    return {**said, **entry, "result": said["result"]}
 
 
 def _entry(client: Client, one: Mapping[str, Any]) -> dict[str, Any]:
@@ -55,7 +78,7 @@ def _result(words: set[str], *, beside: bool) -> str:
     if words & {NEW, CHANGED, GONE}:
         return "updated"
     if PERHAPS in words:
-        return "perhaps updated"
+        return PERHAPS_UPDATED
     return "changed" if beside else "unchanged"
 
 

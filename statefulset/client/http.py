@@ -129,6 +129,10 @@ class Client:
         self._on_change()
         return answer
 
+    def dry_run(self, path: str, body: object) -> Answer:
+        """What a POST would answer; nothing is changed. Raises ClientError as read does."""
+        return self._call("POST", path, {"dry_run": "true"}, body, patient=True)
+
     def download(
         self, path: str, take: Callable[[Iterator[bytes]], None], params: Mapping[str, str] | None = None
     ) -> Answer:
@@ -206,7 +210,7 @@ class Client:
         while True:
             step = retries.next(self._now())
             if isinstance(step, Stop):
-                raise unavailable(step, "" if method == "GET" or streamed else path)
+                raise unavailable(step, "" if method == "GET" or streamed or "dry_run" in (params or ()) else path)
             if isinstance(step, Wait):
                 self._sleep(step.seconds)
                 continue

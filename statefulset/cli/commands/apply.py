@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import contextlib
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from sidecar.wire import names
 from statefulset import output
 from statefulset.cli import answers, arguments, batches, options, parsing
+from statefulset.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
 
 WORKLOAD = "NAMESPACE/SERVICEACCOUNT"
 NAMED = 10
@@ -28,10 +32,18 @@ NAMED = 10
     metavar="PATH",
     help="A file, or a folder for its *.yaml, *.yml and *.json; - is standard input. Repeatable.",
 )
-@click.option("--dry-run", is_flag=True, help="Make every check, say by name what would change, and change nothing.")
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Make every check, say by name what would change, and change nothing. --dry-run=client leaves out the "
+    "store's checks, and needs no right to write.",
+)
+@click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see habits.py
 @click.option("-n", "--namespace", type=arguments.NAMESPACE, help="The namespace of Kubernetes Secrets that name none.")
 @options.json_and_timeout
-def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json: bool, timeout: float) -> None:
+def apply(
+    paths: tuple[Path, ...], dry_run: bool, dry_run_client: bool, namespace: str | None, as_json: bool, timeout: float
+) -> None:
     """Make secrets as a file (YAML or JSON) declares them.
 
     \b
@@ -64,12 +76,15 @@ def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json
     parts = batches.split(secrets)
     if len(parts) > 1:
         output.note(f"note: {len(secrets)} secrets take {len(parts)} batches; only each batch is atomic")
-    if dry_run:
-        _show_preview(secrets, timeout, as_json)
+    if dry_run or dry_run_client:
+        with options.client(timeout) as client:
+            _show_preview(client, secrets, None if dry_run_client else _predicted(client, parts, dry_run=True), as_json)
         return
     done = batches.Outcome()
     if parts:
         with options.client(timeout) as client:
+            if len(parts) > 1:
+                _predicted(client, parts, dry_run=False)
             done = batches.send(client, parts)
     _note_canaries(secrets, done.applied)
     if done.error is not None:
@@ -83,6 +98,21 @@ def apply(paths: tuple[Path, ...], dry_run: bool, namespace: str | None, as_json
     new = {one["name"] for one in done.applied if (one["result"], one["version"]) == ("created", 1)}
     if alone := [one["name"] for one in secrets if one["name"] in new and "grants" not in one]:
         output.note(f"what is new and has no `for` goes to no workload yet; next: safe grant {alone[0]} {WORKLOAD}")
+
+
+def _predicted(client: Client, parts: list[batches.Batch], *, dry_run: bool) -> list[dict[str, Any]] | None:
+    """The store's own checks, before anything is written. Raises ClientError."""
+    try:
+        found = batches.predict(client, parts)
+    except ClientError as error:
+        if dry_run and error.code == "forbidden":
+            error.hint += "; to see the changes without the right to make them: safe apply --dry-run=client"
+        elif not dry_run:
+            error.message += "; nothing was applied"
+        raise
+    if found is None:
+        output.note("note: a node older than 0.3.0 cannot check rights, windows and free space before the write")
+    return found
 
 
 def _table(done: batches.Outcome) -> str:
@@ -108,30 +138,34 @@ def _show_partial(done: batches.Outcome, as_json: bool) -> None:
 
 
 def _note_canaries(secrets: list[dict[str, Any]], results: list[dict[str, Any]]) -> None:
-    """Nodes before 0.3.0 do not say `untried`; for them it follows from `created`."""
+    """Nodes before 0.3.0 do not say `untried`; for them it follows from a first version."""
     asked = {one["name"] for one in secrets if one.get("canary")}
-    written = [one for one in results if one["name"] in asked and one["result"] in ("created", "updated")]
-    untried = {one["name"]: None for one in written if one.get("untried") or one["result"] == "created"}
-    if untried:
-        answers.note_untried(output.few(list(untried), NAMED))
-    if tried := [one["name"] for one in written if one["name"] not in untried]:
+    written = [one for one in results if one["name"] in asked]
+    first = ("created", 1)
+    if untried := [
+        one["name"] for one in written if one.get("untried") or (one["result"], one.get("version")) == first
+    ]:
+        answers.note_untried(output.few(untried, NAMED))
+    if tried := [one["name"] for one in written if one["result"] == "updated" and not one.get("untried")]:
         output.note(f"{output.few(tried, NAMED)}: {answers.WAVES}")
 
 
-def _show_preview(secrets: list[dict[str, Any]], timeout: float, as_json: bool) -> None:
+def _show_preview(
+    client: Client, secrets: list[dict[str, Any]], predicted: list[dict[str, Any]] | None, as_json: bool
+) -> None:
     from statefulset.cli import preview
 
-    with options.client(timeout) as client:
-        entries = preview.ask(client, secrets)
+    entries = preview.ask(client, secrets, predicted)
+    _note_canaries(secrets, entries)
     if as_json:
         output.say_json({"dry_run": True, "secrets": entries})
         return
     rows = [(one["name"], one["result"], preview.words(one)) for one in entries]
     output.say(output.table(("NAME", "WOULD BE", "FIELDS"), rows))
     new = {field for one in entries for field, word in one["fields"].items() if word == preview.NEW}
-    if late := sorted(field for field in new if not names.is_first_field(field)):
+    if predicted is None and (late := sorted(field for field in new if not names.is_first_field(field))):
         output.note(f"note: {', '.join(late)} can be kept by a store of level 2 only; `safe status` shows the level")
-    if any(preview.PERHAPS in one["fields"].values() for one in entries):
+    if any(one["result"] == preview.PERHAPS_UPDATED or preview.PERHAPS in one["fields"].values() for one in entries):
         output.note(
             "note: whether a value of the same length is another shows only to who may read it (role raftsafe-revealer)"
         )

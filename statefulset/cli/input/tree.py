@@ -108,6 +108,8 @@ def _yaml(text: str) -> tuple[list[dict[str, Any]], list[str]]:
         if re.search("escape|hexa?decimal", error.problem or "") and error.problem_mark is not None:
             cause = f"line {error.problem_mark.line + 1} has a backslash in double quotes that means nothing there"
             problem = TreeError(cause, "put the text into single quotes, or write two backslashes")
+        elif "nesting" in (error.problem or ""):  # libyaml looks ahead, and has a limit of its own
+            problem = TreeError(f"it is nested more than {structure.MAX_DEPTH} levels deep")
         else:
             problem = _blamed(text, error.problem_mark.line if error.problem_mark is not None else None)
     except (yaml.YAMLError, ValueError, RecursionError):

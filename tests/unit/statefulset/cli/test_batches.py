@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from node.api import bodies
 from node.store import command_checks
+from node.store.records import Limits
 from statefulset import signals
 from statefulset.cli import batches
 from statefulset.cli.input import declaration
@@ -63,6 +64,30 @@ def test_a_batch_that_costs_more_than_the_rate_limit_holds_is_applied(make_serve
     server = make_server(admin_rate=100)
     result = make_safe(server.url)("apply", "-f", "-", stdin=declared(250))
     assert result.code == 0 and len(server.node.store) == 250, result.error
+
+
+@pytest.mark.parametrize("cause", ["270 more secrets", "more bytes", "would end", "forbidden"])
+def test_what_only_the_store_knows_is_checked_before_the_first_write(safe, server, cause, monkeypatch):
+    """Each batch alone has room, and the first one is allowed."""
+    safe("put", "a/n299", "--not-before", "2090-01-01T00:00:00Z", stdin=b"v")
+    store = server.node.store
+    limits = {"270 more secrets": Limits(secrets=271), "more bytes": Limits(stored_bytes=store.stored_bytes * 271)}
+    monkeypatch.setattr(store, "_limits", limits.get(cause, Limits()))
+    if cause == "forbidden":
+        rights = server.node.authorizer.rights
+        rights.update({user: {(verb, "safesecrets", "*", "*") for verb in ("create", "update")} for user in rights})
+    last = {"would end": {"expires": "2080-01-01T00:00:00Z"}, "forbidden": {"for": ["a/x"]}}.get(cause, {})
+    dry, real = (safe("apply", "-f", "-", *more, stdin=declared(300, **last)) for more in (["--dry-run"], []))
+    assert dry.code == real.code == 1 and cause in dry.error and cause in real.error, real.error
+    assert "nothing was applied" in real.error and len(server.node.store) == 1
+
+
+def test_a_node_without_a_dry_run_gets_the_preview_and_the_batches(safe, server, monkeypatch):
+    query = bodies.query
+    monkeypatch.setattr(bodies, "query", lambda request, *_: query(request))  # as in 0.2.0
+    dry = safe("apply", "-f", "-", "--dry-run", stdin=declared(2))
+    assert dry.text.count("created") == 2 and "older than 0.3.0" in dry.error and len(server.node.store) == 0
+    assert safe("apply", "-f", "-", stdin=declared(257)).code == 0 and len(server.node.store) == 257
 
 
 def test_after_a_failure_each_secret_is_accounted_for(safe, server):

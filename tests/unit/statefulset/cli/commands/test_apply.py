@@ -104,7 +104,7 @@ def test_a_dry_run_names_what_would_change(safe, server, tmp_path):
     one, two = tmp_path / "one.yaml", tmp_path / "two.json"
     one.write_text("secrets: {a/b: {fields: {user: me, pw: new, long: xx, port: '1'}, for: [a/y]}, a/c: {value: v}}")
     two.write_text('{"secrets": {"a/d": {"value": "hunter2"}}}')
-    result = safe("apply", "--dry-run=client", "-f", str(one), "-f", str(two))
+    result = safe("apply", "--dry-run=server", "-f", str(one), "-f", str(two))
     assert result.code == 0 and server.node.raft.index == index, result.error
     assert [" ".join(line.split()) for line in result.text.splitlines()[1:]] == [
         "a/b updated port new; pw, long changed; gone gone; user the same; given to a/y; taken from a/x",
@@ -127,12 +127,15 @@ def test_a_dry_run_names_what_would_change(safe, server, tmp_path):
 def test_a_dry_run_tells_no_value_to_who_may_not_read_it(safe, server):
     safe("apply", "-f", "-", stdin=b"secrets: {a/b: {value: old}}")
     rights = server.node.authorizer.rights
-    rights.update({user: {("get", "safesecrets", "*", "*")} for user in rights})
-    result = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
-    assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
+    for verbs, option in ((("create", "update"), "--dry-run"), (("get",), "--dry-run=client")):
+        rights.update({user: {(verb, "safesecrets", "*", "*") for verb in verbs} for user in rights})
+        result = safe("apply", option, "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
+        assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
+    refused = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
+    assert refused.code == 1 and "(forbidden)" in refused.error and "--dry-run=client" in refused.error
 
 
 def test_a_dry_run_says_which_fields_need_a_later_level(safe):
     declared = b'{"secrets": {"a/b": {"fields": {".dockerconfigjson": "x", "tls.crt": "x"}}}}'
-    error = safe("apply", "--dry-run", "-f", "-", stdin=declared).error
+    error = safe("apply", "--dry-run=client", "-f", "-", stdin=declared).error
     assert ".dockerconfigjson can be kept by a store of level 2 only" in error and "tls.crt" not in error
