@@ -390,6 +390,7 @@ SCHEMAS: Final[Json] = {
             "current": {"type": "integer", "description": "pods that are done"},
             "total": {"type": "integer", "description": "pods that count"},
             "canary": ref("Canary"),
+            "untried": _UNTRIED,
             "pods": {"type": "array", "items": ref("Standing")},
             "init_pods": {
                 "type": "array",

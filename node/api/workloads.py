@@ -18,6 +18,7 @@ from node.api import auth, bodies, context
 from node.api.admin_api import AdminApi
 from node.api.interfaces import Receipt
 from node.errors import Rejected
+from node.store.records import UNTRIED
 from sidecar.wire import names
 
 Item = TypeVar("Item")
@@ -91,6 +92,7 @@ async def rollout(api: AdminApi, request: web.Request) -> web.Response:
         "current": sum(1 for one in standings if one.counts and not one.reason),
         "total": sum(1 for one in standings if one.counts),
         "canary": record.canary_view(),
+        "untried": record.mark == UNTRIED,
     }
     pods = await array([one for one in standings if not one.init], lambda one: one.view())
     inits = await array([one for one in standings if one.init], lambda one: one.view())

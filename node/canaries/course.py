@@ -22,6 +22,9 @@ takes minutes at most; and whoever waits for the value has to hear that it does 
 GONE: Final = 15.0
 """Seconds after which a pod that no node sees is gone. One that has lost its node is at another within some two, and
 within ten if that node hangs."""
+VACANT: Final = 10.0
+"""Seconds without a pod that can try it, after which it goes to all untried. A pod may be on its way to another node,
+and safe-control, which looks every 5 s, has to see the canary to write its Event."""
 SUSPECTS: Final = 2
 """Pods that may end with an unreachable application before the value is blamed, if no other pod has it."""
 
@@ -122,7 +125,7 @@ class Course:
 
     def _no_successor(self, waited: float) -> Admission | WayBack | None:
         """No pod can try it now. Those that were shut down may be replaced."""
-        if waited < PATIENCE and any(one.how != UNABLE for one in self._gone.values()):
+        if waited < (PATIENCE if any(one.how != UNABLE for one in self._gone.values()) else VACANT):
             return None
         doubtful = [one.pod for one in self._gone.values() if one.how in (UNCONFIRMED, UNREACHABLE)]
         if doubtful and not self._passed:

@@ -22,6 +22,7 @@ from node.raft.node import RaftNode
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.command_checks import one_line
+from node.store.levels import MARKS
 from node.store.records import Record
 from node.store.store import Store
 
@@ -117,8 +118,9 @@ class CanaryDriver:
         name, origin = record.name, commands.node_origin(self._clock, self._name)
         command: commands.Command
         if isinstance(step, Admission):
+            untried = step.untried and self._store.level >= MARKS
             command = commands.Admit(
-                name=name, index=record.index, wave=step.wave, pod=step.pod, bound=step.bound, **origin
+                name=name, index=record.index, wave=step.wave, pod=step.pod, bound=step.bound, untried=untried, **origin
             )
         else:
             command = commands.Undo(name=name, if_version=record.version, why=one_line(step.why), **origin)

@@ -109,6 +109,17 @@ spec:
                   description: The generation whose values were put as a canary and have not passed; 0 for none.
                   type: integer
                   format: int64
+                pendingCanary:
+                  description: A canary that is being put, and the version before it. It guards against a second put.
+                  type: object
+                  required: [generation, before]
+                  properties:
+                    generation:
+                      type: integer
+                      format: int64
+                    before:
+                      type: integer
+                      format: int64
                 sealedHash:
                   type: string
                 delivered:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,6 +11,8 @@ if TYPE_CHECKING:
 
 PAGES: Final = 20
 """Of a hundred each. Dozens are under way at most; the rest would be undone ones that nobody has followed up."""
+_CAUSE: Final = re.compile(r"([a-z0-9-]+)/\S+?(?:[:,] | \(| has not said)")
+"""How a node begins a cause that names a pod (node/canaries/course.py)."""
 
 
 def listed(client: Client) -> list[dict[str, Any]]:
@@ -24,12 +27,16 @@ def listed(client: Client) -> list[dict[str, Any]]:
     return found
 
 
-def in_words(canary: Mapping[str, Any]) -> str:
-    """How it goes, or how it ended."""
+def in_words(canary: Mapping[str, Any], namespace: str = "") -> str:
+    """How it goes, or how it ended. `namespace`: that of the readers, who are not told about pods of another."""
     if canary["state"] == "undone":
-        return f"version {canary['version']} was tried and taken back: {canary['why']}"
+        why = canary["why"]
+        if namespace and (pod := _CAUSE.match(why)) and pod[1] != namespace:
+            why = "because of a pod in another namespace; `safe rollout status` has the cause"
+        return f"version {canary['version']} was tried and taken back: {why}"
     wave = f"wave {canary['wave']} of {canary['waves']}"
-    others = f"; the others have version {canary['before']}" if canary["wave"] < canary["waves"] else ", by all pods"
+    kept = "do not get the secret" if canary.get("absent") else f"have version {canary['before']}"
+    others = f"; the others {kept}" if canary["wave"] < canary["waves"] else ", by all pods that can"
     return f"version {canary['version']} is being tried, {wave}{others}"
 
 

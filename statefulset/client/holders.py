@@ -80,7 +80,7 @@ def _unknown_start(out: Holders, name: str, receipt: Mapping[str, Any] | None) -
     if receipt is not None and receipt["notify"]:
         out.needed.append(f"the application of {name} does not use version {out.newest}: {receipt['notify']}")
     else:
-        out.unknown.append(f"which version the application of {name} started with: recreate the pod")
+        out.unknown.append(f"which version the application of {name} started with: its sidecar does not say")
 
 
 def _judge(out: Holders, name: str, receipt: Mapping[str, Any] | None) -> None:

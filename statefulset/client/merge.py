@@ -85,7 +85,7 @@ class Rollout:
     @property
     def outdated(self) -> list[dict[str, Any]]:
         """The pods whose application uses another version than their files have, until it restarts."""
-        return [pod for pod in self.pods if pod.get("pinned") and pod["in_use"] != (pod["version"] or 0)]
+        return [pod for pod in self.pods if pod.get("pinned") and pod["version"] not in (None, pod["in_use"])]
 
     @property
     def tried(self) -> bool:

@@ -1,4 +1,5 @@
-"""Says how each canary goes, as Events at the pod that tried it first: a secret need not have an object of its own."""
+"""Says how each canary goes, as Events at the pod that tried it first: a secret need not have an object of its own.
+That no pod could try it is an Event at its SafeSecret, whether or not there is one."""
 
 from __future__ import annotations
 
@@ -8,9 +9,10 @@ import time
 from collections.abc import Callable, Container, Mapping
 from typing import Any, Final
 
-from statefulset.client.canaries import in_words
+from statefulset.client.canaries import in_words, untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule
+from statefulset.controller.reconcile import API_VERSION, KIND
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
 from statefulset.kube.api import NAMES_ONLY, Api, utc_now
@@ -37,9 +39,18 @@ def event(canary: Canary, uid: str, now: str) -> dict[str, Any]:
     """`canary`: one of Store.canaries(); `uid`: of its first pod, "" if that is gone."""
     namespace, _, pod = canary["pod"].partition("/")
     kind, reason = ("Warning", "CanaryUndone") if canary["state"] == "undone" else ("Normal", "CanaryWave")
-    said = Trouble(namespace, pod, uid, reason, f"{canary['name']}: {in_words(canary)}")
+    said = Trouble(namespace, pod, uid, reason, f"{canary['name']}: {in_words(canary, namespace)}")
     metadata = {"name": event_name(canary), "namespace": namespace}
     return event_schedule.event(said, now) | {"metadata": metadata, "type": kind}
+
+
+def untried_event(secret: str, version: int, uid: str, now: str) -> dict[str, Any]:
+    """`uid`: of its SafeSecret, "" if that is not known. The Event has one name, whoever writes it."""
+    namespace, _, name = secret.partition("/")
+    said = Trouble(namespace, name, uid, "CanaryUntried", f"{secret}: {untried(version)}")
+    metadata = {"name": f"{name[: event_schedule.MAX_NAME].rstrip('.-')}.untried.{version}", "namespace": namespace}
+    kind = "Normal" if version == 1 else "Warning"  # a first version is never tried
+    return event_schedule.event(said, now, API_VERSION, KIND) | {"metadata": metadata, "type": kind}
 
 
 class CanaryEvents:
@@ -48,11 +59,13 @@ class CanaryEvents:
     def __init__(self, api: Api, store: Store, served: Container[str], wall: Callable[[], float] = time.time) -> None:
         self._api, self._store, self._served, self._wall = api, store, served, wall
         self._written: set[str] = set()
+        self._running: set[str] = set()  # secrets that were seen on trial, and whose end has not been looked at
 
     def look(self) -> bool:
         """False if the store refuses to tell, as nodes of an older version do. Raises UnavailableError."""
         try:
             found = self._store.canaries()
+            self._follow({each["name"] for each in found if each["state"] == "running"})
         except ClientError as error:
             if error.exit_code == UNAVAILABLE:
                 raise UnavailableError(f"canaries: {error.message}") from None
@@ -64,6 +77,24 @@ class CanaryEvents:
             self._write(news[name])
             self._written.add(name)
         return True
+
+    def _follow(self, running: set[str]) -> None:
+        """A canary that is over is not listed, so its secret is asked whether it was tried. Raises ClientError."""
+        self._running |= {name for name in running if name.partition("/")[0] in self._served}
+        for name in sorted(self._running - running)[:AT_ONCE]:
+            try:
+                found = self._store.read(f"/v1/secrets/{name}", consistency="local")
+                if found.get("untried"):
+                    self._api.create(
+                        f"/api/v1/namespaces/{name.partition('/')[0]}/events",
+                        untried_event(name, found["version"], "", utc_now()),
+                    )
+            except ClientError as error:
+                if error.code != "not_found":
+                    raise
+            except ForbiddenError as error:  # as in a namespace that does not exist
+                log.warning("%s: no Event of its canary: %s", name, error)
+            self._running.discard(name)
 
     def _is_news(self, canary: Canary) -> bool:
         namespace = canary["pod"].partition("/")[0]

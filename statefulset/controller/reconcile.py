@@ -19,11 +19,18 @@ from statefulset.client.canaries import in_words
 
 GROUP: Final = "raftsafe.io"
 VERSION: Final = "v1alpha1"
+API_VERSION: Final = f"{GROUP}/{VERSION}"
+KIND: Final = "SafeSecret"
 PLURAL: Final = "safesecrets"
 FINALIZER: Final = "raftsafe.io/store"
 RETAIN: Final = "Retain"
 TRIED: Final = "triedGeneration"
 """In the status: the generation whose values were put as a canary and have not passed. They are not put again."""
+PENDING: Final = "pendingCanary"
+"""In the status, from just before a canary is put until that is recorded: the `generation`, and the version that the
+store had `before`. A controller that dies in between finds by it whether the value was undone meanwhile."""
+FAILED: Final = frozenset({"undone", "superseded"})
+"""The store's marks of a version that has not passed its canary."""
 TRYING: Final = "Canary"
 UNDONE: Final = "CanaryUndone"
 MAX_MESSAGE: Final = 1024
@@ -34,7 +41,8 @@ Resource = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """The store's metadata of the secret. Times in ms since 1970."""
+    """The store's metadata of the secret. Times in ms since 1970. `marks`: of the versions that are kept, where they
+    matter and the store has them."""
 
     version: int
     grants: tuple[str, ...] = ()
@@ -42,6 +50,8 @@ class Stored:
     expires_ms: int | None = None
     deleted: bool = False
     canary: Mapping[str, Any] | None = None
+    untried: bool = False
+    marks: Mapping[int, str] | None = None
 
 
 # -- what may be done ------------------------------------------------------------------------------------------------
@@ -67,7 +77,14 @@ class Delete:
     """A soft delete: `safe undelete` brings it back."""
 
 
-Action = AddFinalizer | RemoveFinalizer | Apply | Delete
+@dataclass(frozen=True, slots=True)
+class Recall:
+    """This spec was put as `version`, which has not passed, and the status does not say so yet."""
+
+    version: int
+
+
+Action = AddFinalizer | RemoveFinalizer | Apply | Delete | Recall
 
 
 class Invalid(Exception):
@@ -108,8 +125,34 @@ def decide(resource: Resource, stored: Stored | None) -> Action | None:
         return AddFinalizer()
     if on_trial(resource):
         return None
+    if version := _failed_unrecorded(resource, stored):
+        return Recall(version)
     body = wanted(resource)
     return None if _settled(resource, stored, body) else Apply(body)
+
+
+def pending(resource: Resource) -> int | None:
+    """The version that the store had before this spec was put as a canary, if the outcome is not recorded."""
+    found = (resource.get("status") or {}).get(PENDING)
+    return found["before"] if found and found["generation"] == resource["metadata"].get("generation") else None
+
+
+def needs_marks(resource: Resource, version: int) -> bool:
+    """Whether the store, now at `version`, has moved on from one whose outcome is not recorded."""
+    if on_trial(resource):
+        return ready(resource["status"]).get("reason") != UNDONE and resource["status"]["version"] != version
+    return pending(resource) not in (None, version)
+
+
+def _failed_unrecorded(resource: Resource, stored: Stored | None) -> int:
+    """The first version since then that has not passed, 0 for none."""
+    before = pending(resource)
+    if before is None or stored is None:
+        return 0
+    versions = [version for version, mark in (stored.marks or {}).items() if mark in FAILED]
+    if stored.canary is not None and stored.canary["state"] == "undone":
+        versions.append(stored.canary["version"])
+    return min((version for version in versions if version > before), default=0)
 
 
 def _settled(resource: Resource, stored: Stored | None, body: Mapping[str, Any]) -> bool:
@@ -163,6 +206,20 @@ def digest(resource: Resource) -> str:
 
 
 # -- what is said of it ----------------------------------------------------------------------------------------------
+def about_to_try(resource: Resource, stored: Stored | None) -> dict[str, Any] | None:
+    """The status before a put that may begin a canary, None if there is nothing to note."""
+    if not resource["spec"].get("canary") or stored is None or pending(resource) is not None:
+        return None
+    status = dict(resource.get("status") or {})
+    # If only the grants have changed, say, the version on trial is this spec's too.
+    goes_on = status.get(TRIED) and (status.get("version"), status.get("sealedHash")) == (
+        stored.version,
+        digest(resource),
+    )
+    before = stored.version - 1 if goes_on else stored.version
+    return status | {PENDING: {"generation": resource["metadata"]["generation"], "before": before}}
+
+
 def applied(resource: Resource, version: int, now: str) -> dict[str, Any]:
     """The status after the store took it."""
     made = {"version": version, "sealedHash": digest(resource)}
@@ -180,16 +237,21 @@ def tried(resource: Resource, stored: Stored | None, now: str) -> dict[str, Any]
     ours = canary if canary is not None and canary["version"] == version else None
     if ready(resource["status"]).get("reason") == UNDONE:
         return dict(resource["status"])
-    if stored is not None and stored.version == version and not stored.deleted:
-        return _stored(resource, version, now) if ours is None else _status(resource, None, TRYING, in_words(ours), now)
+    if stored is not None and ours is None:
+        mark = ("untried" if stored.untried else "") if stored.version == version else (stored.marks or {}).get(version)
+        if mark is not None and mark not in FAILED:  # it had passed, whatever has happened to the secret since
+            return _stored(resource, version, now, mark == "untried")
+    if stored is not None and ours is not None and ours["state"] == "running" and not stored.deleted:
+        return _status(resource, None, TRYING, in_words(ours), now)
     what = f"version {version} was replaced or deleted while it was tried"
     if ours is not None and ours["state"] == "undone":
-        what = in_words(ours)
+        what = in_words(ours, resource["metadata"]["namespace"])
     return _status(resource, False, UNDONE, f"{what}; it is not put again until the spec changes", now)
 
 
-def _stored(resource: Resource, version: int, now: str) -> dict[str, Any]:
-    status = _status(resource, True, "Stored", f"version {version} is in the store", now)
+def _stored(resource: Resource, version: int, now: str, is_untried: bool = False) -> dict[str, Any]:
+    message = f"version {version} is in the store" + (", untried: no pod could try it first" if is_untried else "")
+    status = _status(resource, True, "Stored", message, now)
     return status | {TRIED: 0} if TRIED in status else status
 
 
@@ -223,6 +285,8 @@ def _status(resource: Resource, is_ready: bool | None, reason: str, message: str
         "lastTransitionTime": old["lastTransitionTime"] if old.get("status") == value else now,
     }
     others = [each for each in status.get("conditions") or () if each["type"] != "Ready"]
+    if PENDING in status:
+        status[PENDING] = None  # a merge patch removes it
     return status | {
         "observedGeneration": resource["metadata"].get("generation", 0),
         "conditions": [*others, condition],

@@ -9,12 +9,16 @@ import logging
 from collections.abc import Callable
 from typing import Any, Final
 
+from statefulset.client.canaries import untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule, reconcile
+from statefulset.controller.canary_events import untried_event
 from statefulset.controller.event_writer import write_again
 from statefulset.controller.reconcile import (
+    API_VERSION,
     FINALIZER,
     GROUP,
+    KIND,
     PLURAL,
     VERSION,
     Action,
@@ -22,6 +26,7 @@ from statefulset.controller.reconcile import (
     Apply,
     Delete,
     Invalid,
+    Recall,
     RemoveFinalizer,
     Stored,
 )
@@ -32,9 +37,9 @@ from statefulset.kube.errors import ForbiddenError
 
 log = logging.getLogger("safe-control")
 
-API_VERSION: Final = f"{GROUP}/{VERSION}"
-KIND: Final = "SafeSecret"
 ALL: Final = f"/apis/{GROUP}/{VERSION}/{PLURAL}"
+MARKS: Final = 5
+"""The level from which the store marks versions (node/store/levels.py)."""
 STEPS: Final = 6
 """One pass of one resource: finalizer, apply, status and one repetition; more would be two who undo each other."""
 AGAIN: Final = 5.0
@@ -64,10 +69,13 @@ class SecretReconciler:
             if resource is None:
                 return None
             try:
-                stored = None if reconcile.settled_without_store(resource) else self._stored(name)
+                stored = None if reconcile.settled_without_store(resource) else self._stored(resource)
                 action = reconcile.decide(resource, stored)
                 if action is None:
                     return self._follow(resource, stored) if reconcile.on_trial(resource) else self._delivered(resource)
+                if isinstance(action, Apply) and (status := reconcile.about_to_try(resource, stored)):
+                    self._status(resource, status)
+                    resource = {**resource, "status": status}
                 self._carry_out(resource, action)
             except Invalid as error:
                 self._status(resource, reconcile.failed(resource, "Invalid", str(error), self._now()))
@@ -87,6 +95,8 @@ class SecretReconciler:
             case Delete():
                 self._store.change("DELETE", f"/v1/secrets/{name}")
                 log.info("%s deleted in the store, as its SafeSecret goes", name)
+            case Recall(version):
+                self._status(resource, reconcile.applied(resource, version, self._now()))
             case Apply(body):
                 answer = self._store.change("POST", "/v1/apply", {"secrets": [body]})
                 version = int(answer["secrets"][0]["version"])
@@ -101,9 +111,11 @@ class SecretReconciler:
         if status != resource.get("status"):
             self._api.patch(path_of(reconcile.name_of(resource)) + "/status", {"status": status})
 
-    def _stored(self, name: str) -> Stored | None:
+    def _stored(self, resource: Document) -> Stored | None:
+        path = f"/v1/secrets/{reconcile.name_of(resource)}"
         try:
-            found = self._store.read(f"/v1/secrets/{name}")
+            found = self._store.read(path)
+            marks = self._marks(path) if reconcile.needs_marks(resource, found["version"]) else None
         except ClientError as error:
             if error.code == "not_found":
                 return None
@@ -115,7 +127,15 @@ class SecretReconciler:
             found["expires_ms"],
             found["deleted"],
             found.get("canary"),
+            found.get("untried", False),
+            marks,
         )
+
+    def _marks(self, path: str) -> dict[int, str] | None:
+        """None while the store's level has none: then a version without a mark need not have passed."""
+        if self._store.read("/v1/status").get("level", 0) < MARKS:
+            return None
+        return {each["version"]: each.get("mark", "") for each in self._store.read(f"{path}/history")["versions"]}
 
     def _refused(self, resource: Document, error: ClientError) -> float:
         """The store is away: what was said of the resource stays, and it is tried again. It refused: that is said."""
@@ -143,6 +163,13 @@ class SecretReconciler:
         """Says how its canary goes. The nodes take it on."""
         status = reconcile.tried(resource, stored, self._now())
         self._status(resource, status)
+        if stored is not None and stored.untried and stored.version == status["version"]:
+            name, uid = reconcile.name_of(resource), resource["metadata"].get("uid") or ""
+            log.warning("%s: %s", name, untried(stored.version))
+            try:
+                write_again(self._api, untried_event(name, stored.version, uid, self._now()))
+            except ForbiddenError as error:  # the condition says it too
+                log.warning("%s: no Event: %s", name, error)
         return SOME_TIME if reconcile.ready(status)["reason"] == reconcile.UNDONE else AGAIN
 
     def _delivered(self, resource: Document) -> float:

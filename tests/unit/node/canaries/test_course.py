@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from node.canaries.course import GONE, LEAST, PATIENCE, Admission, Course, WayBack
+from node.canaries.course import GONE, LEAST, PATIENCE, VACANT, Admission, Course, WayBack
 from node.canaries.report import Report
 from node.store.canary import NUMBERS, OVER
 
@@ -101,10 +101,11 @@ def test_a_value_that_leaves_no_pod_has_not_passed(make_record: Any, wave: dict[
     assert isinstance(course.decide(record, heard, GONE), WayBack)
 
 
-def test_without_a_pod_it_is_over_at_once(make_record: Any) -> None:
-    empty = Report(10, 0, (), 0, 0, "", "", None)
-    assert Course().decide(make_record(), {"a": empty, "b": empty}, 0) == Admission(OVER, untried=True)
-    assert Course().decide(make_record(), {"a": empty, "b": None}, 0) is None
+def test_without_a_pod_it_is_over_untried(make_record: Any) -> None:
+    course, empty = Course(), Report(10, 0, (), 0, 0, "", "", None)
+    assert course.decide(make_record(), {"a": empty, "b": empty}, 0) is None
+    assert course.decide(make_record(), {"a": empty, "b": None}, VACANT) is None
+    assert course.decide(make_record(), {"a": empty, "b": empty}, VACANT) == Admission(OVER, untried=True)
 
 
 def test_a_grant_does_not_begin_the_time_anew(make_record: Any) -> None:

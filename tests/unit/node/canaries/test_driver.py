@@ -31,7 +31,7 @@ NAME = "shop/db"
 class World:
     """`pods`: which node has each; a pod has what it is to have at once, and is well unless it is in `unwell`."""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int = NEWEST) -> None:
         self.now, self.store = 1000.0, Store()
         self.announcements: dict[str, dict[str, Any]] = {}
         self.leader, self.gone, self.quorum = "safe-0", set[str](), True
@@ -41,7 +41,7 @@ class World:
         self.report = m.Report()  # what else pods in the canary say
         self.departed: list[Receipt] = []
         self.had: dict[str, set[int]] = {pod: set() for pod in self.pods}
-        self.do(c.RaiseLevel, level=NEWEST, release=RELEASES[NEWEST])
+        self.do(c.RaiseLevel, level=level, release=RELEASES[level])
         self.drivers = {name: self.driver(name) for name in NODES}
 
     def driver(self, name: str) -> CanaryDriver:

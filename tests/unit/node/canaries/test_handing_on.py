@@ -8,8 +8,9 @@ import logging
 
 import pytest
 
-from node.canaries.course import GONE, PATIENCE
+from node.canaries.course import GONE, PATIENCE, VACANT
 from node.canaries.driver import SETTLED
+from node.store import commands as c
 from node.store.canary import MAX_PODS
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
@@ -57,7 +58,8 @@ def test_a_version_that_no_pod_can_try_is_untried(world, caplog, pods):
     world.pods = dict(list(world.pods.items())[:pods])
     world.pinned = set(world.pods)
     world.put(b"two", canary=True)
-    assert end(world, 5) == "passed" and having(world, 2) == 0
+    assert end(world, int(VACANT) + 5) == "passed" and having(world, 2) == 0
+    assert world.record.mark == "untried"
     assert untried(caplog) and "version 2 of shop/db goes to all pods untried" in caplog.text
 
 
@@ -65,6 +67,7 @@ def test_pods_that_cannot_try_it_get_it_after_the_last_wave(world, caplog):
     world.pinned = {f"web-{number}" for number in range(4)}
     world.put(b"two", canary=True)
     assert end(world) == "passed" and not untried(caplog)
+    assert world.record.mark == ""
     assert set(trying(world)) == world.pods.keys() - world.pinned
 
 
@@ -163,3 +166,19 @@ def test_a_pod_that_is_pinned_by_a_sidecar_at_another_node_is_not_chosen(world, 
     world.drivers["safe-1"]._connected = second_sidecar
     world.put(b"two", canary=True)
     assert end(world) == "passed" and untried(caplog) and world.store.get(NAME).version == 2
+
+
+def test_below_the_level_of_marks_only_the_logs_say_it(caplog):
+    world = World(level=4)
+    world.pods = {}
+    world.put(b"one")
+    world.put(b"two", canary=True)
+    assert end(world) == "passed" and untried(caplog) and world.record.mark == ""
+
+
+def test_a_canary_without_a_fallback_takes_its_waves(world, caplog):
+    begin(world)
+    world.do(c.Delete, name=NAME)
+    world.put(b"three", canary=True)
+    assert world.record.former().deleted
+    assert end(world) == "passed" and not untried(caplog) and having(world, 3) == len(world.pods)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from statefulset.controller.canary_events import NEWS, CanaryEvents
+from statefulset.controller.canary_events import NEWS, CanaryEvents, event
 from statefulset.kube.api import Api
 from statefulset.kube.objects import in_cluster
 
@@ -60,3 +60,23 @@ def test_only_news_of_our_namespaces_are_said_even_if_the_pod_is_gone(api, admit
 def test_a_refusal_of_the_store_is_no_failure(server, replica):
     server.node.authorizer.rights.clear()
     assert replica().look() is False
+
+
+@pytest.mark.parametrize(
+    "cause", ["{}: GET /: refused", "{}, which tried it, is gone", "{} has not said", "{} (behind) has"]
+)
+@pytest.mark.parametrize(("pod", "named"), [("shop/web-1", True), ("bank/vault-0", False)])
+def test_a_pod_of_another_namespace_is_not_named(cause, pod, named):
+    canary = {"name": "shop/db", "version": 2, "wave": 2, "state": "undone", "since_ms": 1, "pod": "shop/web"}
+    assert (pod in event({**canary, "why": cause.format(pod)}, "", "now")["message"]) == named
+
+
+@pytest.mark.parametrize("untried", [True, False])
+def test_a_version_that_no_pod_could_try_is_an_event_in_its_namespace(api, admit, replica, untried):
+    events = replica()
+    events.look()
+    admit(4, untried=untried)
+    events.look()
+    events.look()
+    message = "shop/db: version 2 is untried: it went to all pods, since no pod could try it first"
+    assert said(api) == [("Warning", "CanaryUntried", message)] * untried and api.cluster.denied == []

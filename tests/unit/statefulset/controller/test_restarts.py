@@ -54,6 +54,8 @@ def clock() -> Clock:
 class Workload:
     """A Deployment, or another kind; its pods have the annotations of its template, as all pods do."""
 
+    secret = "shop/db"
+
     def __init__(self, api: Any, server: Any, kind: str = "Deployment", namespace: str = "shop") -> None:
         self.cluster, self.sidecars, self.kind, self.namespace = api.cluster, server.node.sidecars, kind, namespace
         self.plural = f"{kind.lower()}s"
@@ -84,7 +86,7 @@ class Workload:
 
     def tells(self, name: str, due: bool, version: int = 1, **more: Any) -> None:
         report = Report(notify=RESTART_DUE if due else "")
-        self.sidecars.add(name, {"shop/db": version}, namespace=self.namespace, report=report, **more)
+        self.sidecars.add(name, {self.secret: version}, namespace=self.namespace, report=report, **more)
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])

@@ -254,6 +254,7 @@ def test_a_missing_setting_is_one_line(control, api, server):
 def test_a_workload_that_reads_its_secrets_once_is_restarted_after_a_change(working):
     working.api.cluster.rights += manifests.load(manifests.RESTARTS)
     web = Workload(working.api, working.server)
+    web.secret = "shop/read-once"  # other tests change shop/db in this store
     web.pod("reads-once", due=True)
     wait(lambda: web.restarted, "its template has the moment")
-    assert "Deployment shop/web is restarted" in working.replica.said
+    wait(lambda: "Deployment shop/web is restarted" in working.replica.said, "the log says so")

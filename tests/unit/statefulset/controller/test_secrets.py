@@ -3,6 +3,7 @@ and a real store's admin API, with the rights that the manifests give. (The whol
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 import pytest
@@ -163,3 +164,60 @@ def test_a_trial_is_followed_to_its_end_though_the_spec_asks_for_no_more(look: A
     assert look(canary=False).startswith("Unknown Canary: version 2")
     store.change("POST", "/v1/secrets/shop/db/undo")
     assert look().startswith("False CanaryUndone") and server.node.value("shop/db") == {"pw": b"one"}
+
+
+def test_a_value_that_no_pod_could_try_is_ready_and_says_so(look: Any, admit: Any, api: Any) -> None:
+    admit(4, untried=True)
+    assert look() == look() == "True Stored: version 2 is in the store, untried: no pod could try it first"
+    [event] = [each for each in api.cluster.list("", "events", "shop") if each["type"] == "Warning"]
+    assert (event["reason"], event["involvedObject"]["uid"]) == (
+        "CanaryUntried",
+        api.cluster.read(*KEY)["metadata"]["uid"],
+    )
+
+
+@pytest.mark.parametrize("change", [("PUT", {"fields": {"pw": "Zml4"}}), ("DELETE", None)])
+def test_a_change_just_after_it_has_passed_is_no_undo(
+    look: Any, admit: Any, server: Any, store: Store, change: Any
+) -> None:
+    admit(4)
+    store.change(change[0], "/v1/secrets/shop/db", change[1])
+    assert look() == "True Stored: version 2 is in the store"
+    look()
+    assert server.node.value("shop/db") == {"pw": b"two"}
+
+
+@pytest.mark.parametrize("spec", [{"value": b"bad"}, {"grants": ["shop/job"]}])
+@pytest.mark.parametrize("by_hand", [False, True])
+def test_an_undone_value_is_not_put_again_by_a_controller_that_died_before_it_knew(
+    look: Any, server: Any, store: Store, monkeypatch: pytest.MonkeyPatch, spec: Any, by_hand: bool
+) -> None:
+    change = store.change
+
+    def dying(*request: Any) -> None:
+        change(*request)
+        raise SystemExit
+
+    with monkeypatch.context() as patched, pytest.raises(SystemExit):
+        patched.setattr(store, "change", dying)
+        look(**spec)
+    store.change("POST", "/v1/secrets/shop/db/undo")
+    if by_hand:
+        store.change("PUT", "/v1/secrets/shop/db", {"fields": {"pw": "Zml4"}})
+    before = server.node.store.get("shop/db")
+    assert look().startswith("False CanaryUndone") and server.node.store.get("shop/db") is before
+
+
+def test_a_controller_that_died_before_the_put_makes_it(
+    look: Any, api: Any, store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store.change("POST", "/v1/secrets/shop/db/undo")
+    with monkeypatch.context() as patched, pytest.raises(SystemExit):
+        patched.setattr(store, "change", lambda *_: sys.exit())
+        look(b"three")
+    assert look().startswith("Unknown Canary: version 4") and "pendingCanary" not in api.cluster.read(*KEY)["status"]
+
+
+def test_the_condition_names_no_pod_of_another_namespace(look: Any, store: Store) -> None:
+    store.change("POST", "/v1/secrets/shop/db/undo", {"why": "bank/vault-0: GET /: the answer was 503"})
+    assert "another namespace" in look() and "bank" not in look()

@@ -143,3 +143,22 @@ def test_what_had_expired_is_tried_like_others(safe, tried):
     assert "one pod gets it first" in result.error
     result = safe("rollout", "status", "payments/db")
     assert result.code == 3 and "wave 1 of 3" in result.text and "no pod gets it" not in result.error
+
+
+def test_a_version_that_no_pod_could_try_says_so_and_is_no_failure(safe, tried):
+    from node.store import commands
+    from node.store.command_bytes import encode
+
+    store, sidecars = tried.node.store, tried.node.sidecars
+    sidecars.all.clear()
+    sidecars.add("api-0", {"payments/db": 1}, pinned=frozenset("*"), report=Report(told=1, started={}))
+    waiting = safe("rollout", "status", "payments/db").text
+    assert "0 of 1 pods try it" in waiting and "cannot try it" in waiting
+    origin = {"rid": b"b" * 16, "t": 1, "actor": "node safe-0", "name": "payments/db"}
+    over = commands.Admit(**origin, index=store.get("payments/db").index, wave=4, untried=True)
+    tried.node.raft.index += 1
+    store.apply(tried.node.raft.index, encode(over, store.level))
+    sidecars.all.clear()
+    result = safe("rollout", "status", "payments/db")
+    assert result.code == 0 and "version 2 is untried" in result.text
+    assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried")
