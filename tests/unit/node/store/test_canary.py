@@ -255,8 +255,8 @@ def test_other_pods_are_first_the_next_time(tried: Any) -> None:
 
 
 @pytest.mark.parametrize("undone", [False, True])
-def test_deleting_the_secret_is_no_way_past_a_canary(tried: Any, undone: bool) -> None:
-    """As `kubectl replace --force` of its SafeSecret does."""
+def test_level_4_falls_back_to_a_deleted_value_as_its_nodes_do(tried: Any, undone: bool) -> None:
+    """Replicated, so it stays; node/store/unmarked.py keeps such a command out of the log."""
     if undone:
         tried.do(tried.make(c.Undo))
     tried.do(tried.make(c.Delete))

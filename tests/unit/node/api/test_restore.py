@@ -1,0 +1,163 @@
+"""A restore where features meet: canaries, grants, limits, and the backups of earlier releases."""
+
+import base64
+import dataclasses
+import json
+
+import pytest
+
+from node.store import commands
+from node.store.command_bytes import encode
+from node.store.records import Limits
+
+from .test_backup import encoded, filled, restored, transfer
+
+HOUR = 3_600_000
+
+
+@pytest.fixture
+async def api(api):
+    await api.node.raft.raise_level()
+    return api
+
+
+@pytest.fixture
+async def other(make_api):
+    async with make_api() as other:
+        await other.node.raft.raise_level()
+        yield other
+
+
+def change(found, name):
+    return next(one for one in found["changes"] if one["name"] == name)
+
+
+def stored(api, name, **changes):
+    """What no command of this release can write."""
+    api.node.store._state.put(dataclasses.replace(api.node.store.get(name), **changes))
+
+
+async def verified(api, data):
+    status, answer = await transfer(api, "POST", "/v1/backup/verify", data)
+    return status, json.loads(answer)
+
+
+async def test_a_window_that_ends_before_it_begins_is_named_and_restored_as_expired(api, other):
+    await api.put("pay/cert", b"old")
+    now = api.node.clock.wall_ms()
+    stored(api, "pay/cert", not_before_ms=now + 2 * HOUR, expires_ms=now + HOUR)
+    data = await filled(api)
+    answers = (await verified(api, data))[1], await restored(other, data, dry_run="true"), await restored(other, data)
+    assert [[note["name"] for note in found["notes"]] for found in answers] == [["pay/cert"]] * 3
+    assert len(other.node.store) == 22 and other.node.value("pay/cert") == {"value": b"old"}
+    assert other.node.store.get("pay/cert").expires_ms <= other.node.clock.wall_ms()
+    for each in (api, other):
+        assert (await restored(each, data, replace="true", only="pay/*"))["same"] == 1
+
+
+async def test_a_value_that_does_not_open_is_named_and_skipped(api, other, audited):
+    await api.put("pay/bad")
+    stored(api, "pay/bad", sealed=bytes(40))
+    data, before = await filled(api), other.node.keyring.store
+    status, problem = await verified(api, data)
+    assert status == 400 and "pay/bad" in problem["detail"]
+    for query in ({"dry_run": "true"}, {"partial": "true"}):
+        found = await restored(other, data, **query)
+        assert (found["restored"], found["skipped_names"]) == (21, ["pay/bad"])
+    assert other.node.keyring.store == before, "pods keep their file"
+    assert [line["result"] for line in audited if line.get("restore") == "skipped"] == ["invalid"]
+    status, answer = await transfer(other, "POST", "/v1/backup/restore", data)
+    assert status == 400 and b"pay/bad" in answer
+
+
+@pytest.mark.parametrize("limits", [Limits(secrets=5), Limits(stored_bytes=300_000)])
+async def test_a_dry_run_predicts_what_the_limits_refuse(api, other, limits):
+    data = await filled(api)
+    other.node.store._limits = limits
+    planned, done = await restored(other, data, dry_run="true"), await restored(other, data, partial="true")
+    assert planned["changes"] == done["changes"] and 0 < done["skipped"] < 20
+    assert done["restored"] == len(other.node.store)
+
+
+async def test_a_version_on_trial_is_held_back_and_not_lost(api, other):
+    await api.put("pay/db", b"passed")
+    await api.put("pay/db", b"on trial", canary=True)
+    found = await restored(other, await filled(api))
+    assert "on trial" in found["notes"][0]["note"] and other.node.value("pay/db") == {"value": b"passed"}
+    versions = (await other.call("GET", "/v1/secrets/pay/db/history")).json["versions"]
+    assert [(one["version"], one["mark"]) for one in versions] == [(2, ""), (1, "superseded")]
+    await other.call("POST", "/v1/secrets/pay/db/rollback", {"to": 1})
+    assert other.node.value("pay/db") == {"value": b"on trial"}
+
+
+async def test_a_wave_is_no_change_after_the_plan_and_a_grant_is(api):
+    for name in ("pay/waved", "pay/granted"):
+        await api.put(name, b"good")
+    data = await filled(api)
+    for name in ("pay/waved", "pay/granted"):
+        await api.put(name, b"wrong", canary=True)
+    plan = {"replace": "true", "partial": "true", "as_of": (await restored(api, data, dry_run="true"))["as_of"]}
+    await api.call("POST", "/v1/secrets/pay/granted/grants", {"add": ["pay/web"]})
+    for name in ("pay/waved", "pay/granted"):
+        origin = commands.node_origin(api.node.clock, "safe-0")
+        admit = commands.Admit(**origin, name=name, index=api.node.store.get(name).index, wave=3)
+        await api.node.raft.propose(encode(admit, 5), 1)
+    for _attempt in range(2):  # the second is that of a client whose node has died
+        found = await restored(api, data, **plan)
+        assert (found["replaced_names"], found["skipped_names"]) == (["pay/waved"], ["pay/granted"])
+    assert api.node.value("pay/waved") == {"value": b"good"} and api.node.store.get("pay/waved").version == 3
+
+
+async def test_grants_and_window_are_shown_and_audited(api, audited):
+    await api.put("pay/db", b"old", grants=["pay/web"])
+    data, end = await filled(api), api.node.clock.wall_ms() + HOUR
+    await api.put("pay/db", b"new", grants=["pay/api"], expires_ms=end)
+    shown = change(await restored(api, data, replace="true", dry_run="true"), "pay/db")
+    assert (shown["grants_added"], shown["grants_removed"]) == (["pay/web"], ["pay/api"])
+    assert (shown["window_before"]["expires_ms"], shown["window"]["expires_ms"]) == (end, None)
+    await restored(api, data, replace="true")
+    await api.call("POST", "/v1/secrets/pay/db/rollback", {"to": 2, "with_grants": True})
+    lines = [(line["grants_set"], line["expires_ms"]) for line in audited if line["secret"] == "pay/db"][-2:]
+    assert lines == [(["pay/web"], None), (["pay/api"], end)]
+    assert api.node.store.get("pay/db").access == (("pay/api",), None, end)
+
+
+@pytest.mark.parametrize(("declared", "granted"), [({}, ("pay/web",)), ({"grants": []}, ())])
+async def test_a_secret_that_was_recreated_first_gets_its_grants_back_once(api, other, declared, granted):
+    await api.put("pay/db", b"old", grants=["pay/web"])
+    data = await filled(api)
+    await other.call("POST", "/v1/apply", {"secrets": [{"name": "pay/db", **encoded(b"from git"), **declared}]})
+    await restored(other, data)
+    assert other.node.store.get("pay/db").grants == granted and other.node.value("pay/db") == {"value": b"from git"}
+    await other.call("POST", "/v1/secrets/pay/db/purge")
+    await other.put("pay/db", b"for nobody")
+    assert (await restored(other, data))["kept_names"] == ["pay/db"] and not other.node.store.get("pay/db").grants
+
+
+async def test_a_secret_that_is_older_than_a_foreign_backup_gets_none_of_its_grants(api, other):
+    await other.put("pay/db", b"production")
+    stored(other, "pay/db", created_ms=1)
+    await api.put("pay/db", b"staging", grants=["pay/*"])
+    assert (await restored(other, await filled(api)))["kept_names"] == ["pay/db"]
+    assert other.node.store.get("pay/db").grants == ()
+
+
+async def test_a_full_store_verifies_a_backup_and_says_why_it_cannot_record_that(api):
+    data = await filled(api)
+    api.node.store._limits = Limits(secrets=21)
+    status, found = await verified(api, data)
+    assert (status, found["noted"], found["not_noted"]) == (200, False, "too_large")
+
+
+async def test_a_dry_run_of_apply_confirms_no_guess(api):
+    await api.put("payments/db", b"right")
+    rights = {(verb, "safesecrets", "payments", "*") for verb in ("get", "create", "update")}
+    api.node.authorizer.rights["system:serviceaccount:payments:api"] = rights
+
+    async def result(value, token):
+        body = {"secrets": [{"name": "payments/db", "fields": {"value": base64.b64encode(value).decode()}}]}
+        return (await api.call("POST", "/v1/apply?dry_run=true", body, token)).json
+
+    assert await result(b"right", "workload-token") == await result(b"wrong", "workload-token")
+    words = [(await result(value, "good-token"))["secrets"][0]["result"] for value in (b"right", b"wrong")]
+    assert words == ["unchanged", "updated"] and api.node.store.get("payments/db").version == 1

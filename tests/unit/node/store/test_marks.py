@@ -1,0 +1,170 @@
+"""Level 5: a value that was deleted or only tried is never the fallback, and a restore can be undone."""
+
+import msgpack
+import pytest
+
+from node.errors import Fatal, Rejected, Retry
+from node.store import commands as c
+from node.store import unmarked
+from node.store.canary import OVER, WAVES
+from node.store.command_bytes import decode, encode
+from node.store.levels import MARKS, RELEASES
+from node.store.records import Access
+from node.store.store import Store
+
+NAME = "a/b"
+
+
+def begin(log, level):
+    """All pods have version 1, and version 2 is on trial."""
+    log.do(c.RaiseLevel(level=level, release=RELEASES[level], **log.common()))
+    log.do(log.put(sealed=b"one", expires_ms=9000, grants=("a/web",)))
+    log.do(log.put(sealed=b"two", canary=True, expires_ms=20_000))
+    return log
+
+
+@pytest.fixture
+def tried(log):
+    return begin(log, MARKS)
+
+
+def record(log):
+    return log.store.get(NAME)
+
+
+def admit(log, wave, **more):
+    return log.do(log.make(c.Admit, index=record(log).index, wave=wave, **more))
+
+
+def marks(log):
+    return {one.version: one.mark for one in (*record(log).history, record(log).content()) if one.mark}
+
+
+@pytest.mark.parametrize("undone", [False, True])
+def test_a_canary_on_a_deleted_secret_has_no_fallback(tried, undone):
+    admit(tried, 1, pod="a/web-0")
+    if undone:
+        tried.do(tried.make(c.Undo))
+    tried.do(tried.make(c.Delete))
+    tried.do(tried.put(sealed=b"three", canary=True))
+    assert record(tried).former().deleted and record(tried).canary_view()["absent"]
+    assert record(tried).trying.pods == ()
+    tried.do(tried.make(c.Undo))
+    assert record(tried).deleted
+    tried.do(tried.put(sealed=b"three", canary=True))
+    assert record(tried).trying is not None and record(tried).former().deleted
+
+
+def test_a_canary_in_the_last_wave_of_another_falls_back_to_what_has_passed(tried):
+    admit(tried, WAVES)
+    assert tried.version(tried.put(sealed=b"three", canary=True)) == 4
+    former = record(tried).former()
+    assert (former.version, former.sealed, former.expires_ms) == (3, b"one", 9000), "newer than what the pods have"
+    assert record(tried).trying.wave == 1 and marks(tried) == {2: "undone"}
+
+
+def test_the_history_remembers_what_became_of_each_version(tried):
+    tried.do(tried.put(canary=True))
+    tried.do(tried.make(c.Undo))
+    tried.do(tried.put(canary=True))
+    admit(tried, OVER, untried=True)
+    tried.do(tried.put())
+    tried.do(tried.make(c.Delete))
+    assert tried.do(tried.put(canary=True))["untried"]
+    assert marks(tried) == {2: "superseded", 3: "undone", 5: "untried", 6: "deleted", 7: "untried"}
+
+
+def test_no_patch_ends_the_older_window_before_it_begins(tried):
+    assert tried.code(tried.make(c.PatchMeta, not_before_ms=10_000)) == "invalid"
+    assert tried.do(tried.make(c.PatchMeta, not_before_ms=10_000, expires_ms=20_000))["ok"]
+
+
+def test_the_waves_of_a_canary_are_no_edit(tried):
+    edited = record(tried).index
+    for wave in (WAVES, OVER):
+        admit(tried, wave)
+        assert record(tried).edited == edited < record(tried).index
+    assert tried.do(tried.make(c.Grant, grants=("a/x",)))["index"] == record(tried).edited
+
+
+def test_a_rollback_with_grants_undoes_a_restore(tried):
+    assert tried.code(tried.make(c.Rollback, to=1, with_grants=True)) == "conflict"
+    tried.do(tried.put(sealed=b"saved", grants=("a/revoked",), restore=True))
+    tried.do(tried.make(c.Rollback, to=1, with_grants=True))
+    assert (record(tried).sealed, record(tried).access) == (b"one", Access(("a/web",), None, 9000))
+
+
+@pytest.mark.parametrize(
+    ("kind", "more", "stays_open"),
+    [(c.Grant, {"grants": ("a/y",)}, True), (c.Revoke, {"grants": ("a/x",)}, False), (c.Put, {"grants": ()}, False)],
+)
+def test_grants_are_open_until_somebody_sets_or_revokes_them(tried, kind, more, stays_open):
+    tried.do(tried.put("a/new"))
+    tried.do(tried.make(c.Grant, "a/new", grants=("a/x",)))
+    tried.do(tried.put("a/new", **more) if kind is c.Put else tried.make(kind, "a/new", **more))
+    assert tried.store.get("a/new").open_grants == stays_open
+
+
+@pytest.mark.parametrize("level", [4, MARKS])
+def test_a_snapshot_has_all_that_the_log_has_made(make_log, level):
+    log = begin(make_log(), level)
+    admit(log, 1, pod="a/web-0")
+    log.do(log.put("a/open", canary=True))
+    log.do(log.put("a/again"))
+    log.do(log.make(c.Delete, "a/again"))
+    log.do(log.put("a/again", grants=("a/x",), restore=level == MARKS))
+    other = Store()
+    other.adopt(Store.load(log.store.capture()))
+    assert other.list() == log.store.list() and other.stored_bytes == log.store.stored_bytes
+
+
+@pytest.mark.parametrize(
+    ("kind", "column", "wrong"),
+    [
+        (2, "mark", "other"),
+        (2, "open_grants", 1),
+        (2, "waves", (1,)),
+        (3, "mark", ()),
+        (3, "access", (("x",), None, None)),
+    ],
+)
+def test_a_malformed_column_is_damage(tried, kind, column, wrong):
+    header, *chunks = [msgpack.unpackb(chunk, use_list=False) for chunk in tried.store.capture()]
+    at = header["columns"][kind - 2].index(column) + 1
+    rows = [(*row[:at], wrong, *row[at + 1 :]) if row[0] == kind else row for chunk in chunks for row in chunk]
+    with pytest.raises(Fatal, match="damaged"):
+        Store.load([msgpack.packb(header), msgpack.packb(rows)])
+
+
+def test_a_store_below_level_5_takes_none_of_its_fields(log):
+    for command in (
+        log.put(restore=True),
+        log.put(held_back=True),
+        log.make(c.Rollback, to=1, with_grants=True),
+        log.make(c.Admit, index=1, wave=OVER, untried=True),
+    ):
+        with pytest.raises(Retry):
+            encode(command, 4)
+        assert decode(encode(command, MARKS)) == command
+
+
+def test_what_level_4_would_get_wrong_is_not_proposed(log):
+    begin(log, 4)
+    unmarked.check(log.store.get, log.put(canary=True))
+    with pytest.raises(Rejected, match="before it begins"):
+        unmarked.check(log.store.get, log.make(c.PatchMeta, not_before_ms=10_000))
+    admit(log, WAVES)
+    with pytest.raises(Retry, match="last wave"):
+        unmarked.check(log.store.get, log.put(canary=True))
+    log.do(log.make(c.Delete))
+    with pytest.raises(Retry, match="level 5"):
+        unmarked.check(log.store.get, log.put(canary=True))
+    unmarked.check(log.store.get, log.put())
+
+
+def test_a_rehearsal_adds_up_and_changes_nothing(make_log):
+    log = make_log(secrets=2)
+    rehearsal, commands = log.store.rehearsal(), [log.put(f"a/n{number}") for number in range(3)]
+    predicted = [msgpack.unpackb(rehearsal.answer(command)).get("code") for command in commands]
+    assert len(log.store) == 0 and rehearsal.room()["secrets"] == 0
+    assert predicted == [log.do(command).get("code") for command in commands] == [None, None, "too_large"]
