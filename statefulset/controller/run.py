@@ -18,6 +18,7 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
+from statefulset import VERSION
 from statefulset.client.connection import Connection
 from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
@@ -63,7 +64,8 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     certificate = Certificate(api, settings.namespace, [settings.service, f"{settings.service}.cluster.local"])
     renewing = asyncio.create_task(_renew(certificate))
-    injector = InjectorSettings(image=settings.image, nodes=settings.nodes, vault_json=settings.vault_json)
+    custom = not settings.image.endswith(f"/sidecar:{VERSION}")
+    injector = InjectorSettings(settings.image, settings.nodes, vault_json=settings.vault_json, custom_image=custom)
     webhook = WebhookServer(injector, settings.namespace, lambda: certificate.authority)
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)

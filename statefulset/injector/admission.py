@@ -8,6 +8,7 @@ https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-con
 from __future__ import annotations
 
 import base64
+import dataclasses
 import json
 from collections.abc import Mapping
 from typing import Any, Final
@@ -81,6 +82,7 @@ def _changes(
         if pods.sidecar(pod) is None:
             raise
         of_needs = []  # the container that is there has settings of its own
+    options = dataclasses.replace(options, custom_image=injector.custom_image)
     operations = patch(pod, options, injector)
     if theirs and vault.stands_aside(given):
         operations += tag(pod, "annotations", vault.STATUS, "injected")

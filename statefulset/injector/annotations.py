@@ -54,7 +54,8 @@ class PodDenied(Exception):
 class Options:
     """One pod's wishes. `environment` holds SAFE_* variables, to be checked by the sidecar's own settings; sizes are
     Kubernetes quantities; `containers` empty: all of them; `user` None: the pod's, or the image's own.
-    `plain_path`: a second place for the files, in `plain_containers`, without Vault's in the place of others."""
+    `plain_path`: a second place for the files, in `plain_containers`, without Vault's in the place of others.
+    `custom_image`: the sidecar's image may hold templates."""
 
     mode: str = "native"
     path: str = DEFAULT_PATH
@@ -66,6 +67,7 @@ class Options:
     environment: Mapping[str, str] = field(default_factory=dict)
     plain_path: str = ""
     plain_containers: tuple[str, ...] = ()
+    custom_image: bool = False
 
     @property
     def receivers(self) -> tuple[str, ...]:

@@ -56,13 +56,15 @@ Operation = dict[str, Any]
 class InjectorSettings:
     """What every injected sidecar is told. `nodes` is SAFE_NODES, `ca_config_map` the name of the ConfigMap with
     `ca.crt` that the controller keeps in every namespace that needs it. `vault_json`: files of Vault's annotations
-    hold JSON, whatever their names."""
+    hold JSON, whatever their names. `custom_image`: `image` is not known to be this release's, so it may hold
+    templates."""
 
     image: str
     nodes: str
     ca_config_map: str = "raftsafe-ca"
     pull_policy: str = "IfNotPresent"
     vault_json: bool = False
+    custom_image: bool = False
 
 
 def patch(pod: Pod, options: Options, injector: InjectorSettings) -> list[Operation]:

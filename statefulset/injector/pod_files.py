@@ -90,7 +90,7 @@ def _template(pod: Pod, options: Options, rule: RenderRule, out: Access) -> str:
         if not _mode(pod, usable[0]) & 0o004 and "fsGroup" not in pods.security(pod):
             out.warnings.append(f"{what} is not readable for everybody; set an fsGroup if the pod does not start")
         return _mount(_chosen(usable, what, out), out)
-    if any(pods.within(pods.resolved(path), each) for each in _PROVIDED):
+    if options.custom_image or any(pods.within(pods.resolved(path), each) for each in _PROVIDED):
         out.warnings.append(f"{what} is read from the sidecar's own container; the pod waits until it is there")
     else:
         cause = causes[0] if causes else "is in no volume that a container mounts, and the sidecar cannot read images"

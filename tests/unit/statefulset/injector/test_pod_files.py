@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 
 import pytest
 
+from . import conftest
 from .conftest import ask, container, denial, env, injected, pod
 
 MAP, EMPTY = {"configMap": {"name": "t"}}, {"emptyDir": {}}
@@ -79,3 +81,9 @@ def test_a_path_above_the_service_account_token_is_warned_of():
     web = app("web", "token", "/var/run/secrets/kubernetes.io/serviceaccount")
     assert "cannot start if" in ask(pod({"raftsafe.io/path": "/run/secrets"}, containers=[web]))["warnings"][0]
     assert "warnings" not in ask(pod(containers=[web]))
+
+
+def test_a_template_may_be_in_a_custom_sidecar_image(monkeypatch):
+    assert "is in no volume" in denial(pod(RENDER))
+    monkeypatch.setattr(conftest, "INJECTOR", dataclasses.replace(conftest.INJECTOR, custom_image=True))
+    assert "the sidecar's own container" in ask(pod(RENDER))["warnings"][0]
