@@ -84,6 +84,7 @@ def _older(found: Holders) -> str:
         return (
             f"all pods have version {found.newest}, since {output.when(found.since_ms)} at the latest, and their "
             "applications have heard of it: what only older ones have may go, unless an application keeps it in memory"
+            " or its pod is in mode init"
         )
     lines = [f"an older value is still needed: {output.few(found.needed, SHOWN)}"] if found.needed else []
     return "\n".join([*lines, *([f"not known: {output.few(found.unknown, SHOWN)}"] if found.unknown else [])])
