@@ -36,7 +36,7 @@ NAMED = 10
     "--dry-run",
     is_flag=True,
     help="Make every check, say by name what would change, and change nothing. --dry-run=client leaves out the "
-    "store's checks, and needs no right to write.",
+    "store's checks.",
 )
 @click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see habits.py
 @click.option("-n", "--namespace", type=arguments.NAMESPACE, help="The namespace of Kubernetes Secrets that name none.")
@@ -105,9 +105,10 @@ def _predicted(client: Client, parts: list[batches.Batch], *, dry_run: bool) -> 
     try:
         found = batches.predict(client, parts)
     except ClientError as error:
-        if dry_run and error.code == "forbidden":
-            error.hint += "; to see the changes without the right to make them: safe apply --dry-run=client"
-        elif not dry_run:
+        if dry_run and error.code == "forbidden":  # a preview by somebody who only reads, as in a pull request
+            output.note(f"warning: the real run would be refused, and the store's checks are left out: {error.message}")
+            return None
+        if not dry_run:
             error.message += "; nothing was applied"
         raise
     if found is None:

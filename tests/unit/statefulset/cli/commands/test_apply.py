@@ -131,8 +131,8 @@ def test_a_dry_run_tells_no_value_to_who_may_not_read_it(safe, server):
         rights.update({user: {(verb, "safesecrets", "*", "*") for verb in verbs} for user in rights})
         result = safe("apply", option, "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
         assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
-    refused = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
-    assert refused.code == 1 and "(forbidden)" in refused.error and "--dry-run=client" in refused.error
+    preview = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
+    assert preview.code == 0 and "the real run would be refused" in preview.error and "a/b" in preview.text
 
 
 def test_a_dry_run_says_which_fields_need_a_later_level(safe):
