@@ -78,6 +78,7 @@ class Settings:
     snapshot_bytes: int = 64 << 20
     level_after: float = 6 * 3600.0
     retire_after: float = 3600.0
+    erase_every: float = 60.0
     log_level: str = "INFO"
 
     def __post_init__(self) -> None:
@@ -102,6 +103,7 @@ class Settings:
             "SAFE_DISK_STALL": self.disk_stall,
             "SAFE_LEVEL_AFTER": self.level_after,
             "SAFE_RETIRE_AFTER": self.retire_after,
+            "SAFE_ERASE_EVERY": self.erase_every,
         }.items():
             if not 0 <= seconds < math.inf:
                 raise Fatal(f"{key} must be a number of seconds, and not below 0")
@@ -245,6 +247,7 @@ def load(env: Mapping[str, str]) -> Settings:
         snapshot_bytes=snapshot_bytes,
         level_after=_seconds(env, "SAFE_LEVEL_AFTER", defaults.level_after),
         retire_after=_seconds(env, "SAFE_RETIRE_AFTER", defaults.retire_after),
+        erase_every=_seconds(env, "SAFE_ERASE_EVERY", defaults.erase_every),
         log_level=env.get("SAFE_LOG_LEVEL", defaults.log_level),
         peer_listen=_listen(env, "SAFE_PEER_LISTEN", defaults.peer_listen),
         delivery_listen=_listen(env, "SAFE_DELIVERY_LISTEN", defaults.delivery_listen),

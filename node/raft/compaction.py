@@ -67,5 +67,9 @@ class Compaction:
         kept = reversed(log.slice(first, max(0, meta.index + 1 - first)))
         sizes = itertools.accumulate(len(data) for data, _, _ in kept)
         covered = meta.index - sum(size <= self.snapshot_bytes // 2 for size in sizes)
-        log.compact_to(covered)
-        self._membership.trim(covered)
+        self.forget(covered)
+
+    def forget(self, index: int) -> None:
+        """Drop the entries up to index from memory. Only for what a durable snapshot covers."""
+        self._state.log.compact_to(index)
+        self._membership.trim(index)

@@ -15,6 +15,8 @@ knows only those above it:
     handover           leadership given away
     compaction         when a snapshot is taken, and what the log forgets
     renewal            all written anew, when files of the disk are gone
+    erasure            what the state machine has erased leaves the disk
+    applier            committed entries go through the state machine
 """
 
 from __future__ import annotations
@@ -23,8 +25,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from node.raft.applier import apply_committed
 from node.raft.compaction import TRAIL, Compaction
 from node.raft.election import Election
+from node.raft.erasure import Erasure
 from node.raft.follower import Follower
 from node.raft.handover import Handover
 from node.raft.interfaces import (
@@ -46,14 +50,8 @@ from node.raft.read_index import ReadIndex
 from node.raft.renewal import Renewal
 from node.raft.replication import Progress, Replication
 from node.raft.snapshot_transfer import SnapshotReceiver
-from node.raft.state import APPLIED, LOST, REFUSED, Completion, RaftState, Ready
+from node.raft.state import REFUSED, Completion, RaftState, Ready
 
-# Applied in one step before the loop gets a turn: so many commands, and no more after so many seconds. The clock is
-# looked at after each larger command, which may take ms, and after some of the others, of which each takes some us.
-APPLY_BATCH = 2_000
-APPLY_TIME = 0.01
-LARGER = 4 << 10
-NOW_AND_THEN = 16
 # Heartbeats that a tick is late after a stall.
 STALL = 1.5
 
@@ -76,6 +74,7 @@ class Core:
         self.handover = Handover(state, self.membership, self.replication)
         self.compaction = Compaction(state, self.membership, self.replication)
         self.renewal = Renewal(state, self.compaction, self.receiver)
+        self.erasure = Erasure(state, machine, self.compaction, self.replication)
         self._hint_at = 0.0
         # When the driver is to tick again if nothing happens before.
         self.tick_due = clock.now()
@@ -143,6 +142,7 @@ class Core:
             self.reads.confirm()
         if self.receiver.installing is None:
             self.compaction.tick()
+            self.erasure.tick()
         self.renewal.tick()
         self.tick_due = self._next_tick()
 
@@ -333,6 +333,7 @@ class Core:
             if self.state.role != FOLLOWER:
                 self.become_follower(self.state.term)
             self.renewal.begin()
+            self.erasure.abandon()
 
     def snapshot_saved(self, meta: SnapshotMeta, trail: int = TRAIL) -> None:
         """A snapshot of this node is durable."""
@@ -386,34 +387,16 @@ class Core:
             ops, lsn = log.take_ops(now)
             self._hint_at = now
         capture, install = self.compaction.take_request(), self.receiver.take_new()
-        return Ready(ops, lsn, self.state.outbox.take(), capture, install, anew)
+        closes, erase = bool(ops) and self.erasure.closes_segment(lsn), self.erasure.take_request()
+        return Ready(ops, lsn, self.state.outbox.take(), capture, install, anew, closes, erase)
 
     def apply(self) -> list[Completion]:
         """Run what is committed through the state machine. Returns the requests that have ended since the last time."""
-        self._apply_committed()
         state = self.state
+        if self.receiver.installing is None and state.last_applied < state.commit_index:
+            apply_committed(state, self.machine, self.proposals)
         completions, state.completions = state.completions, []
         return completions
-
-    def _apply_committed(self) -> None:
-        """An exception of the state machine is broken state: the node stops."""
-        state, last = self.state, self.state.last_applied
-        if self.receiver.installing is not None or last >= state.commit_index:
-            return
-        apply, appended, now = self.machine.apply, self.proposals.appended, self.clock.now
-        until, index = now() + APPLY_TIME, last
-        for data, index, term in self.log.slice(last + 1, min(state.commit_index - last, APPLY_BATCH)):
-            result: bytes | int = index
-            if data[:1] == REGULAR:
-                try:
-                    result = apply(index, data[1:])
-                except Exception as error:
-                    raise state.fatal(f"the state machine failed at {index}: {type(error).__name__}") from error
-            if appended and (proposal := appended.pop(index, None)) is not None:
-                state.complete(proposal[1], APPLIED if proposal[0] == term else LOST, result)
-            if (len(data) > LARGER or not index % NOW_AND_THEN) and now() > until:
-                break
-        state.last_applied = index
 
     @property
     def leads_at_rest(self) -> bool:

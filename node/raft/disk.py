@@ -42,7 +42,7 @@ LOOK_PAUSE = 1.0
 
 class Disk:
     """`crash(error)` ends the node, and `kick()` runs a step. `applied()`: a snapshot was loaded. `renewed()`: files
-    were gone, and those of Raft are there again."""
+    were gone, and those of Raft are there again. `erased()`: a round of erasure.py has ended."""
 
     core: Core
 
@@ -57,9 +57,11 @@ class Disk:
         kick: Callable[[], None],
         applied: Callable[[], None],
         renewed: Callable[[], None],
+        erased: Callable[[], None],
     ) -> None:
         self._settings, self._machine, self._keys, self._clock = settings, machine, keys, clock
         self._crash, self._kick, self._applied, self._renewed = crash, kick, applied, renewed
+        self._erased = erased
         self._loop = asyncio.get_running_loop()
         self._wal_thread, self._snapshot_thread = Worker("wal"), Worker("snapshot")
         # From a batch of log entries to their being durable.
@@ -95,6 +97,7 @@ class Disk:
         """Carry out what this core decides. It was made of what `open` returned."""
         self.core = core
         core.compaction.snapshot_bytes = self._settings.snapshot_bytes
+        core.erasure.pause = self._settings.erase_every
         if (latest := self.snapshots.latest()) is not None:
             # The disk holds more, since segments go as a whole: enough for a new snapshot with the first write.
             core.snapshot_saved(latest)
@@ -136,7 +139,7 @@ class Disk:
     def write(self, ready: Ready) -> None:
         work: tuple[Any, ...] = (self.wal.write_anew, ready.ops)
         if not ready.anew:
-            work = (self.wal.write, self.wal.seal(ready.ops), ready.ops)
+            work = (self.wal.write, self.wal.seal(ready.ops), ready.ops, ready.closes)
         began = self._clock.now()
 
         def written(_: None) -> None:
@@ -205,6 +208,26 @@ class Disk:
 
         self._in_thread(self._snapshot_thread, self.snapshots.save, meta, chunks, then=saved, otherwise=failed)
 
+    def erase(self) -> None:
+        """Remove the older snapshots and the closed segments of the log."""
+        erasure = self.core.erasure
+
+        def removed(_: None) -> None:
+            before = erasure.done
+            erasure.removed(completely=True)
+            if erasure.done > before:
+                log.info("what was purged or retired up to index %d is erased from the volume", erasure.done)
+                self._erased()
+
+        def failed(error: BaseException) -> None:
+            log.error("old snapshots or WAL segments could not be removed, and are tried again: %s", error)
+            self._loop.call_later(SNAPSHOT_PAUSE, functools.partial(erasure.removed, completely=False))
+
+        def segments(_: None) -> None:
+            self._in_thread(self._wal_thread, self.wal.drop_closed, then=removed, otherwise=failed)
+
+        self._in_thread(self._snapshot_thread, self.snapshots.keep_newest, then=segments, otherwise=failed)
+
     def install(self, meta: SnapshotMeta) -> None:
         """Verify a snapshot that was received, and load it."""
 
@@ -232,4 +255,4 @@ class Disk:
     def status(self) -> DiskStatus:
         trouble = self.wal.trouble
         what, remedy = (trouble.what, trouble.remedy) if trouble is not None else ("", "")
-        return DiskStatus(what, remedy, self._losses, self._lost_ms)
+        return DiskStatus(what, remedy, self._losses, self._lost_ms, self.core.erasure.pending)

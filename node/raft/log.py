@@ -106,6 +106,10 @@ class Log(Journal):
         self.lsn += 1
         self._ops.append(op)
 
+    def touch(self) -> None:
+        """Queue an operation that changes nothing, so that the disk is given a batch."""
+        self._queue((COMMIT, 0))
+
     def add(self, command: bytes, idx: int, term: int) -> None:
         """Append one entry (Journal interface: command, index, term)."""
         self.extend([(command, idx, term)])

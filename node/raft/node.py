@@ -34,7 +34,8 @@ log = logging.getLogger("raft")
 class RaftNode:
     """One member. `on_applied(index)` is called after each step that applied something; readiness also asks
     `prepared()`, whether what stands on the state can work with it. `on_renewed()`: files were gone from the data
-    folder, and those of Raft are there again."""
+    folder, and those of Raft are there again. `on_news()`: `erased` has grown, or a peer has announced something
+    else than before."""
 
     def __init__(
         self,
@@ -46,9 +47,10 @@ class RaftNode:
         on_applied: Callable[[int], None] = lambda index: None,
         prepared: Callable[[], bool] = lambda: True,
         on_renewed: Callable[[], None] = lambda: None,
+        on_news: Callable[[], None] = lambda: None,
     ) -> None:
         self.settings, self.machine, self.clock = settings, machine, clock
-        self.on_applied = on_applied
+        self.on_applied, self._on_news = on_applied, on_news
         self.prepared = prepared
         self._contexts = contexts
         self._loop = asyncio.get_running_loop()
@@ -62,6 +64,7 @@ class RaftNode:
             kick=self.kick,
             applied=self._applied,
             renewed=on_renewed,
+            erased=on_news,
         )
         # From a request for a change to its answer.
         self.write_seconds = Histogram()
@@ -221,6 +224,8 @@ class RaftNode:
             self.disk.capture(ready.capture)
         if ready.install is not None:
             self.disk.install(ready.install)
+        if ready.erase:
+            self.disk.erase()
 
     def _applied(self) -> None:
         self._proposer.applied(self.last_applied)
@@ -229,6 +234,16 @@ class RaftNode:
     async def renew_headers(self) -> None:
         """Once this returns, each file holds its key as the root key of today wraps it. Raises OSError."""
         await self.disk.renew_headers()
+
+    @property
+    def erased(self) -> int:
+        """No file here holds what the state machine has erased up to this index."""
+        return self.core.erasure.done
+
+    def erase_now(self, index: int) -> None:
+        """Bring `erased` to this index without the usual pause."""
+        self.core.erasure.hurry(index)
+        self.kick()
 
     # -- peers ---------------------------------------------------------------------------------------------------
     def greeting(self) -> Message:
@@ -274,7 +289,8 @@ class RaftNode:
         elif kind == "bootstrap":
             self._peers.first_start(member, tuple(message["voters"]))
         elif kind == "word":
-            self._peers.announced(member, dict(message["word"]))
+            if self._peers.announced(member, dict(message["word"])):
+                self._on_news()
         else:
             self.core.receive(member, message)
 

@@ -63,8 +63,10 @@ class Peers:
         for member in self._greetings:
             self._transport.send(member, frame)
 
-    def announced(self, member: str, parts: Message) -> None:
-        self._announcements[member] = parts
+    def announced(self, member: str, parts: Message) -> bool:
+        """Whether that is something else than before."""
+        before, self._announcements[member] = self._announcements.get(member), parts
+        return parts != before
 
     def announcements(self) -> dict[str, Message]:
         return {name_of(member): self._announcements.get(member, {}) for member in self._membership.config.members}

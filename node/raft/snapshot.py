@@ -207,9 +207,14 @@ class SnapshotFolder:
             return b""
 
     def look(self) -> None:
-        """From any thread: who replaces the newest one removes it two snapshots later."""
-        if self._latest is not None:
-            os.stat(self._path(self._latest))
+        """From any thread. Raises FileNotFoundError if the newest one is gone and was not replaced meanwhile."""
+        if (latest := self._latest) is None:
+            return
+        try:
+            os.stat(self._path(latest))
+        except FileNotFoundError:
+            if self._latest is latest:
+                raise
 
     def receive(self, meta: SnapshotMeta, offset: int, data: bytes) -> int:
         """Take a piece of a peer's snapshot; returns the offset wanted next."""
@@ -271,6 +276,19 @@ class SnapshotFolder:
         self._place(part, meta)
         return state
 
+    def keep_newest(self) -> None:
+        """Remove every other snapshot, and any part of an older one, durably. Raises OSError."""
+        assert self._latest is not None
+        newest = self._path(self._latest)
+        os.stat(newest)
+        self.forget_older(self._latest.index)
+        if self._receiving is None:
+            self._part().unlink(missing_ok=True)
+        for path in self._files():
+            if path != newest:
+                path.unlink()
+        self._sync_names()
+
     def renew_headers(self) -> None:
         """After the root key was rotated. Raises OSError."""
         for path in self._files():
@@ -284,12 +302,15 @@ class SnapshotFolder:
         if self._renew(part):  # the root key was rotated while it was written or on its way
             meta = _digested(part, meta)
         part.rename(self._path(meta))
+        self._sync_names()
+        self._latest = meta
+        for old in self._files()[KEEP:]:
+            old.unlink()
+        return meta
+
+    def _sync_names(self) -> None:
         fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             os.fsync(fd)
         finally:
             os.close(fd)
-        self._latest = meta
-        for old in self._files()[KEEP:]:
-            old.unlink()
-        return meta

@@ -29,7 +29,8 @@ class Ready:
     """What the driver must do now. `ops` must be durable, in order, before `lsn` is reported back; `messages` may
     leave at once; `capture` asks for a snapshot of the state machine as it is at this moment; `install` says that a
     received snapshot is complete and must be verified and loaded. `anew`: `ops` are the whole log, in place of all that
-    the disk may still have of it."""
+    the disk may still have of it. `closes`: the segment ends after `ops`. `erase`: remove the segments that were closed
+    so, and all but the newest snapshot."""
 
     ops: list[Op]
     lsn: int
@@ -37,6 +38,8 @@ class Ready:
     capture: SnapshotMeta | None
     install: SnapshotMeta | None
     anew: bool
+    closes: bool
+    erase: bool
 
 
 class Outbox:

@@ -61,6 +61,8 @@ class Wal:
         self.gone = False
         # What a durable snapshot covers. Set by the driver at once, since `drop_below` waits behind a full disk.
         self.covered = 0
+        # Number of the segment that followed the last one that was closed on request.
+        self._after_closed = 0
         self._closing = threading.Event()
         self._loaded = False
         self._handle = -1
@@ -152,9 +154,9 @@ class Wal:
                     segment[1] = 0
 
     # -- writing -------------------------------------------------------------------------------------------------
-    def append(self, ops: list[Op]) -> None:
+    def append(self, ops: list[Op], closes: bool = False) -> None:
         """Make one batch durable."""
-        self.write(self.seal(ops), ops)
+        self.write(self.seal(ops), ops, closes)
 
     def seal(self, ops: list[Op]) -> bytes:
         """The record of one batch, to be written next. A thread that did this would keep the loop from the interpreter
@@ -166,8 +168,9 @@ class Wal:
         self.end.note(ops)
         return data
 
-    def write(self, data: bytes, ops: list[Op]) -> None:
+    def write(self, data: bytes, ops: list[Op], closes: bool = False) -> None:
         """Make a sealed batch durable: returns after fdatasync, at the end of a segment after the next one is begun.
+        `closes`: the segment ends here, however short it is.
 
         Waits while the disk is full. Raises Fatal when the disk fails otherwise, and DiskTrouble when its files are
         gone. From then on it does nothing: what the core was told to be durable before does not count any more.
@@ -175,11 +178,13 @@ class Wal:
         if not self.gone:
             self._write(data)
             self._note(ops)
-            self._end_segment()
+            self._end_segment(closes)
+            if closes:
+                self._after_closed = self.segments[-1][0]
 
-    def _end_segment(self) -> None:
-        """Begin the next one if this is long enough."""
-        if self._size >= self.segment_bytes:
+    def _end_segment(self, now: bool = False) -> None:
+        """Begin the next one if this is long enough, or `now`."""
+        if now or self._size >= self.segment_bytes:
             self.segments[-1][2] = self._size
             self.files.close(self._handle)
             self._handle = -1
@@ -244,10 +249,18 @@ class Wal:
     def drop_below(self, index: int) -> None:
         """Delete the oldest segments all of whose entries are at or below index (covered by a durable snapshot)."""
         while len(self.segments) > 1 and self.segments[0][1] <= index:
-            self.files.unlink(self._name(self.segments[0][0]))
-            # One by one, so that neither a crash nor an error leaves a hole in the numbers.
-            self.files.sync_names()
-            self.segments.pop(0)
+            self._drop_oldest()
+
+    def drop_closed(self) -> None:
+        """Delete the last segment that was closed on request and all before it (covered by a durable snapshot)."""
+        while self.segments[0][0] < self._after_closed:
+            self._drop_oldest()
+
+    def _drop_oldest(self) -> None:
+        self.files.unlink(self._name(self.segments[0][0]))
+        # One by one, so that neither a crash nor an error leaves a hole in the numbers.
+        self.files.sync_names()
+        self.segments.pop(0)
 
     # -- files that are gone -------------------------------------------------------------------------------------
     def look(self, at_snapshot: Callable[[], None]) -> DiskTrouble | None:

@@ -13,7 +13,7 @@ from node.errors import NEW_VOLUME, NEWER, Fatal, Rejected
 from node.store import levels, snapshot
 from node.store.changes import Change, Changes
 from node.store.command_bytes import decode
-from node.store.commands import Batch, Single
+from node.store.commands import Batch, Command, Purge, Put, ReplaceKey, Reseal, Single
 from node.store.outcomes import Outcome
 from node.store.records import Limits, Record
 from node.store.state import Draft, Page, State
@@ -50,6 +50,9 @@ class Store:
         self._limits = limits if limits is not None else Limits()
         self._state = State()
         self._changes = Changes(self._limits.secrets + self._limits.tombstones)
+        # Not replicated. Log index of the last command after which older log entries and snapshots hold a value or key
+        # that the state does not; and the same for keys alone. A state that was loaded may come after any of them.
+        self.erased = self.key_erased = 0
 
     def apply(self, index: int, command: bytes) -> bytes:
         """The packed answer to the command at log position `index`:
@@ -79,8 +82,22 @@ class Store:
             result = outcome.result
             self._enact(outcome, index)
             answered.put(index, parsed.rid, result)
+        elif self._is_gone(parsed):
+            self.erased = index
+        if isinstance(parsed, ReplaceKey):  # also a refused or repeated one: it holds the key as it was
+            self.erased = self.key_erased = index
+        elif isinstance(parsed, Purge | Reseal) and self._is_gone(parsed):
+            self.erased = index
         state.index = index
         return result
+
+    def _is_gone(self, command: Command) -> bool:
+        """Whether it names a purged secret. A repeated put or a late reseal brings the value into the log again."""
+        if isinstance(command, Batch):
+            return any(map(self._is_gone, command.changes))
+        if isinstance(command, Reseal):
+            return any(name in self._state.tombstones for name, *_ in command.values)
+        return isinstance(command, Put | Purge) and command.name in self._state.tombstones
 
     def _enact(self, outcome: Outcome, index: int) -> None:
         for record in outcome.records:
@@ -124,6 +141,7 @@ class Store:
                 self._changes.gone(name, state.index)
         self._changes.reset(state.names, state.index)
         self._state = state
+        self.erased = self.key_erased = state.index
 
     @property
     def index(self) -> int:

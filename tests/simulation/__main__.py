@@ -38,7 +38,7 @@ def main() -> int:
         totals.update(outcome.counts, puts=outcome.puts, reads=outcome.reads)
         if done % PROGRESS == 0:
             print(f"{done} of {options.seeds} seeds after {time.monotonic() - began:.0f} s", flush=True)
-    for kind in ("snapshots", "installs", "membership", "wiped", "scaled", "full disks", "written anew"):
+    for kind in ("snapshots", "installs", "membership", "wiped", "scaled", "full disks", "written anew", "erasures"):
         if options.seeds >= ENOUGH and totals[kind] < options.seeds / 10:
             failed += 1
             print(f"hardly any {kind} in {options.seeds} seeds: the faults are not at work")

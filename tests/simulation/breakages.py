@@ -16,7 +16,7 @@ from unittest import mock
 import disk
 import pod
 
-from node.raft import core, election, follower, log, membership, read_index, replication, state, wal
+from node.raft import core, election, erasure, follower, log, membership, read_index, replication, state, wal
 from node.store import answered_requests, snapshot
 
 Breakage = Callable[[], contextlib.AbstractContextManager[Any]]
@@ -323,6 +323,35 @@ def snapshot_without_the_first_pod() -> Any:
     return mock.patch.dict(snapshot._RECORD, canary=read)
 
 
+def erase_without_closing_the_segment() -> Any:
+    """The purged value stays in the segment that is being written."""
+    original = wal.Wal.write
+    return mock.patch.object(wal.Wal, "write", lambda self, data, ops, closes: original(self, data, ops))
+
+
+def erase_what_no_snapshot_covers() -> Any:
+    """The snapshot reaches the purge, and not the end of the segments that are removed."""
+    original = erasure.Erasure.closes_segment
+
+    def closes(self: erasure.Erasure, lsn: int) -> bool:
+        if closing := original(self, lsn):
+            self._round.closed = lsn, self._round.index
+        return closing
+
+    return mock.patch.object(erasure.Erasure, "closes_segment", closes)
+
+
+def keep_the_erased_log_in_memory() -> Any:
+    """It is written again when files are lost."""
+    original = erasure.Erasure._go_on
+
+    def go_on(self: erasure.Erasure, current: erasure.Round) -> None:
+        with mock.patch.object(self._compaction, "forget"):
+            original(self, current)
+
+    return mock.patch.object(erasure.Erasure, "_go_on", go_on)
+
+
 ALL: dict[str, Breakage] = {
     function.__name__: function
     for function in (
@@ -353,5 +382,8 @@ ALL: dict[str, Breakage] = {
         compact_before_the_snapshot_is_durable,
         go_on_with_deleted_files,
         snapshot_without_the_first_pod,
+        erase_without_closing_the_segment,
+        erase_what_no_snapshot_covers,
+        keep_the_erased_log_in_memory,
     )
 }

@@ -10,6 +10,7 @@ import ambush
 from client import KEYS, Client
 from history import Operation, check
 from machine import get, retried
+from purger import Purger
 from rotator import Rotator
 from world import World
 
@@ -44,6 +45,7 @@ class Campaign:
         self.history: list[Operation] = []
         self.clients = [Client(self, number) for number in range(CLIENTS)]
         self.rotator = Rotator(self.world)
+        self.purger = Purger(self.world)
         # Requests that a running process has not answered yet: (node, epoch of the process, client, attempt).
         self.open: set[tuple[str, int, int, int]] = set()
         self.world.snapshot_bytes = self.world.rng.choice((8_000, 40_000))
@@ -59,7 +61,7 @@ class Campaign:
         for node in world.nodes.values():
             node.start()
         world.bootstrap(self.base)
-        for client in (*self.clients, self.rotator):
+        for client in (*self.clients, self.rotator, self.purger):
             world.at(0.3, client.next)
         self.plan_faults()
         world.run(self.duration)
@@ -70,6 +72,7 @@ class Campaign:
         check(self.history)
         self.final_state()
         self.rotator.check()
+        self.purger.check(self.wanted())
         puts = sum(1 for op in self.history if op.kind == "put" and op.end is not None)
         reads = sum(1 for op in self.history if op.kind == "get" and op.end is not None)
         assert puts >= 20 and reads >= 10, f"idle run: {puts} puts and {reads} reads prove nothing"
@@ -390,7 +393,7 @@ class Campaign:
         world.faults.delay.clear()
         world.faults.loss = world.faults.duplicate = world.faults.reorder = 0.0
         world.ambush = None
-        for client in (*self.clients, self.rotator):
+        for client in (*self.clients, self.rotator, self.purger):
             client.stopped = True
         for node in world.nodes.values():
             node.paused = node.full = False

@@ -251,6 +251,14 @@ class MemorySnapshots:
     def _place(self, meta: SnapshotMeta, data: bytes) -> None:
         self.files = [*[f for f in self.files if f[0].index < meta.index], (meta, data)][-self.KEEP :]
 
+    def keep_newest(self) -> None:
+        self.files = self.files[-1:]
+        if self._receiving is not None and self._receiving[0].index <= self.files[0][0].index:
+            self._receiving = None
+
+    def contents(self) -> list[bytes]:
+        return [data or b"" for _, data in self.files] + ([bytes(self._receiving[1])] if self._receiving else [])
+
     def load(self, machine: Any) -> None:
         if self.files:
             machine.adopt(machine.load(codec.unpack(self.files[-1][1])))

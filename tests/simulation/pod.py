@@ -103,6 +103,7 @@ class SimNode:
         self.core = world.core_factory(wal.member, log, self.machine, pieces, self.clock, timing)
         pieces.written = self.core.piece_written
         self.core.compaction.snapshot_bytes = world.snapshot_bytes
+        self.core.erasure.pause = world.erase_every
         if (latest := self.snapshots.latest()) is not None:
             self.core.snapshot_saved(latest)
         self.wal, self.busy, self._manager = wal, False, MembershipManager(timing.election_max)
@@ -217,6 +218,8 @@ class SimNode:
                 self._capture(ready.capture)
             if ready.install is not None:
                 self._install(ready.install)
+            if ready.erase:
+                self._erase()
             for token, outcome, value in core.apply():
                 world.answer(token, outcome, value)
             world.after_step(self)
@@ -277,7 +280,7 @@ class SimNode:
                 self.wal.write_anew(ops)
                 world.counts["written anew"] = world.counts.get("written anew", 0) + 1
             else:
-                self.wal.append(ops)
+                self.wal.append(ops, ready.closes)
             world.trace(b"disk", self.name, len(ops), lsn)
             if not self.wal.gone:
                 world.witness.written(self.member, ops)
@@ -332,6 +335,24 @@ class SimNode:
             self.world.counts["snapshots"] += 1
 
         self._in_snapshot_thread(done)
+
+    def _erase(self) -> None:
+        """Snapshots first, then segments, in a thread each: a crash may come before either."""
+        epoch, world = self.epoch, self.world
+
+        def snapshots() -> None:
+            if self.epoch == epoch:
+                self.snapshots.keep_newest()
+                world.at(world.rng.uniform(0.0, 0.05), segments)
+
+        def segments() -> None:
+            if self.epoch == epoch and self.core is not None:
+                self.wal.drop_closed()
+                self.core.erasure.removed(completely=True)
+                world.counts["erasures"] = world.counts.get("erasures", 0) + 1
+                world.erased(self)
+
+        self._in_snapshot_thread(snapshots)
 
     def _install(self, meta: Any) -> None:
         epoch = self.epoch

@@ -59,6 +59,9 @@ class World:
         self.honest_sync = honest_sync
         self.segment_bytes = 4096
         self.snapshot_bytes = 6_000
+        self.erase_every = 1.0
+        # Told when a node says that its disk holds nothing that was erased up to an index.
+        self.erased: Callable[[SimNode], None] = lambda node: None
         # SAFE_PEERS of every pod, also of those that come later; and the pods there are to be.
         self.configured = frozenset(names)
         self.wanted_names = frozenset(names)

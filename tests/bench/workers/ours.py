@@ -39,7 +39,7 @@ TIMEOUT = 10.0
 class Machine:
     """Counts each request id once and remembers its answer; forgets the oldest."""
 
-    level, newest_level, release = 1, 1, "0.1.0"
+    level, newest_level, release, erased = 1, 1, "0.1.0", 0
 
     def __init__(self) -> None:
         self.count = 0

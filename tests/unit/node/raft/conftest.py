@@ -24,7 +24,7 @@ from node.settings import Address, Settings
 class Machine:
     """Appends each command once by its request id; the result is how many there are."""
 
-    level, newest_level, release = 1, 1, "0.1.0"
+    level, newest_level, release, erased = 1, 1, "0.1.0", 0
 
     def __init__(self) -> None:
         self.seen: dict[bytes, bytes] = {}

@@ -33,7 +33,7 @@ class NoSnapshots:
 
 
 class Machine:
-    level, newest_level, release = 1, 1, "0.1.0"
+    level, newest_level, release, erased = 1, 1, "0.1.0", 0
 
     def __init__(self) -> None:
         self.applied: list[bytes] = []
