@@ -14,9 +14,13 @@ from typing import Any
 from node import level_file
 from node.api.interfaces import Services
 from node.api.server import AdminServer
+from node.audit.audit_log import NodeAudit
 from node.backup.header import StoreKeys
 from node.canaries.driver import CanaryDriver
+from node.change_audit import ChangeAudit
 from node.clock import Clock
+from node.clock_watch import ClockWatch
+from node.cluster_clock import ClusterClock
 from node.crypto import certs
 from node.crypto.envelope import FileKeys
 from node.crypto.keyring import Keyring
@@ -26,6 +30,7 @@ from node.delivery.server import DeliveryServer
 from node.errors import Fatal
 from node.keys.identity_keeper import IdentityKeeper
 from node.keys.node_keys import FolderKeeper, NodeKeys
+from node.keys.rotator import LEVEL as ROTATES
 from node.keys.rotator import KeyRotator
 from node.leader_duties import LeaderDuties
 from node.raft.node import RaftNode
@@ -46,12 +51,15 @@ and take it as long as reading the log does."""
 class App:
     """Start, run until told to stop or until a part fails, stop."""
 
-    def __init__(self, settings: Settings, clock: Clock) -> None:
-        self.settings, self.clock = settings, clock
+    def __init__(self, settings: Settings, machine: Clock) -> None:
+        self.settings, self._members = settings, len(settings.peers)
+        self.clock = clock = ClusterClock(machine, alone=lambda: self._members < 2)
+        self._audit = NodeAudit(settings.name, clock)
+        self._changes: ChangeAudit | None = None
         self._forming_anew = asyncio.Event()
-        self.keys = NodeKeys(settings.identity_dir, settings.name, settings.server_names)
+        self.keys = NodeKeys(settings.identity_dir, settings.name, settings.server_names, clock.wall_ms)
         self.store = Store()
-        self.keyring = Keyring(self.keys.root, settings.cluster)
+        self.keyring = Keyring(self.keys.root, settings.cluster, self._key_date)
         self.raft = RaftNode(
             settings,
             self.store,
@@ -61,6 +69,7 @@ class App:
             self._applied,
             prepared=lambda: self.keyring.generations > 0,
             on_renewed=self._write_level,
+            on_news=self._news,
         )
         self.tokens = TokenChecks(settings, clock)
         self._rotator = self._key_rotator()
@@ -73,15 +82,18 @@ class App:
         )
         self._delivering = False
         self._restored: asyncio.Future[None] | None = None
-        self._level = 1
+        self._level, self._key_erased = 1, 0
         self._renewed_ms = clock.wall_ms()
         self._tasks: list[asyncio.Task[None]] = []
+
+    def _key_date(self) -> int:
+        return self.clock.wall_ms() if self.store.level >= ROTATES else 0
 
     def _key_rotator(self) -> KeyRotator:
         settings, keeper = self.settings, FolderKeeper(self.keys, self.clock)
         return KeyRotator(
             self.keys,
-            IdentityKeeper(self.tokens.kube_api, settings.namespace, self.keys, self.clock)
+            IdentityKeeper(self.tokens.kube_api, settings.namespace, self.keys, self.clock, self._audit)
             if settings.namespace
             else keeper,
             self.raft,
@@ -124,6 +136,7 @@ class App:
             settings=self.settings,
             backup_keys=StoreKeys(self.keys.root, self.settings.cluster),
             keys=self._rotator,
+            clock_status=lambda: (self.clock.correction_ms, self.clock.trouble),
             form_anew=self._forming_anew.set,
             request_key=self.keys.root.request_key,
         )
@@ -176,6 +189,7 @@ class App:
     async def _recover(self) -> None:
         level_file.check(self.settings.data_dir)
         await self.raft.start()
+        self._changes = ChangeAudit(self.raft, self.store, self._audit)
         until = self.clock.now() + UNLOCKED
         while not self.keyring.follow(self.store.keys) and self.clock.now() < until:  # noqa: ASYNC110 - bounded
             await asyncio.sleep(0.01)
@@ -186,10 +200,11 @@ class App:
         gc.collect()
         gc.freeze()
         await self.tokens.start()
+        self._tasks = [asyncio.ensure_future(ClockWatch(self.clock, self.tokens.kube_api, self._renew).run())]
         await self.delivery.start()
         self._delivering = True
         await self.admin.start(self.settings.admin_listen, self.keys.tls.server, self.settings.admin_socket)
-        self._tasks = [asyncio.ensure_future(self._renew_leaves()), asyncio.ensure_future(self._duties.run())]
+        self._tasks += [asyncio.ensure_future(self._renew_leaves()), asyncio.ensure_future(self._duties.run())]
         self._tasks += [asyncio.ensure_future(self._rotator.run()), asyncio.ensure_future(self._canaries.run())]
         log.info(
             "serving: peers %s, delivery %s, admin %s",
@@ -205,8 +220,12 @@ class App:
             self.keyring.absorb(self.store.keys)
             self.store.replace_keys(self.keyring.succession())
 
+        before = self.raft.status()
         try:
             await self.raft.form_anew(rename)
+            self._audit.write(
+                "cluster.recovered", index=before.last_index, voters=[before.name], voters_before=before.voters
+            )
             log.warning("the store is formed anew from this node, which starts again")
         except OSError as error:
             log.error("the store could not be formed anew, and is as before: %s", error.strerror)
@@ -225,6 +244,17 @@ class App:
             self._write_level()
         if self._has_keys() and self._delivering:
             self._deliver()
+        self._members = len(self.raft.members.voters) or self._members
+        if self._changes is not None:
+            self._changes.applied(index)
+        if self.store.key_erased != self._key_erased:
+            self._key_erased = self.store.key_erased
+            self._rotator.news()
+
+    def _news(self) -> None:
+        if self._changes is not None:
+            self._changes.erased()
+            self._rotator.news()
 
     def _has_keys(self) -> bool:
         """Whether this node knows the data keys of the state as it is now."""
@@ -248,11 +278,12 @@ class App:
 
     async def _renew_leaves(self) -> None:
         """By the wall clock, as others look at them: a machine may sleep for a day, or have its clock put right."""
-        made = self.clock.wall_ms()
         while True:
             await asyncio.sleep(RENEW_LOOK)
-            if not 0 <= self.clock.wall_ms() - made < RENEW_EVERY * 1000:
-                self.keys.tls.renew()
-                made = self.clock.wall_ms()
-                self._renewed_ms = made
-                log.info("certificates renewed")
+            if not 0 <= self.clock.wall_ms() - self._renewed_ms < RENEW_EVERY * 1000:
+                self._renew()
+
+    def _renew(self) -> None:
+        self.keys.tls.renew()
+        self._renewed_ms = self.clock.wall_ms()
+        log.info("certificates renewed")

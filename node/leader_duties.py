@@ -35,7 +35,7 @@ class LeaderDuties:
         while True:
             if self._raft.leading and (command := self._due()) is not None:
                 with contextlib.suppress(Retry):
-                    await self._raft.propose(encode(command), TIMEOUT)
+                    await self._raft.propose(encode(command, self._store.level), TIMEOUT)
             await asyncio.sleep(LOOK_EVERY if self._store.keys else KEYLESS)
 
     def _due(self) -> commands.Command | None:

@@ -34,11 +34,13 @@ async def status(api: AdminApi, request: web.Request) -> web.Response:
     bodies.query(request)
     services = api.services
     status = services.raft.status()
+    correction_ms, clock_trouble = services.clock_status()
     return web.json_response(
         {
             "node": services.settings.name,
             "version": VERSION,
-            "at_ms": services.clock.wall_ms(),
+            "at_ms": services.clock.wall_ms() - correction_ms,
+            "clock": {"correction_ms": correction_ms, "trouble": clock_trouble},
             "name": status.name,
             "member": status.member,
             "state": status.state,
@@ -59,6 +61,7 @@ async def status(api: AdminApi, request: web.Request) -> web.Response:
                 "remedy": status.disk.remedy,
                 "losses": status.disk.losses,
                 "lost_ms": status.disk.lost_ms,
+                "erasing": status.disk.erasing,
             },
             "level": status.level,
             "newest_level": status.newest_level,
@@ -87,6 +90,7 @@ async def resize(api: AdminApi, request: web.Request) -> web.Response:
         size = bodies.members(data)
     here = context.current()
     here.proposed = True
+    here.details |= {"size": size, "size_before": api.services.raft.status().size}
     index = await api.services.raft.resize(size, here.remaining())
     here.index = index
     return web.json_response({"size": size, "index": index})
@@ -110,8 +114,9 @@ async def live(api: AdminApi, request: web.Request) -> web.Response:
 async def ready(api: AdminApi, request: web.Request) -> web.Response:
     why = why_not_ready(api.services.raft.status())
     # Shown, not answered with 503: the collector of all nodes' logs is one, and would take the whole store with it.
-    besides = audit_log.trouble()
-    return web.Response(status=503 if why else 200, text="; ".join(filter(None, (why or "ok", besides))) + "\n")
+    # A wrong clock is either corrected, or nobody knows whose is wrong.
+    besides = audit_log.trouble(), api.services.clock_status()[1]
+    return web.Response(status=503 if why else 200, text="; ".join(filter(None, (why or "ok", *besides))) + "\n")
 
 
 def why_not_ready(status: RaftStatus) -> str:

@@ -69,7 +69,8 @@ CLUSTER_SCHEMAS: Final[Json] = {
     "KeyRing": {
         "type": "object",
         "description": "`id`: of the key in use, made at `made_ms` and in use since `since_ms` (0: not known). `next`: "
-        "the one to come. `older`: those that still open. `waits_for`: why the next step is not taken.",
+        "the one to come. `older`: those that still open. `waits_for`: why the next step is not taken. "
+        "`erasing`: which nodes may still have a retired key in their files.",
         "properties": {
             "kind": {"enum": list(KEYS)},
             **_KEY_DATES,
@@ -79,7 +80,7 @@ CLUSTER_SCHEMAS: Final[Json] = {
                 "type": ["integer", "null"],
                 "description": "values that are still to be sealed with a new data key; null: not counted yet",
             },
-            "waits_for": {"type": "array", "items": {"type": "string"}},
+            **{key: {"type": "array", "items": {"type": "string"}} for key in ("waits_for", "erasing")},
         },
     },
     "Backup": {
@@ -147,7 +148,12 @@ CLUSTER_SCHEMAS: Final[Json] = {
         "description": "Where this node stands. `stale`: it has no quorum.",
         "properties": {
             **{key: {"type": "string"} for key in ("node", "version", "name", "member", "state")},
-            "at_ms": {**MS, "description": "this node's wall clock when it answered, in ms"},
+            "at_ms": {**MS, "description": "the wall clock of this node's machine when it answered, in ms"},
+            "clock": {
+                "type": "object",
+                "description": "`trouble`: what is wrong with that clock. `correction_ms`: what the node adds to it.",
+                "properties": {"correction_ms": {"type": "integer"}, "trouble": {"type": "string"}},
+            },
             "leader": {"type": ["string", "null"]},
             **{key: {"type": "integer"} for key in ("term", "commit_index", "applied", "last_index", "size")},
             **{key: {"type": "integer"} for key in ("level", "newest_level")},
@@ -172,10 +178,12 @@ CLUSTER_SCHEMAS: Final[Json] = {
             "disk": {
                 "type": "object",
                 "description": "`trouble`: why it cannot be written, or what was deleted from it and is being written "
-                "anew. `losses`: how often files were deleted since the start, the last time at `lost_ms`.",
+                "anew. `losses`: how often files were deleted since the start, the last time at `lost_ms`. "
+                "`erasing`: files may still hold a purged value or a retired key.",
                 "properties": {
                     **{key: {"type": "string"} for key in ("trouble", "remedy")},
                     **{key: {"type": "integer"} for key in ("losses", "lost_ms")},
+                    "erasing": {"type": "boolean"},
                 },
             },
             **{key: {"type": "integer"} for key in ("secrets", "sidecars")},

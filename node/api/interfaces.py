@@ -30,6 +30,8 @@ class DiskStatus(Protocol):
     def losses(self) -> int: ...
     @property
     def lost_ms(self) -> int: ...
+    @property
+    def erasing(self) -> bool: ...
 
 
 class RaftStatus(Protocol):
@@ -250,18 +252,20 @@ class BackupKeys(Protocol):
 
 
 class Keys(Protocol):
-    """The keys of the store; node.keys.rotator. The last two raise Rejected and Retry."""
+    """The keys of the store; node.keys.rotator. All but the first raise Rejected and Retry."""
 
     def view(self) -> list[dict[str, Any]]: ...
-    async def begin(self, kind: str) -> None: ...
-    async def retire(self, kind: str) -> None: ...
+    async def begin(self, kind: str) -> str: ...
+    async def retire(self, kind: str, timeout: float) -> list[str]: ...
+    async def erased(self, kind: str, timeout: float) -> None: ...
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Services:
     """Everything the admin API needs. `request_key`: 32 bytes, see node.api.idempotency. `deadline` is the time in
     seconds any request may take. `renewed_ms`: when this node's certificates were made. `form_anew`: have this node
-    make a new store of what it holds, and start again."""
+    make a new store of what it holds, and start again. `clock_status`: the ms that `clock` adds to the machine's, and
+    what is wrong with that one."""
 
     raft: Raft
     store: Store
@@ -277,4 +281,5 @@ class Services:
     request_key: bytes = dataclasses.field(repr=False)
     deadline: float = 5.0
     renewed_ms: Callable[[], int] = lambda: 0
+    clock_status: Callable[[], tuple[int, str]] = lambda: (0, "")
     form_anew: Callable[[], None] = lambda: None

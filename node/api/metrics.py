@@ -71,13 +71,15 @@ class Metrics(Collector):
         yield from _audit()
 
     def _cluster(self) -> Iterable[Metric]:
-        status = self._services.raft.status()
+        status, (correction_ms, _) = self._services.raft.status(), self._services.clock_status()
         for name, help_, value in (
             ("leader", "whether this node leads", status.state == "leader"),
             ("quorum", "whether this node is in touch with a majority", status.quorum),
             ("ready", "whether this node can serve", status.ready),
             ("disk_ok", "whether the disk takes writes in time", status.disk_ok),
             ("disk_trouble", "whether files are gone or the volume cannot be written", bool(status.disk.trouble)),
+            ("erasing", "whether the volume may still hold a purged value or a retired key", status.disk.erasing),
+            ("clock_correction_seconds", "what this node adds to its machine's wrong clock", correction_ms / 1000),
             ("term", "Raft's term", status.term),
             ("commit_index", "last index known to be committed", status.commit_index),
             ("applied_index", "last index applied here", status.applied),

@@ -86,6 +86,8 @@ async def form_anew(api: AdminApi, request: web.Request) -> web.Response:
     with await api.limits.body(request) as data:
         asked = bodies.recovery(data)
     status = await _probed(api.services.raft)
+    gone = [name for name in status.voters if name in {*status.emptied, *asked.gone}]  # never a word of the request
+    context.current().details |= {"survivor": status.member, "voters_before": status.voters, "gone": gone}
     if asked.member != status.member:
         raise Retry(f"{status.name} is not the node that is to go on", hint="ask the node that is named in the body")
     if status.quorum:

@@ -151,3 +151,10 @@ class AuditLog:
             sink.put(text)
         if not _sinks:
             log.info("%s", text)
+
+
+class NodeAudit(AuditLog):
+    """The changes that a node makes by itself."""
+
+    def write(self, event: str, **fields: Any) -> None:
+        self.emit(event, "", {**fields, "result": "ok"}, who={}, turned_away=False)

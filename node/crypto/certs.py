@@ -13,6 +13,7 @@ import datetime
 import ipaddress
 import os
 import ssl
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -28,8 +29,10 @@ from node.errors import Fatal
 AUTHORITY_LIFETIME = datetime.timedelta(days=3650)
 # A stolen leaf is worth a day; renewal comes at a third of it (node.app), so two days' failures are survived.
 LEAF_LIFETIME = datetime.timedelta(hours=24)
-# Clocks of machines may differ by minutes.
-BACKDATE = datetime.timedelta(minutes=5)
+# OpenSSL checks certificates by the machine's clock, and a node has to reach its peers to learn that its own is wrong.
+BACKDATE = datetime.timedelta(hours=24)
+# Of the certificates that versions before 0.3.0 made.
+_FIRST_BACKDATE = datetime.timedelta(minutes=5)
 # X.520's bound on a common name. Nothing here reads one: the names that count are in the SAN, so a long one is cut.
 _COMMON_NAME = 64
 
@@ -50,9 +53,10 @@ def _key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def _builder(
-    subject: str, issuer: x509.Name, public: ec.EllipticCurvePublicKey, lifetime: datetime.timedelta
+    subject: str, issuer: x509.Name, public: ec.EllipticCurvePublicKey, lifetime: datetime.timedelta, now_ms: int | None
 ) -> x509.CertificateBuilder:
-    now = datetime.datetime.now(datetime.UTC)
+    """`now_ms`: None for the machine's time."""
+    now = datetime.datetime.fromtimestamp(time.time() if now_ms is None else now_ms / 1000, datetime.UTC)
     return (
         x509.CertificateBuilder()
         .subject_name(_named(subject))
@@ -83,17 +87,24 @@ def _usage(*, authority: bool) -> x509.KeyUsage:
     )
 
 
-def new_authority(name: str) -> tuple[bytes, bytes]:
+def new_authority(name: str, now_ms: int | None = None) -> tuple[bytes, bytes]:
     """(private key PEM, certificate PEM) of a new self-signed authority. ECDSA P-256, as everything here: fast, small,
     and understood by every TLS 1.3 peer."""
     key = ec.generate_private_key(ec.SECP256R1())
     certificate = (
-        _builder(name, _named(name), key.public_key(), AUTHORITY_LIFETIME)
+        _builder(name, _named(name), key.public_key(), AUTHORITY_LIFETIME, now_ms)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
     return _key_pem(key), certificate.public_bytes(serialization.Encoding.PEM)
+
+
+def made_ms(authority: x509.Certificate) -> int:
+    """When `new_authority` made it, in this version or an earlier one."""
+    begins, ends = authority.not_valid_before_utc, authority.not_valid_after_utc
+    backdate = BACKDATE if ends - begins == AUTHORITY_LIFETIME + BACKDATE else _FIRST_BACKDATE
+    return int((begins + backdate).timestamp() * 1000)
 
 
 class Authority:
@@ -135,7 +146,9 @@ class Authority:
                 hint="restore the Secret with the identity of the cluster",
             ) from None
 
-    def issue(self, names: Sequence[str], lifetime: datetime.timedelta = LEAF_LIFETIME) -> Leaf:
+    def issue(
+        self, names: Sequence[str], lifetime: datetime.timedelta = LEAF_LIFETIME, now_ms: int | None = None
+    ) -> Leaf:
         """A leaf for DNS names and IP addresses; the first is the common name. A peer leaf may be used at both ends
         of a connection, a server leaf only as a server."""
         key = ec.generate_private_key(ec.SECP256R1())
@@ -143,7 +156,7 @@ class Authority:
         if self.role == "peer":
             usages.append(ExtendedKeyUsageOID.CLIENT_AUTH)
         certificate = (
-            _builder(names[0], self._certificate.subject, key.public_key(), lifetime)
+            _builder(names[0], self._certificate.subject, key.public_key(), lifetime, now_ms)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(authority=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -153,13 +166,13 @@ class Authority:
         )
         chain = certificate.public_bytes(serialization.Encoding.PEM)
         if self._former is not None:
-            chain += self._former._vouch(self._key.public_key(), lifetime)
+            chain += self._former._vouch(self._key.public_key(), lifetime, now_ms)
         return Leaf(_key_pem(key), chain, certificate.not_valid_after_utc)
 
-    def _vouch(self, successor: ec.EllipticCurvePublicKey, lifetime: datetime.timedelta) -> bytes:
+    def _vouch(self, successor: ec.EllipticCurvePublicKey, lifetime: datetime.timedelta, now_ms: int | None) -> bytes:
         """The word for a successor (RFC 4210, 4.4: NewWithOld)."""
         return (
-            _builder(self.name, self._certificate.subject, successor, lifetime)
+            _builder(self.name, self._certificate.subject, successor, lifetime, now_ms)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(authority=True), critical=True)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import hashlib
 import os
 import shutil
@@ -115,10 +116,31 @@ def store(folder: Path, found: Rings) -> None:
         with contextlib.suppress(FileNotFoundError):
             if path.read_bytes() == files[name]:
                 continue
-        part = folder / f".{name}.{os.getpid()}.{os.urandom(4).hex()}"
-        _private(part, files[name])
-        os.replace(part, path)
+        _replace(path, files[name])
+    for name in files:
+        for part in folder.glob(f".{name}.*"):
+            _remove_abandoned(part)
     _sync(folder)
+
+
+def _replace(path: Path, data: bytes) -> None:
+    """By a temporary file, which is locked while it is in use: several nodes may share the folder."""
+    part = path.with_name(f".{path.name}.{os.getpid()}.{os.urandom(4).hex()}")
+    with os.fdopen(os.open(part, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+        os.replace(part, path)
+
+
+def _remove_abandoned(part: Path) -> None:
+    """What a process left that ended in `_replace`; it may hold a key that is retired by now. An empty one holds none,
+    and may be about to be locked."""
+    with contextlib.suppress(FileNotFoundError, BlockingIOError), part.open("rb") as file:
+        if file.read(1):
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            part.unlink()
 
 
 def describe(folder: Path) -> dict[str, Any]:

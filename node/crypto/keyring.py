@@ -11,7 +11,7 @@ share a key and a nonce only if 224 random bits agree, so there is no count of w
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgpack
@@ -35,10 +35,11 @@ def _date(made_ms: int) -> bytes:
 
 
 class Keyring:
-    """Seals and opens the fields of one secret as one blob."""
+    """Seals and opens the fields of one secret as one blob. `today()`: the date of a new data key in ms, or 0 while the
+    store's level has neither dates nor retired keys."""
 
-    def __init__(self, root: RootKey, cluster: str) -> None:
-        self._root, self._cluster = root, cluster
+    def __init__(self, root: RootKey, cluster: str, today: Callable[[], int] = lambda: 0) -> None:
+        self._root, self._cluster, self._today = root, cluster, today
         self._wrapped: dict[int, bytes] = {}
         self._keys: dict[int, bytes] = {}
         self._values: dict[int, Derivation] = {}  # of the same generations
@@ -54,6 +55,11 @@ class Keyring:
     def generations(self) -> int:
         """How many data keys there have been."""
         return len(self._wrapped)
+
+    @property
+    def retired(self) -> int:
+        """How many of them are gone."""
+        return len(self._wrapped) - len(self._keys)
 
     @property
     def store(self) -> str:
@@ -73,31 +79,37 @@ class Keyring:
     def inheritance(self, other: Keyring) -> dict[int, bytes]:
         """The data keys to add, wrapped and in this order, once everything of another store is here: those of that
         store, one that nobody has seen, for new values, and last the one that makes this a store with a new identity.
-        Nothing for a backup of this very store, and nothing a second time."""
+        Nothing for a backup of this very store, and nothing a second time. Each key keeps its date."""
         if self.store == other.store:
             return {}
         theirs = sorted(other._identities.items(), key=lambda each: each[1])
+        made = other.live() if self._today() else {}
         keys = [
-            other._keys.get(generation, bytes.fromhex(store))
+            (other._keys.get(generation, bytes.fromhex(store)), made.get(generation, 0))
             for store, generation in theirs
             if not self.inherits(store)
         ]
-        keys += [os.urandom(KEY)] if keys else []
-        new = dict(enumerate(keys, max(self._wrapped, default=0) + 1))
-        if 0 not in self._wrapped:
-            new[0] = os.urandom(KEY)
-        return {generation: self._wrap(self._root, generation, key) for generation, key in new.items()}
+        new = {
+            generation: self._wrap(self._root, generation, key) + _date(made_ms)
+            for generation, (key, made_ms) in enumerate(keys, max(self._wrapped, default=0) + 1)
+        }
+        fresh = [max(new) + 1] if new else []
+        fresh += [] if 0 in self._wrapped else [0]
+        return new | {generation: self.new_key(generation) for generation in fresh}
 
     def succession(self) -> dict[int, bytes]:
         """All data keys, wrapped, for a store that goes on from an older state of this one: it has a new identity and
-        inherits what sidecars have of this one and of those before it. Generation 0 seals no value, so it can move."""
-        keys = {generation: self._keys.get(generation, wrapped) for generation, wrapped in self._wrapped.items()}
+        inherits what sidecars have of this one and of those before it. Generation 0 seals no value, so it can move. It
+        is retired on the way where the level allows: as the highest generation it would become the key in use."""
+        keys = dict(self._wrapped)
         if not keys:
             return {}
         if 0 in keys:
-            keys[max(keys) + 1] = keys[0]
-        keys[0] = os.urandom(KEY)
-        return {generation: self._wrap(self._root, generation, key) for generation, key in keys.items()}
+            moved, key = max(keys) + 1, self._keys.get(0, keys[0])
+            keys[moved] = (
+                self._identity(key) if 0 in self._keys and self._today() else self._wrap(self._root, moved, key)
+            )
+        return keys | {0: self.new_key(0)}
 
     def _wrap_aad(self, generation: int) -> bytes:
         return f"data key\0{self._cluster}\0{generation}".encode()
@@ -137,10 +149,9 @@ class Keyring:
     def _identity(self, key: bytes) -> bytes:
         return derive(key, b"store identity", self._cluster.encode())[:IDENTITY]
 
-    def new_key(self, generation: int, made_ms: int = 0) -> bytes:
-        """A new random data key, wrapped; in use only once it comes back through `absorb`. With a date only where the
-        store's level has one."""
-        return self._wrap(self._root, generation, os.urandom(KEY)) + _date(made_ms)
+    def new_key(self, generation: int) -> bytes:
+        """A new random data key, wrapped; in use only once it comes back through `absorb`."""
+        return self._wrap(self._root, generation, os.urandom(KEY)) + _date(self._today())
 
     def _wrap(self, root: RootKey, generation: int, key: bytes) -> bytes:
         return root.wrap(key, self._wrap_aad(generation)) if len(key) == KEY else key

@@ -22,8 +22,8 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from node.crypto import rootkey, sealing
-from node.crypto.certs import BACKDATE, Authority, new_authority
+from node.crypto import certs, rootkey, sealing
+from node.crypto.certs import Authority, new_authority
 from node.crypto.rootkey import RootKey
 from node.crypto.sealing import SealKey
 from node.errors import NEWER, Fatal, Rejected
@@ -180,10 +180,9 @@ def _unpacked(kind: str, body: Any) -> Key:
 def _first(files: Mapping[str, bytes]) -> Rings:
     """An identity of which no key was ever rotated: all of it was made at once, as its certificates say."""
     try:
-        begun = x509.load_pem_x509_certificate(files[f"{PEER_CA}.crt"]).not_valid_before_utc + BACKDATE
+        made = certs.made_ms(x509.load_pem_x509_certificate(files[f"{PEER_CA}.crt"]))
     except ValueError:
         raise Fatal(f"{PEER_CA}.crt of the identity is no certificate", hint=_HINT) from None
-    made = int(begun.timestamp() * 1000)
     root = RootKey(files[rootkey.FILE])
     parts = {ROOT: (files[rootkey.FILE], b""), SEALING: (files[sealing.FILE], b"")}
     parts |= {kind: (files[f"{kind}.key"], files[f"{kind}.crt"]) for kind in (PEER_CA, SERVER_CA)}
@@ -221,4 +220,4 @@ def _new(kind: str, before: Key, now_ms: int) -> Key:
     if kind == SEALING:
         return _key(kind, sealing.new_seal_key(), b"", now_ms, 0)
     # The same name: whoever trusts the old one believes its word about the new one (Authority._vouch).
-    return _key(kind, *new_authority(Authority("", before.private, before.certificate).name), now_ms, 0)
+    return _key(kind, *new_authority(Authority("", before.private, before.certificate).name, now_ms), now_ms, 0)

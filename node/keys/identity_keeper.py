@@ -2,7 +2,7 @@
 root key it is. Without them no pod starts, and a running node has both in its memory.
 
 A Secret is replaced only where the ConfigMap says that ours is the right one, and what was there is kept beside it: it
-may be the last copy of another store's keys.
+may be the last copy of another store's keys. An earlier revision of our own is not kept: it may hold retired keys.
 
 The Secret is also how the nodes hear that a key is rotated: rings of a higher revision are taken from it.
 """
@@ -17,6 +17,7 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.audit.audit_log import NodeAudit
 from node.clock import Clock
 from node.crypto import rings, rootkey
 from node.crypto.rings import ROOT, SERVER_CA, Rings
@@ -50,9 +51,9 @@ def ours(own: str, secret: str, mark: str) -> bool:
 class IdentityKeeper:
     """A node_keys.Keeper. `keys`: what this node runs with."""
 
-    def __init__(self, api: KubeApi, namespace: str, keys: NodeKeys, clock: Clock) -> None:
+    def __init__(self, api: KubeApi, namespace: str, keys: NodeKeys, clock: Clock, audit: NodeAudit) -> None:
         self._api, self._namespace, self._clock = api, namespace, clock
-        self._keys = keys
+        self._keys, self._audit = keys, audit
 
     def pause(self) -> float:
         return self._clock.uniform(*LOOK_EVERY)
@@ -85,12 +86,15 @@ class IdentityKeeper:
         """If it is newer, and of the same store by the root key that both have."""
         if rings.FILE not in held or held == _packed(self._keys.rings):
             return
-        try:
-            found = rings.read({name: base64.b64decode(text) for name, text in held.items()})
-        except (Fatal, KeyError, binascii.Error):
+        if (found := _unpacked(held)) is None:
             return
         if found.revision > self._keys.rings.revision and self._keys.root.id in {key.id for key in found[ROOT].keys}:
             self._keys.take(found)
+
+    def _outdated(self, held: Data) -> bool:
+        """Whether it is this store's identity as it was before a rotation. The audit key never changes."""
+        found, own = _unpacked(held), self._keys.rings
+        return found is not None and found.audit_key == own.audit_key and found.revision < own.revision
 
     def _known(self, root_key: str) -> str:
         """One that was turned is as good as the one in use."""
@@ -118,10 +122,11 @@ class IdentityKeeper:
     async def _put(self, plural: str, present: Document | None, data: Data) -> str:
         """ "" or why it could not be."""
         what = f"the {'Secret' if plural == 'secrets' else 'ConfigMap'} {NAME}"
+        beside = None
         if present is None:
             status = await self._create(plural, NAME, data)
         else:
-            if plural == "secrets" and (kept := _data(present)):
+            if plural == "secrets" and (kept := _data(present)) and not self._outdated(kept):
                 beside = f"{NAME}-{hashlib.sha256(json.dumps(kept, sort_keys=True).encode()).hexdigest()[:8]}"
                 if await self._create(plural, beside, kept) not in (201, 409):
                     return f"{what} was changed, and could not be kept beside the right one"
@@ -130,6 +135,8 @@ class IdentityKeeper:
             status, _, _ = await self._api.request("PUT", f"{self._path(plural)}/{NAME}", changed)
         if status in (200, 201):
             log.warning("%s was %s, and is back", what, "gone" if present is None else "changed")
+            if plural == "secrets":  # the ConfigMap also follows each rotation
+                self._audit.write("keys.identity_restored", key=ROOT, key_id=self._keys.root.id, kept_as=beside)
         elif status not in (404, 409):  # then somebody else was at it: it is looked at again
             return f"{what} is {'gone' if present is None else 'changed'}, and the API server refused ours: {status}"
         return ""
@@ -155,6 +162,13 @@ class IdentityKeeper:
 
 def _packed(found: Rings) -> Data:
     return {name: base64.b64encode(data).decode() for name, data in found.files().items()}
+
+
+def _unpacked(held: Data) -> Rings | None:
+    try:
+        return rings.read({name: base64.b64decode(text) for name, text in held.items()})
+    except (Fatal, KeyError, binascii.Error):
+        return None
 
 
 def _mark(found: Rings) -> Data:

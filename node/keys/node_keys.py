@@ -28,17 +28,18 @@ CHANGED: Final = "the identity of the store was changed at the same moment"
 
 
 class NodeKeys:
-    """`folder`: the identity that this node starts with. Raises Fatal if it is none."""
+    """`folder`: the identity that this node starts with. `stored`: the revision that the folder is known to have, with
+    no key of an earlier one. `wall_ms`: the time for certificates. Raises Fatal if it is no identity."""
 
-    def __init__(self, folder: Path, node: str, server_names: Sequence[str]) -> None:
+    def __init__(self, folder: Path, node: str, server_names: Sequence[str], wall_ms: Callable[[], int]) -> None:
         self.folder = folder
         self.rings = identity.load(folder)
         self.root = RootKey(*self.rings.private(ROOT))
         self.root.audit_key, self.root.request_key = self.rings.audit_key, self.rings.request_key
         self.sealing = SealKey(*self.rings.private(SEALING))
-        self.tls = TlsContexts(self.rings, node, server_names)
-        if self.rings.revision:
-            self._keep()  # somebody may have ended while he wrote it
+        self.tls = TlsContexts(self.rings, node, server_names, wall_ms)
+        self.stored = self._failed = 0
+        self.keep()  # a process may have ended while it wrote the folder
 
     def take(self, found: Rings) -> None:
         """These from now on, and at the next start."""
@@ -46,14 +47,21 @@ class NodeKeys:
         self.root.hold(*found.private(ROOT))
         self.sealing.hold(*found.private(SEALING))
         self.tls.take(found)
-        self._keep()
+        self.keep()
         log.info("keys of revision %d, root key %s", found.revision, self.root.id)
 
-    def _keep(self) -> None:
+    def keep(self) -> None:
+        """Brings the folder up to date, if it is not."""
+        revision = self.rings.revision
+        if self.stored == revision:
+            return
         try:
             identity.store(self.folder, self.rings)
+            self.stored = revision
         except OSError as error:
-            log.warning("the identity in %s cannot be kept up to date: %s", self.folder, error.strerror)
+            if self._failed != revision:
+                log.warning("the identity in %s cannot be kept up to date: %s", self.folder, error.strerror)
+            self._failed = revision
 
 
 class Keeper(Protocol):

@@ -52,27 +52,30 @@ class Resealer:
                 await asyncio.sleep(0)
         return count
 
-    async def run(self, goes_on: Callable[[], bool]) -> None:
-        """Until everything lies under the data key that is the newest now, or until it no longer `goes_on`. Raises
-        Retry, and NotAuthentic for a value that does not open: that one stays as it is, and so does its key."""
+    async def run(self, goes_on: Callable[[], bool]) -> bool:
+        """Until everything lies under the data key that is the newest now, or until it no longer `goes_on`; whether
+        it has sealed the last of them. Raises Retry, and NotAuthentic for a value that does not open: that one stays
+        as it is, and so does its key."""
+        sent = False
         newest, began = self._keyring.generation, self._clock.now()
         values: list[Value] = []
         for looked_at, record in enumerate(self._records(), start=1):
             for content in self._old(record):
                 generation, value = self._anew(record.name, content)
                 if generation != newest:
-                    return  # there is a newer one still: from the beginning
+                    return False  # there is a newer one still: from the beginning
                 values.append(value)
                 if len(values) >= AT_ONCE or sum(len(sealed) for *_, sealed in values) >= BYTES:
                     await self._send(newest, values)
                     await asyncio.sleep((self._clock.now() - began) * SHARE)
-                    values, began = [], self._clock.now()
+                    values, began, sent = [], self._clock.now(), True
                     if not goes_on():
-                        return
+                        return False
             if looked_at % LOOKED_AT == 0:
                 await asyncio.sleep(0)
         if values:
             await self._send(newest, values)
+        return sent or bool(values)
 
     def _records(self) -> Iterator[Record]:
         """All, also while others change: in pages, as who asks over the network."""

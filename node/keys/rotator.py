@@ -7,6 +7,7 @@ ends in the middle, or a new leader, goes on from there.
 2. Every node has it, and announces that: it becomes the current one.
 3. What the old key protects is wrapped or sealed anew.
 4. Nothing needs the old key: `safe keys retire` may remove it.
+5. Every node erases it from its files, and announces that (leftovers.py).
 """
 
 from __future__ import annotations
@@ -15,17 +16,18 @@ import asyncio
 import contextlib
 import functools
 import logging
-import math
 from collections.abc import Mapping
 from typing import Any, Final
 
 import msgpack
 
+from node.audit.audit_log import NodeAudit
 from node.clock import Clock
 from node.crypto.keyring import Keyring
 from node.crypto.primitives import NotAuthentic
-from node.crypto.rings import KINDS, ROOT, SEALING, Key, Rings
+from node.crypto.rings import KINDS, ROOT, SEALING, Rings
 from node.errors import Rejected, Retry
+from node.keys.key_status import DATA, KeyStatus
 from node.keys.node_keys import Keeper, NodeKeys, Step
 from node.keys.resealer import Resealer
 from node.raft.node import RaftNode
@@ -36,8 +38,6 @@ from node.tokens.kube_api import ApiUnavailable
 
 log = logging.getLogger("node.keys")
 
-DATA: Final = "data"
-"""The one kind that is not in the identity but in the replicated state."""
 LEVEL: Final = 3
 """Of a store whose nodes all know how to rotate keys."""
 TRIES: Final = 5
@@ -46,11 +46,13 @@ TIMEOUT: Final = 5.0
 """Seconds for one command."""
 REFRESH: Final = 2.0
 """Seconds for a look at the keys before this process ends."""
+POLL: Final = 0.05
+"""Seconds between two looks at the announcements while a request waits for them."""
 
 
 class KeyRotator:
-    """`run` ends with its task. The API asks for `view`, `begin` and `retire`. `retire_after`: seconds for which an old
-    key is kept at least."""
+    """`run` ends with its task. The API asks for `view`, `begin`, `retire` and `erased`. `retire_after`:
+    seconds for which an old key is kept at least."""
 
     def __init__(
         self,
@@ -66,19 +68,25 @@ class KeyRotator:
         self._keys, self._keeper, self._raft, self._store = keys, keeper, raft, store
         self._keyring, self._clock = keyring, clock
         self._origin = functools.partial(commands.node_origin, clock, name)
-        self._retire_after = retire_after
+        self._audit = NodeAudit(name, clock)
+        self._status = KeyStatus(keys, raft, store, keyring, clock, retire_after)
         self._trouble = ""
         self._files = 0  # the revision whose root key has wrapped the keys of all files here
         self._resealer = Resealer(store, keyring, clock, self._propose, self._origin)
         self._resealing: asyncio.Task[None] | None = None
-        self._left = (0, 0)  # newest data key, and how many values lie under older ones
+        self._announced: tuple[int, ...] = ()
+        self._heard = 0  # the highest revision that a member has announced
+        self._behind = asyncio.Event()
 
     async def run(self) -> None:
         try:
             while True:
+                self._behind.clear()
                 with contextlib.suppress(Retry):
                     await self._look()
-                await asyncio.sleep(self._keeper.pause())
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._keeper.pause()):
+                        await self._behind.wait()
         finally:
             if self._resealing is not None:
                 self._resealing.cancel()
@@ -89,6 +97,28 @@ class KeyRotator:
             async with asyncio.timeout(REFRESH):
                 await self._keeper.take_newer()
 
+    def news(self) -> None:
+        """A data key was replaced, the volume was erased, or a member has announced something."""
+        if self._store.level < LEVEL:
+            return
+        self._announce(again=False)
+        revisions = (said.get("keys") for said in self._raft.announcements().values())
+        newest = max((each for each in revisions if type(each) is int), default=0)
+        if newest > max(self._heard, self._keys.rings.revision):
+            self._heard = newest
+            self._behind.set()
+
+    def _announce(self, *, again: bool) -> None:
+        """Has replaced data keys erased from the volume at once, and tells the members how far this node is."""
+        replaced, erased, keys = self._store.key_erased, self._raft.erased, self._keys
+        if erased < replaced and (self._keyring.retired or keys.rings[ROOT].older):
+            self._raft.erase_now(replaced)
+        state = keys.rings.revision, keys.stored, self._files, min(erased, replaced)
+        if again or state != self._announced:
+            self._announced = state
+            erased = self._store.index if erased >= replaced else erased
+            self._raft.announce(keys=keys.rings.revision, stored=keys.stored, files=self._files, erased=erased)
+
     async def _look(self) -> None:
         try:
             trouble = await self._keeper.look()
@@ -97,11 +127,13 @@ class KeyRotator:
         if trouble and trouble != self._trouble:
             log.error("%s", trouble)
         self._trouble = trouble
+        self._keys.keep()
         if self._store.level < LEVEL:
             return
         await self._renew_files()
         await self._count()
-        self._raft.announce(keys=self._keys.rings.revision, files=self._files)
+        self._announce(again=True)
+        self._status.view()  # notes what all members have confirmed, while they are connected
         if self._raft.leading:
             await self._lead()
 
@@ -119,34 +151,33 @@ class KeyRotator:
     async def _count(self) -> None:
         """What is left to be sealed anew; once it is nothing, that stays so until there is a newer data key."""
         newest = self._keyring.generation
-        if self._left != (newest, 0):
-            self._left = newest, await self._resealer.left() if len(self._keyring.live()) > 1 else 0
+        if self._status.left != (newest, 0):
+            self._status.left = newest, await self._resealer.left() if len(self._keyring.live()) > 1 else 0
 
     async def _reseal(self) -> None:
         try:
-            await self._resealer.run(lambda: self._raft.leading)
+            generation = self._keyring.generation
+            if await self._resealer.run(lambda: self._raft.leading):
+                older = [str(each) for each in self._keyring.live() if each < generation]
+                self._audit.write("keys.resealed", key=DATA, key_id=str(generation), old_key_ids=older)
         except Retry:
             pass  # at the next look
         except NotAuthentic as error:
             log.error("a value cannot be sealed anew: %s; the data key that it lies under is kept", error)
 
     async def _lead(self) -> None:
-        if self._left[1] and (self._resealing is None or self._resealing.done()):
+        if self._status.left[1] and (self._resealing is None or self._resealing.done()):
             self._resealing = asyncio.ensure_future(self._reseal())
         for kind in KINDS:
             ring = self._keys.rings[kind]
-            if ring.next is not None and not self._lacking("keys"):
+            if ring.next is not None and not self._status.lacking("keys"):
                 await self._keeper.change(functools.partial(Rings.turned, kind=kind, now_ms=self._clock.wall_ms()))
                 log.warning("the %s key is %s now; the one before is kept", kind, self._keys.rings[kind].current.id)
+                self._audit.write("keys.in_use", key=kind, key_id=ring.next.id, old_key_ids=[ring.current.id])
+                self._announce(again=False)
                 return  # the others have to hear of it first
         for generation, (was, wrapped) in self._keyring.outdated().items():
             await self._propose(commands.ReplaceKey(generation=generation, was=was, wrapped=wrapped, **self._origin()))
-
-    def _lacking(self, part: str) -> list[str]:
-        """The members that have not announced this node's revision, or a newer one, for their `keys` or `files`."""
-        own = self._keys.rings.revision
-        theirs = {name: announced.get(part) for name, announced in self._raft.announcements().items()}
-        return sorted(name for name, revision in theirs.items() if type(revision) is not int or revision < own)
 
     async def _propose(self, command: commands.Command) -> dict[str, Any]:
         packed = encode(command, self._store.level)
@@ -156,100 +187,76 @@ class KeyRotator:
 
     # -- for the API ---------------------------------------------------------------------------------------------
     def view(self) -> list[dict[str, Any]]:
-        """Every ring, without a key. `waits_for`: what is between it and its next step; of one with an `older` key that
-        is to retire it."""
-        root, *others = [self._ring(kind) for kind in KINDS]
-        return [root, self._data(), *others]
+        """Every ring, without a key."""
+        return self._status.view()
 
-    def _data(self) -> dict[str, Any]:
-        """The data keys as a ring: the newest seals."""
-        *older, newest = [
-            {"id": str(generation), "made_ms": made, "since_ms": made}
-            for generation, made in self._keyring.live().items()
-        ] or [{"id": "0", "made_ms": 0, "since_ms": 0}]
-        counted, left = self._left
-        return {
-            "kind": DATA,
-            **newest,
-            "next": None,
-            "older": older[::-1],
-            "left": left if counted == self._keyring.generation else None,
-            "waits_for": self._data_waits_for(),
-        }
-
-    def _data_waits_for(self) -> list[str]:
-        made = self._keyring.live()
-        if len(made) < 2:
-            return []
-        generation, left = self._left
-        if generation != self._keyring.generation:
-            return ["values are sealed anew"]
-        return [f"{left} values are to be sealed anew"] if left else self._kept(max(made.values()))
-
-    def _kept(self, since_ms: int) -> list[str]:
-        left = since_ms / 1000 + self._retire_after - self._clock.wall_ms() / 1000
-        return [f"the old key is kept for {_duration(left)} more"] if left > 0 else []
-
-    def _ring(self, kind: str) -> dict[str, Any]:
-        ring = self._keys.rings[kind]
-        return {
-            "kind": kind,
-            **_shown(ring.current),
-            "next": _shown(ring.next) if ring.next else None,
-            "older": [_shown(key) for key in ring.older],
-            "left": 0,
-            "waits_for": self._waits_for(kind),
-        }
-
-    def _waits_for(self, kind: str) -> list[str]:
-        ring = self._keys.rings[kind]
-        if ring.next is None and (not ring.older or kind == SEALING):
-            return []
-        waits = [f"{name} does not have the newest keys yet" for name in self._lacking("keys")]
-        if ring.next is not None:
-            return waits
-        if kind == ROOT:
-            waits += [f"{name} has files of the old key" for name in self._lacking("files")]
-            waits += [f"data key {generation} is of the old key" for generation in self._keyring.outdated()]
-        return waits + self._kept(ring.current.since_ms)
-
-    async def begin(self, kind: str) -> None:
-        """Raises Rejected, Retry."""
+    async def begin(self, kind: str) -> str:
+        """The id of the new key. Raises Rejected, Retry."""
         self._require_level()
         if kind != DATA:
             await self._change(lambda rings: rings.begun(kind, self._clock.wall_ms()))
-            return
+            ring = self._keys.rings[kind]
+            return (ring.next or ring.current).id
         generation = max(self._store.keys, default=0) + 1
-        wrapped = self._keyring.new_key(generation, self._clock.wall_ms())
+        wrapped = self._keyring.new_key(generation)
         _accepted(await self._propose(commands.AddKey(generation=generation, wrapped=wrapped, **self._origin())))
+        return str(generation)
 
-    async def retire(self, kind: str) -> None:
-        """Removes the older keys for good. Raises Rejected, also if something may need one."""
+    async def retire(self, kind: str, timeout: float) -> list[str]:
+        """Takes the older keys out of the store, and returns their ids; files may still have them (`erased`). Raises
+        Rejected, also if something may need one, and Retry."""
         self._require_level()
         if kind == SEALING:
             raise Rejected(
                 "old sealing keys are kept: manifests in git may need them",
                 hint="seal those values again with `safe seal` if the old key was stolen",
             )
-        ring = self._data() if kind == DATA else self._ring(kind)
+        # A node that has not heard of the last rotation would find nothing to retire.
+        await (self._raft.read_barrier(timeout) if kind == DATA else self.refresh())
+        ring = self._status.ring(kind)
         if ring["next"] is not None or ring["waits_for"]:
             reason = "the new one is not in use yet" if ring["next"] is not None else "; ".join(ring["waits_for"])
             raise Rejected(f"the old {kind} key stays: {reason}", code="conflict", hint="`safe keys status` tells when")
-        if kind != DATA:
+        if kind == DATA:
+            for generation in list(self._keyring.live())[:-1]:
+                await self._retire_data_key(generation)
+        elif ring["older"]:
             await self._change(lambda rings: rings.retired(kind))
+        return [key["id"] for key in ring["older"]]
+
+    async def _retire_data_key(self, generation: int) -> None:
+        """Another request may be at it too."""
+        if generation not in self._keyring.live():
             return
-        for generation in list(self._keyring.live())[:-1]:
-            was, gone = self._keyring.retirement(generation)
-            self._left = 0, 0  # counted again, should the store know of a value that needs it
-            _accepted(
-                await self._propose(commands.ReplaceKey(generation=generation, was=was, wrapped=gone, **self._origin()))
-            )
+        was, gone = self._keyring.retirement(generation)
+        answer = await self._propose(
+            commands.ReplaceKey(generation=generation, was=was, wrapped=gone, **self._origin())
+        )
+        if not answer["ok"]:
+            await self._raft.read_barrier(TIMEOUT)
+            if generation in self._keyring.live():
+                self._status.left = 0, 0  # counted again: the store may know of a value that needs it
+                _accepted(answer)
+
+    async def erased(self, kind: str, timeout: float) -> None:
+        """Returns when no member has a file with a retired key of this kind. Raises Retry, which names those that may:
+        after `timeout` seconds, or as soon as waiting is pointless."""
+        until = self._clock.now() + timeout
+        while found := self._status.leftovers(kind):
+            if self._clock.now() >= until or not any(each.soon for each in found):
+                raise Retry(
+                    f"the old {kind} key is retired, but may still be in files: {'; '.join(e.why for e in found)}",
+                    hint=f"the nodes finish by themselves; run `safe keys retire {kind}` again to confirm it",
+                    after=1.0,
+                )
+            await asyncio.sleep(POLL)
 
     async def _change(self, step: Step) -> None:
         """Raises Rejected, and Retry if others were always faster."""
         for left in reversed(range(TRIES)):
             try:
-                return await self._keeper.change(step)
+                await self._keeper.change(step)
+                return self._announce(again=False)
             except Retry:
                 if not left:
                     raise
@@ -264,15 +271,6 @@ class KeyRotator:
                 hint="`safe status` says when it rises, or what holds it back",
                 after=60,
             )
-
-
-def _shown(key: Key) -> dict[str, Any]:
-    return {"id": key.id, "made_ms": key.made_ms, "since_ms": key.since_ms}
-
-
-def _duration(seconds: float) -> str:
-    """Rounded up: whoever waits for so long has waited long enough."""
-    return f"{math.ceil(seconds / 60)} min" if seconds > 90 else f"{math.ceil(seconds)} s"
 
 
 def _accepted(answer: Mapping[str, Any]) -> None:

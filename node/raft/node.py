@@ -13,14 +13,14 @@ import ssl
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
-from node.clock import Clock
+from node.cluster_clock import ClusterClock
 from node.errors import Rejected
 from node.histogram import Histogram
 from node.raft import codec, survivor
 from node.raft.core import Core
 from node.raft.disk import Disk
 from node.raft.interfaces import FileKeys, Message, StateMachine, Timing
-from node.raft.membership import MAX_SIZE
+from node.raft.membership import MAX_SIZE, Config
 from node.raft.peers import Peers
 from node.raft.proposer import Proposer
 from node.raft.state import Ready
@@ -43,7 +43,7 @@ class RaftNode:
         machine: StateMachine,
         keys: FileKeys,
         contexts: Callable[[], tuple[ssl.SSLContext, ssl.SSLContext]],
-        clock: Clock,
+        clock: ClusterClock,
         on_applied: Callable[[int], None] = lambda index: None,
         prepared: Callable[[], bool] = lambda: True,
         on_renewed: Callable[[], None] = lambda: None,
@@ -252,6 +252,12 @@ class RaftNode:
     def refuses(self, name: str, greeting: Message) -> str:
         return self._peers.refuses(name, greeting)
 
+    def machine_ms(self) -> int:
+        return self.clock.machine.wall_ms()
+
+    def peer_time(self, name: str, wall_ms: int) -> None:
+        self.clock.peer_said(name, wall_ms)
+
     def peer_up(self, member: str, greeting: Message) -> None:
         log.info("peer %s connected", member)
         self.core.peer_connected(member)
@@ -360,6 +366,11 @@ class RaftNode:
     def last_applied(self) -> int:
         """Log index of the newest command that the state machine here has run."""
         return self.core.state.last_applied
+
+    @property
+    def members(self) -> Config:
+        """As of `last_applied`."""
+        return self.core.membership.at(self.last_applied)
 
     @property
     def sync_seconds(self) -> Histogram:

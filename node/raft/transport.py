@@ -51,6 +51,11 @@ class Handler(Protocol):
         """Why this peer may not come in although its certificate is good, or ""."""
         ...
 
+    def machine_ms(self) -> int:
+        """The wall clock of this machine, which goes with each greeting and ping."""
+        ...
+
+    def peer_time(self, name: str, wall_ms: int) -> None: ...
     def peer_up(self, member: str, greeting: Message) -> None: ...
     def peer_down(self, member: str) -> None: ...
     def peer_message(self, member: str, message: Message) -> None: ...
@@ -86,7 +91,13 @@ class Connection(asyncio.Protocol):
             self._write_greeting()
 
     def _write_greeting(self) -> None:
-        self.write(encode({"type": "greeting", "version": VERSION, **self.owner.handler.greeting()}))
+        handler = self.owner.handler
+        self.write(encode({"type": "greeting", "version": VERSION, "time": handler.machine_ms(), **handler.greeting()}))
+
+    def _take_time(self, message: Message) -> None:
+        """Versions before 0.3.0 send none."""
+        if type(wall_ms := message.get("time")) is int:
+            self.owner.handler.peer_time(name_of(self.member), wall_ms)
 
     def write(self, frame: bytes) -> None:
         """Queue a frame; what is queued in one turn of the loop leaves in one write."""
@@ -130,6 +141,7 @@ class Connection(asyncio.Protocol):
             if self.member:
                 if message["type"] == "ping":
                     self.owner.take_hints(message.get("at"))
+                    self._take_time(message)
                 else:
                     self.owner.handler.peer_message(self.member, message)
             else:
@@ -156,6 +168,7 @@ class Connection(asyncio.Protocol):
         if self.dialed is None:
             self._write_greeting()
         self.member = member
+        self._take_time(message)
         self.owner.up(self, message)
 
     @property
@@ -310,7 +323,7 @@ class PeerTransport:
                 self._acceptor.use(self.contexts()[0])  # the authorities may be others by now
             # Two pods replaced within the life of a DNS record know each other's old address only. Whoever has both
             # says where they are, or the store would stand on that one: the next to be replaced, since all are ready.
-            ping = encode({"type": "ping", "at": self.hosts()})
+            ping = encode({"type": "ping", "at": self.hosts(), "time": self.handler.machine_ms()})
             for connection in list(self._connections.values()):
                 if self.clock.now() - connection.heard_at > SILENT_AFTER:
                     log.info("peer %s has been silent; reconnecting", connection.member)

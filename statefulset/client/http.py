@@ -27,7 +27,7 @@ from statefulset.client.errors import (
     in_words_of_options,
     usage,
 )
-from statefulset.client.retries import Attempt, Failure, Retries, Stop, Wait
+from statefulset.client.retries import UNTIMELY, Attempt, Failure, Retries, Stop, Wait
 from statefulset.transport.http1 import Link, NoRouteError, Stream, Upload, ascii_name, dial
 from statefulset.transport.tls import Inner
 
@@ -214,7 +214,12 @@ class Client:
             if isinstance(step, Wait):
                 self._sleep(step.seconds)
                 continue
-            result = self._attempt(step, method, path, params or {}, content, headers, take)
+            try:
+                result = self._attempt(step, method, path, params or {}, content, headers, take)
+            except ClientError as error:
+                if error.code not in UNTIMELY:
+                    raise
+                result = Failure("untimely", step.server, error.message, error.code, error.hint, error.request_id)
             if isinstance(result, Answer):
                 self._last_good = servers.index(step.server)
                 return result
@@ -359,9 +364,10 @@ def unavailable(stop: Stop, change: str = "") -> ClientError:
     if change and stop.unsure:
         reasons = "; ".join(f"{failure.server}: {failure.message}" for failure in stop.failures)
         return unknown(change, f"no answer says that it is done ({reasons})", best.code, UNAVAILABLE)
-    if best.kind == "answered":
+    if best.kind in ("answered", "untimely"):
+        exit_code = UNAVAILABLE if best.kind == "answered" else REFUSED
         return ClientError(
-            best.message, code=best.code, exit_code=UNAVAILABLE, hint=best.hint, request_id=best.request_id
+            best.message, code=best.code, exit_code=exit_code, hint=best.hint, request_id=best.request_id
         )
     reasons = "; ".join(f"{failure.server}: {failure.message}" for failure in stop.failures)
     hint = best.hint or "are the nodes running, and is SAFE_SERVER right? `safe status` asks each of them"

@@ -16,13 +16,18 @@ BACKOFF: Final = (0.1, 1.0)
 
 UNSURE: Final = ("within its deadline", "did not answer in time")
 """What nodes say when they have passed a change on and not heard of it: it may still take effect."""
+UNTIMELY: Final = ("token_expired", "token_not_yet_valid")
+"""Refusals that depend on the clock of the node that was asked."""
+ONE_ADDRESS: Final = 4
+"""Times that a single address is asked after such a refusal: a Service leads each new connection to any node."""
 
 
 class Failure(NamedTuple):
     """Why one attempt did not bring an answer that counts. `kind`: unreachable (no connection), lost (the connection
-    broke or stayed silent: the outcome is unknown), untrusted (certificate), answered (503, 429, 500 ...)."""
+    broke or stayed silent: the outcome is unknown), untrusted (certificate), answered (503, 429, 500 ...),
+    untimely (the token is not valid by that node's clock, which may be the wrong one)."""
 
-    kind: Literal["unreachable", "lost", "untrusted", "answered"]
+    kind: Literal["unreachable", "lost", "untrusted", "answered", "untimely"]
     server: str
     message: str
     code: str = "unavailable"
@@ -52,7 +57,7 @@ class Stop(NamedTuple):
 
     def best(self) -> Failure:
         """The one that tells most: an answer before a lost connection before a refused one."""
-        order = ("answered", "lost", "untrusted", "unreachable")
+        order = ("answered", "lost", "untimely", "untrusted", "unreachable")
         return min(self.failures, key=lambda failure: order.index(failure.kind))
 
 
@@ -60,7 +65,8 @@ class Retries:
     """Servers in turn, beginning at the last good one, round after round until the deadline.
 
     Ends earlier when every server that could be reached says no_quorum, or none is trusted; and, unless `patient`
-    (changes are, reads are not), when no server can be reached at all.
+    (changes are, reads are not), when no server can be reached at all. A token that is untimely for every server
+    that can be reached is so indeed.
     """
 
     def __init__(self, servers: tuple[str, ...], first: int, now: float, timeout: float, *, patient: bool) -> None:
@@ -72,8 +78,12 @@ class Retries:
         self._last: dict[str, Failure] = {}
         self._pause = BACKOFF[0]
         self._unsure = False
+        self._untimely = 0
 
     def record(self, failure: Failure) -> None:
+        self._untimely += failure.kind == "untimely"
+        if failure.kind == "untimely" and len(self._servers) == 1 and self._untimely < ONE_ADDRESS:
+            self._next = 0
         self._round.append(failure)
         self._last[failure.server] = failure
         self._unsure |= failure.kind == "lost" or any(words in failure.message for words in UNSURE)
@@ -98,8 +108,10 @@ class Retries:
 
     def _pointless(self) -> bool:
         kinds = {failure.kind for failure in self._round}
+        if "untimely" in kinds and kinds <= {"untimely", "untrusted", "unreachable"}:
+            return True
         answered = [failure for failure in self._round if failure.kind == "answered"]
-        if answered and len(answered) == len([f for f in self._round if f.kind != "unreachable"]):
+        if answered and len(answered) == len([f for f in self._round if f.kind not in ("unreachable", "untimely")]):
             return all(failure.code == "no_quorum" for failure in answered)
         if kinds <= {"untrusted", "unreachable"}:
             return "untrusted" in kinds or not self._patient

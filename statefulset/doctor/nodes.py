@@ -152,15 +152,19 @@ def clocks(facts: Facts) -> Iterator[Finding]:
     if off > SKEWED[0]:
         what = f"this machine's clock and the nodes' are {off / 1000:.1f} s apart"
         yield Finding("clocks", "warn", what, "look at the time service here; tokens made here may be refused")
-    if apart <= SKEWED[0] and off <= SKEWED[0]:
+    troubles = [(node.server, (node.status or {}).get("clock", {}).get("trouble")) for node in known]
+    if apart <= SKEWED[0] and (said := [f"{server}: {trouble}" for server, trouble in troubles if trouble]):
+        yield Finding("clocks", "warn", few(said), "look at the time service of that machine and of the API server")
+    elif apart <= SKEWED[0] and off <= SKEWED[0]:
         worst = max(node.unsure_ms for node in known)
         yield Finding("clocks", "ok", f"within {SKEWED[0] / 1000:.0f} s of each other and of ours (±{worst:.0f} ms)")
 
 
 def _wrong_clock(facts: Facts, known: Sequence[Node], low: Node, high: Node, apart: float) -> tuple[str, str]:
-    """Of several nodes the one is wrong that is far from the middle. What is wrong, and what to do."""
+    """Of several nodes the one is wrong that is far from the middle, unless it takes our token and the one at the
+    other end does not. What is wrong, and what to do."""
     middle = statistics.median(node.skew_ms or 0 for node in known)
-    wrong = max((low, high), key=lambda node: abs((node.skew_ms or 0) - middle))
+    wrong = max((low, high), key=lambda node: (node.status is None, abs((node.skew_ms or 0) - middle)))
     there = "on their machines"
     what = f"the clocks of {high.server} and {low.server} are {apart / 1000:.1f} s apart"
     if len(known) > 2:
@@ -169,7 +173,9 @@ def _wrong_clock(facts: Facts, known: Sequence[Node], low: Node, high: Node, apa
         there = "on its machine"
         if isinstance(facts.installed, Installed):
             there += f" ({commands.kubectl(facts, f'get pod {wrong.server} -o wide')} names it)"
-    return what, f"mend the time service {there}, as with `timedatectl set-ntp true`: tokens are refused beyond 10 s"
+    corrects = (wrong.status or {}).get("clock", {}).get("correction_ms")
+    effect = "the node uses the others' time meanwhile" if corrects else "tokens are refused beyond 10 s"
+    return what, f"fix the time service {there}, as with `timedatectl set-ntp true`: {effect}"
 
 
 def _disks(up: Sequence[Any], now_ms: float) -> Iterator[Finding]:

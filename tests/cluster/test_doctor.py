@@ -3,11 +3,13 @@ its remedy works. It reaches the nodes through an API server in memory (tests/fa
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import re
 import shlex
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -112,29 +114,49 @@ def test_one_node_is_cut_off(cluster: Machines, trouble: Callable[[], str], unti
     assert until(lambda: not trouble(), 60), trouble()
 
 
-@pytest.mark.parametrize("seconds", [60, 1200], ids=["a minute", "so far that it takes no token"])
+@pytest.mark.parametrize("seconds", [60, 1200], ids=["a minute", "longer than a token lasts"])
 def test_a_clock_that_is_ahead(cluster: Machines, trouble: Callable[[], str], until: Until, seconds: int) -> None:
     cluster.set_clock("safe-1", seconds)
     found = re.match(r"clocks: the clock of safe-1 is ([\d.]+) s ahead of the other nodes' -> ", said := trouble())
     assert found is not None and abs(float(found[1]) - seconds) < 5, said
     assert "`kubectl -n raftsafe get pod safe-1 -o wide`" in said and "timedatectl" in said
+    assert said.endswith("the node uses the others' time meanwhile")
     cluster.set_clock("safe-1", 0)
     assert until(lambda: not trouble(), 60), trouble()
 
 
-def test_a_certificate_made_while_the_clock_was_behind(
+def test_a_node_that_starts_two_days_behind_serves_with_the_time_of_the_others(
     cluster: Machines, trouble: Callable[[], str], until: Until
 ) -> None:
-    """The clock is right again, and the node has not renewed it yet."""
+    """Its first certificates have expired before they are made."""
     cluster.set_clock("safe-2", -2 * DAY)
     cluster.reboot("safe-2")
-    assert until(lambda: trouble().startswith("clocks: the clock of safe-2"), 30), trouble()
-    cluster.set_clock("safe-2", 0)
-    said = trouble()
-    assert said.startswith("certificates: safe-2: not renewed, expired 24."), said
-    assert "`kubectl -n raftsafe delete pod safe-2`" in said
-    cluster.reboot("safe-2")
     cluster.wait_ready(["safe-2"])
+    client, began_ms = cluster.client(nodes=["safe-2"]), time.time() * 1000
+    client.change("PUT", "/v1/secrets/demo/dated", body={"fields": {"value": "eA=="}})
+    assert abs(client.read("/v1/secrets/demo/dated").data["created_ms"] - began_ms) < 60_000
+    assert re.search(r"is 17280\d s behind|is 17279\d s behind", client.read("/v1/status").data["clock"]["trouble"])
+    assert "ERROR node.clock the clock of this node's machine" in (cluster.folders.logs / "safe-2.log").read_text()
+    assert trouble().startswith("clocks: the clock of safe-2")
+    cluster.set_clock("safe-2", 0)
+    assert until(lambda: not trouble(), 60), trouble()
+
+
+def test_no_pod_loses_a_secret_or_gets_one_early_because_of_one_clock(
+    cluster: Machines, trouble: Callable[[], str], until: Until
+) -> None:
+    """Each node in turn, so the pod's own and the leader are among them. Each is off by another amount: the others may
+    not have heard yet that the one before is right again."""
+    client, now_ms, mount = cluster.client(), int(time.time() * 1000), cluster.add_workload("web").mount
+    secret = {"fields": {"value": "eA=="}, "grants": ["demo/web"]}
+    client.change("PUT", "/v1/secrets/demo/early", body={**secret, "not_before_ms": now_ms + 200_000})
+    valid = {**secret, "not_before_ms": now_ms - 10_000, "expires_ms": now_ms + 200_000}
+    for number, (name, seconds) in enumerate(itertools.product(cluster.names, (300, -300))):
+        cluster.set_clock(name, seconds * (1 + number))
+        cluster.client(nodes=[name]).change("PUT", f"/v1/secrets/demo/valid-{number}", body=valid)
+        assert until((mount / f"valid-{number}").exists, 30) and not (mount / "early").exists()
+        cluster.set_clock(name, 0)
+    cluster.end_workload("web")
     assert until(lambda: not trouble(), 60), trouble()
 
 

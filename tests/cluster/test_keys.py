@@ -6,16 +6,25 @@ import base64
 import itertools
 import json
 import re
+import shutil
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from node.crypto.rootkey import wrapped_by
+from node.crypto import identity
+from node.crypto.envelope import FileKeys
+from node.crypto.rootkey import RootKey, wrapped_by
+from node.raft import snapshot
+from node.raft.files import Folder
+from node.raft.wal import Wal
 from node.store.levels import NEWEST
+from node.store.store import Store
 from statefulset.client.errors import ClientError
+from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
 Until = Callable[..., bool]
@@ -122,3 +131,58 @@ def test_a_node_without_its_root_key_names_it_and_touches_nothing(cluster: DevCl
     cluster.restart(name)
     cluster.wait_ready(cluster.names)
     assert not re.search(kept["root.key"].hex(), log.read_text())
+
+
+def file_keys(cluster: DevCluster) -> FileKeys:
+    return FileKeys(RootKey(*identity.load(cluster.folders.identity).private("root")), programs.CLUSTER)
+
+
+def on_the_volume(cluster: DevCluster, name: str, copy: Path) -> bytes:
+    """All log entries and snapshots of a node, opened with today's root key."""
+    shutil.copytree(cluster.folders.node_data(name), copy)
+    keys = file_keys(cluster)
+    wal = Wal(Folder(copy), keys)
+    found = [data for data, _, _ in wal.load("reader").entries]
+    wal.close()
+    for path in copy.glob("*.rss"):
+        found += snapshot.read(path, keys, SimpleNamespace(load=list))[1]
+    return b"".join(found)
+
+
+def test_a_node_that_is_away_holds_a_retirement_up_until_it_has_erased_the_key(
+    cluster: DevCluster, until: Until, tmp_path: Path
+) -> None:
+    client, away, old = cluster.client(), cluster.names[-1], int(rings(cluster)["data"]["id"])
+    client.change("POST", "/v1/keys", body={"key": "data", "action": "rotate"})
+    assert until(lambda: client.read("/v1/keys").data["keys"][1]["waits_for"] == [])
+    cluster.kill(away)
+    held = on_the_volume(cluster, away, tmp_path / "before")
+    state = snapshot.read(max((tmp_path / "before").glob("*.rss")), file_keys(cluster), Store())[1]
+    key = state.keys[old]
+    assert len(key) > 16 and key in held
+    refused = cluster.safe("keys", "retire", "data", "--timeout", "2")
+    assert refused.code == 3 and f"{away} is not connected" in refused.err
+    assert f"{away} is not connected" in cluster.safe("keys", "status").out
+    cluster.restart(away)
+    assert cluster.safe("keys", "retire", "data", "--timeout", "50").code == 0
+    assert [name for name in cluster.names if key in on_the_volume(cluster, name, tmp_path / name)] == []
+
+
+def test_every_step_has_an_audit_line_with_its_key(cluster: DevCluster) -> None:
+    texts = [(cluster.folders.logs / f"{name}.log").read_text() for name in cluster.names]
+    lines = [json.loads(line) for text in texts for line in text.splitlines() if re.match(r'\{.*"event".*\}$', line)]
+    used = rings(cluster)
+
+    def said(event: str, **fields: Any) -> bool:
+        return any(line["event"] == event and fields.items() <= line.items() for line in lines)
+
+    for kind in KINDS:
+        assert said("admin.keys.turn", key=kind, operation="rotate", new_key_id=used[kind]["id"]), kind
+    assert said("admin.keys.turn", key="data", operation="retire", key_id="2", old_key_ids=["1"])
+    assert said("keys.in_use", key="server-ca", key_id=used["server-ca"]["id"])
+    assert said("keys.rewrapped", key="data", root_key_id=used["root"]["id"])
+    assert said("keys.resealed", key_id="3", old_key_ids=["2"])
+    assert said("keys.added", key_id="3") and said("keys.retired", key_id="2")
+    assert said("cluster.level", level=NEWEST) and said("cluster.members", voters_before=[])
+    assert all(said("volume.erased", node=name) for name in cluster.names)
+    assert sum(line["event"] == "keys.added" and line["key_id"] == "1" for line in lines) == 1, "none for a restart"

@@ -23,6 +23,11 @@ def lose(cluster: DevCluster, *names: str, to: Path) -> None:
             entry.unlink()
 
 
+def key_ages(cluster: DevCluster) -> list[tuple[str, int, int]]:
+    rings = cluster.client().read("/v1/keys", patient=True).data["keys"]
+    return [(ring["id"], ring["made_ms"], ring["since_ms"]) for ring in rings]
+
+
 def test_a_majority_that_has_just_gone_is_not_taken_for_one(cluster: DevCluster) -> None:
     leader = cluster.leader()
     others = [name for name in cluster.names if name != leader]
@@ -43,6 +48,8 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     put(cluster, "kept", b"old")  # with it a disk learns at once that those before are committed
     cluster.wait_applied()
     assert cluster.safe("recover", "--yes").code == 1, "nothing is lost"
+    ages = key_ages(cluster)
+    assert all(since_ms for _, _, since_ms in ages)
     cluster.kill("safe-2")
     put(cluster, "changed", b"too late")
     put(cluster, "made", b"too late")
@@ -65,6 +72,8 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     cluster.wait_ready(cluster.names)
     assert until(lambda: all(len(each["voters"]) == 3 for each in cluster.status().values()))
     assert until(lambda: files(mount) == {"kept": b"old", "changed": b"in time"}), files(mount)
+    assert key_ages(cluster) == ages
+    assert '"cluster.recovered"' in (cluster.folders.logs / "safe-2.log").read_text()
     assert put(cluster, "changed", b"anew") == 2 and until(lambda: files(mount)["changed"] == b"anew")
 
     # An old volume turns up: it gets no vote, and pods take nothing of it.

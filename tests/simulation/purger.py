@@ -56,8 +56,10 @@ class Purger:
             self.purged[value] = answer["index"]
 
     def search(self, node: SimNode) -> None:
-        """In the page cache, in what a power loss would bring back, and in snapshots."""
+        """In the page cache, in what a power loss would bring back, in snapshots, and in the log in memory, which may be
+        written again."""
         files = [*node.files.cache.values(), *node.files.durable.values(), *node.snapshots.contents()]
+        files += [data for data, _, _ in node.core.log.entries]
         held, done = b"".join(files), node.core.erasure.done
         left = [value for value, index in self.purged.items() if index <= done and value in held]
         assert not left, f"{node.name} has erased up to {done}, and its disk holds {left}"

@@ -55,6 +55,8 @@ def status(as_json: bool, timeout: float) -> None:
     for ring in found["keys"]:
         if text := _going_on(ring):
             output.say(f"{ring['kind']}: {text}")
+        if erasing := ring.get("erasing"):
+            output.say(f"{ring['kind']}: a retired key may still be in files: {'; '.join(erasing)}")
 
 
 def _row(ring: Mapping[str, Any]) -> tuple[str, ...]:
@@ -104,10 +106,22 @@ def rotate(kind: str, no_wait: bool, timeout: float) -> None:
 @kind_argument
 @options.timeout_option
 def retire(kind: str, timeout: float) -> None:
-    """Remove the old key for good. It is refused as long as a node, a file or a value may need that key."""
+    """Remove the old key for good. It is refused as long as a node, a file or a value may need that key.
+
+    Exit code 0 means that no file on any node has the key. Exit code 3 after --timeout names the nodes that may still
+    have it; they erase it by themselves, and running this again confirms it.
+    """
     with options.client(timeout) as client:
-        ring = _asked(client, kind, "retire")
+        found = client.change("POST", "/v1/keys", body={"key": kind, "action": "retire"}).data
     options.Changes.record()
+    ring = _of(found, kind)
+    if "erasing" not in ring:
+        old = f"{found['node']} runs a version before 0.3.0"
+        if kind == "data":
+            message = f"the old data key is retired, but may still be in files: {old}, which keeps it in its log"
+            hint = "upgrade the nodes, which then erase it; run `safe keys retire data` again to confirm it"
+            raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint=hint)
+        output.note(f"{old}, which does not wait for the other nodes: they drop the key within seconds")
     output.say(f"{kind}: {ring['id']} is the only one")
     if kind != "data":
         older = "; older backups open only with the recovery key" if kind == "root" else ""

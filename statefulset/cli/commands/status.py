@@ -112,6 +112,9 @@ def _show(nodes: Mapping[str, Any], failures: list[Failure], as_json: bool) -> N
     if level := _level(nodes):
         output.say(level)
     answers.note_failures(failures)
+    for name, node in sorted(nodes.items()):
+        if trouble := node.get("clock", {}).get("trouble"):
+            output.note(f"{name}: {trouble}")
     if not quorum:
         output.note("no quorum: writes are refused, delivery to workloads goes on with what was committed")
 

@@ -21,6 +21,7 @@ import uvloop
 from workers import control
 
 from node.clock import SystemClock
+from node.cluster_clock import ClusterClock
 from node.crypto import certs
 from node.crypto.envelope import FileKeys
 from node.crypto.rootkey import RootKey
@@ -86,7 +87,7 @@ def make(options: dict[str, Any], machine: StateMachine) -> RaftNode:
     leaf = authority.issue([name])
     contexts = certs.server_context(leaf, authority.cert_pem), certs.client_context(authority.cert_pem, leaf)
     keys = FileKeys(RootKey.load(identity), settings.cluster)
-    return RaftNode(settings, machine, keys, lambda: contexts, SystemClock())
+    return RaftNode(settings, machine, keys, lambda: contexts, ClusterClock(SystemClock(), alone=lambda: False))
 
 
 async def run(node: RaftNode, callers: int, size: int, warm_up: float, seconds: float) -> dict[str, Any]:

@@ -32,6 +32,7 @@ def test_certificates_are_renewed_by_the_wall_clock(
     times: Any = SimpleNamespace(hour=next(now))
     keys = SimpleNamespace(tls=SimpleNamespace(renew=lambda: made.append(1)))
     node: Any = SimpleNamespace(clock=SimpleNamespace(wall_ms=lambda: times.hour * HOUR), keys=keys)
+    node._renewed_ms, node._renew = node.clock.wall_ms(), lambda: app.App._renew(node)
 
     async def run() -> None:
         task = asyncio.ensure_future(app.App._renew_leaves(node))

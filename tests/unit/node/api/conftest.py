@@ -208,13 +208,17 @@ class Keys:
 
     def view(self) -> list[dict[str, Any]]:
         one = {"id": "1a2b3c4d", "made_ms": 1, "since_ms": 2}
-        return [{"kind": "root", **one, "next": None, "older": [one], "left": 0, "waits_for": []}]
+        return [{"kind": "root", **one, "next": None, "older": [one], "left": 0, "waits_for": [], "erasing": []}]
 
-    async def begin(self, kind: str) -> None:
+    async def begin(self, kind: str) -> str:
         self.asked.append(("begin", kind))
+        return "5e6f7a8b"
 
-    async def retire(self, kind: str) -> None:
+    async def retire(self, kind: str, timeout: float) -> list[str]:
         self.asked.append(("retire", kind))
+        return ["0a0b0c0d"]
+
+    async def erased(self, kind: str, timeout: float) -> None: ...
 
 
 class Node:

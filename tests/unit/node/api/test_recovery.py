@@ -63,3 +63,15 @@ async def test_a_silent_majority_counts_until_the_node_has_noticed(alone, monkey
     raft.quorum = True
     monkeypatch.setattr(raft, "read_barrier", unanswered)
     assert (await alone.call("POST", "/v1/recovery", asked(alone, gone=VOTERS[1:]))).status == status
+
+
+async def test_the_audit_lines_of_a_resize_and_a_recovery_say_what_changes(alone, audited):
+    raft = alone.node.raft
+    raft.quorum, before = True, raft.status().size
+    await alone.call("PUT", "/v1/members", {"size": 5})
+    raft.quorum, raft.emptied = False, ("safe-1",)
+    await alone.call("POST", "/v1/recovery", asked(alone, gone=["safe-2", "hunter2"]))
+    resized, recovered = audited[-2:]
+    assert (resized["result"], resized["size_before"], resized["size"]) == ("ok", before, 5)
+    assert (recovered["survivor"], recovered["gone"]) == (raft.status().member, ["safe-1", "safe-2"])
+    assert (recovered["result"], recovered["voters_before"]) == ("ok", list(VOTERS))

@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
+from node.crypto import certs
 from node.crypto.certs import Authority, client_context, new_authority, renew, server_context
 from node.errors import Fatal
 
@@ -130,7 +131,7 @@ def test_a_leaf_lives_a_day_and_began_five_minutes_ago(server: Authority) -> Non
     certificate = x509.load_pem_x509_certificate(leaf.cert_pem)
     assert leaf.not_after == certificate.not_valid_after_utc
     life = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    assert life == datetime.timedelta(hours=24, minutes=5)
+    assert life == datetime.timedelta(hours=48)
 
 
 def test_renewal_works_without_root_and_with_the_process_closed_to_debuggers(identity: Path) -> None:
@@ -192,3 +193,11 @@ def test_a_key_of_another_kind_is_refused_without_showing_it(identity: Path) -> 
     with pytest.raises(Fatal, match="not a PEM key") as caught:
         Authority.load(identity, "peer")
     assert "PRIVATE" not in repr(caught.value)
+
+
+def test_the_date_of_a_ca_is_read_from_those_of_every_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = [certs.new_authority("ca", 1_700_000_000_000)[1]]
+    with monkeypatch.context() as released:
+        released.setattr(certs, "BACKDATE", datetime.timedelta(minutes=5))
+        made.append(certs.new_authority("ca", 1_700_000_000_000)[1])
+    assert [certs.made_ms(x509.load_pem_x509_certificate(each)) for each in made] == [1_700_000_000_000] * 2

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import errno
+import fcntl
 import json
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.identity import create_identity, describe
+from node.crypto.identity import create_identity, describe, load, store
 from node.crypto.rootkey import RootKey
 from node.errors import Fatal
 
@@ -111,3 +112,16 @@ def test_a_relative_path_and_a_long_cluster_name(tmp_path: Path, monkeypatch: py
     assert create_identity(Path("identity/"), "c" * 200) is True
     assert create_identity(Path("identity"), "c" * 200) is False
     RootKey.load(tmp_path / "identity")
+
+
+def test_a_temporary_file_that_a_crash_left_goes_with_the_next_change(tmp_path: Path) -> None:
+    """It may hold a key that is retired. One that another node is writing stays."""
+    folder = tmp_path / "identity"
+    create_identity(folder, "test")
+    left, busy = folder / ".keys.json.7.0a0b0c0d", folder / ".root.key.8.0a0b0c0d"
+    left.write_bytes(b"old keys")
+    busy.write_bytes(b"new key")
+    with busy.open("rb") as writing:
+        fcntl.flock(writing, fcntl.LOCK_EX)
+        store(folder, load(folder).begun("root", 1))
+    assert [path.name for path in folder.glob(".*")] == [busy.name]

@@ -145,8 +145,8 @@ def test_a_store_that_goes_on_from_an_older_state_has_a_new_identity_each_time()
 
 
 def test_a_log_from_before_the_root_key_was_turned_is_read_on() -> None:
-    before, root = Keyring(RootKey(b"o" * 32), "c1"), RootKey(b"o" * 32, b"n" * 32)
-    keys = {1: before.new_key(1), 2: before.new_key(2, made_ms=7000)}
+    before, root = Keyring(RootKey(b"o" * 32), "c1", iter((0, 7000)).__next__), RootKey(b"o" * 32, b"n" * 32)
+    keys = {1: before.new_key(1), 2: before.new_key(2)}
     turning = Keyring(root, "c1")
     turning.absorb(keys)
     assert turning.outdated() == {}
@@ -178,3 +178,24 @@ def test_a_store_outlives_its_first_data_key() -> None:
     heir.absorb({1: heir.new_key(1)})
     heir.absorb(heir.inheritance(other))
     assert heir.inherits(store) and heir.store not in ("", store) and heir.inheritance(other) == {}
+
+
+def dated(today: int, keys: dict[int, bytes]) -> Keyring:
+    keyring = Keyring(ROOT, "c1", lambda: today)
+    keyring.absorb(keys)
+    return keyring
+
+
+def test_keys_keep_their_dates_and_the_one_in_use_stays_so_through_two_recoveries() -> None:
+    first = {1: dated(100, {}).new_key(1), 2: dated(200, {}).new_key(2)}
+    once = dated(300, first).succession()
+    assert dated(0, once).live() == {0: 300, 1: 100, 2: 200}
+    twice = dated(0, dated(400, once).succession())
+    assert twice.live() == {0: 400, 1: 100, 2: 200} and twice.generation == 2
+    assert twice.inherits(dated(0, once).store) and twice.store != dated(0, once).store
+
+
+def test_inherited_keys_keep_their_dates_where_the_level_has_dates() -> None:
+    old, own = dated(0, {1: dated(100, {}).new_key(1)}), {1: dated(500, {}).new_key(1)}
+    assert dated(0, own | dated(600, own).inheritance(old)).live() == {0: 600, 1: 500, 2: 100, 3: 600}
+    assert set(map(len, dated(0, own).inheritance(old).values())) == {64}, "what the first release reads"

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from node.clock import SystemClock
 from node.crypto import rings
 from node.crypto.contexts import TlsContexts
 from node.crypto.envelope import FileKeys
@@ -16,6 +17,8 @@ from node.crypto.rootkey import RootKey
 from node.errors import Fatal, Rejected
 
 from .test_certs import handshake
+
+NOW = SystemClock().wall_ms
 
 
 @pytest.fixture
@@ -84,10 +87,10 @@ def test_nodes_and_clients_believe_each_other_at_each_step(first: Rings) -> None
     """Whichever step each of two has heard of, as long as they are neighbours."""
     steps = [first]
     for kind in (PEER_CA, SERVER_CA):
-        steps += [steps[-1].begun(kind, 1)]
+        steps += [steps[-1].begun(kind, NOW())]
         steps += [steps[-1].turned(kind, 2)]
     steps += [steps[-1].retired(PEER_CA).retired(SERVER_CA)]
-    nodes = [TlsContexts(step, f"safe-{number}", ()) for number, step in enumerate(steps)]
+    nodes = [TlsContexts(step, f"safe-{number}", (), NOW) for number, step in enumerate(steps)]
     # The first has not even heard that there will be another authority.
     for one, two in ((0, 1), (0, 2), (1, 2), (2, 3), (3, 4), (4, 5)):
         for listener, dialer in ((one, two), (two, one)):
@@ -98,8 +101,8 @@ def test_nodes_and_clients_believe_each_other_at_each_step(first: Rings) -> None
 
 
 def test_a_client_that_knows_only_the_old_authority_is_served_by_the_new_one(first: Rings) -> None:
-    turned = first.begun(SERVER_CA, 1).turned(SERVER_CA, 2)
-    node = TlsContexts(turned, "safe-0", ())
+    turned = first.begun(SERVER_CA, NOW()).turned(SERVER_CA, 2)
+    node = TlsContexts(turned, "safe-0", (), NOW)
     for trusted in (first, turned):
         client = ssl.create_default_context(cadata=trusted[SERVER_CA].certificates.decode())
         client.verify_flags |= ssl.VERIFY_X509_STRICT

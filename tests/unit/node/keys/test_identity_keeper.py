@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from node.audit.audit_log import NodeAudit
 from node.clock import SystemClock
 from node.crypto import rings
 from node.crypto.identity import create_identity, load
@@ -22,6 +23,7 @@ from statefulset.identity import decide, start
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Cluster
 
+AUDIT = NodeAudit("safe-0", SystemClock())
 SECRET, MARK = ("", "secrets", "raftsafe", NAME), ("", "configmaps", "raftsafe", NAME)
 
 
@@ -46,8 +48,8 @@ class Place:
         create_identity(folder / "identity", "raftsafe")
         url = f"https://127.0.0.1:{env['KUBERNETES_SERVICE_PORT']}"
         self.api = KubeApi(url, account / "ca.crt", account / "token")
-        self.keys = NodeKeys(folder / "identity", "safe-0", ())
-        self.keeper = IdentityKeeper(self.api, "raftsafe", self.keys, SystemClock())
+        self.keys = NodeKeys(folder / "identity", "safe-0", (), SystemClock().wall_ms)
+        self.keeper = IdentityKeeper(self.api, "raftsafe", self.keys, SystemClock(), AUDIT)
         self.files = {path.name: path.read_bytes() for path in (folder / "identity").iterdir()}
 
     def held(self, key=SECRET):
@@ -115,8 +117,8 @@ def other(place, folder):
     folder.mkdir()
     for name, data in place.files.items():
         (folder / name).write_bytes(data)
-    keys = NodeKeys(folder, "safe-1", ())
-    return keys, IdentityKeeper(place.api, "raftsafe", keys, SystemClock())
+    keys = NodeKeys(folder, "safe-1", (), SystemClock().wall_ms)
+    return keys, IdentityKeeper(place.api, "raftsafe", keys, SystemClock(), AUDIT)
 
 
 async def test_a_key_that_one_node_turns_comes_to_the_others_and_stays(place, tmp_path):
@@ -148,3 +150,13 @@ async def test_what_is_newer_and_of_another_store_is_not_taken(place, tmp_path):
     assert place.keys.rings.revision == 0
     assert await place.keeper.look() == ""  # the ConfigMap knows
     assert place.held() == before
+
+
+async def test_an_old_copy_that_somebody_applies_does_not_bring_a_retired_key_back(place):
+    old = place.held()
+    await place.keeper.change(lambda found: found.begun("root", 1).turned("root", 2).retired("root"))
+    new = place.held()
+    document = {**place.cluster.get(SECRET), "data": old}
+    assert (await place.api.request("PUT", f"/api/v1/namespaces/raftsafe/secrets/{NAME}", document))[0] == 200
+    assert await place.keeper.look() == "" and place.held() == new
+    assert [key for key in place.cluster._objects if key[1] == "secrets"] == [SECRET]

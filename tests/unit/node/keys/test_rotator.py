@@ -15,15 +15,29 @@ from node.errors import Rejected
 from node.keys.rotator import LEVEL, KeyRotator
 
 
-@pytest.mark.parametrize(("left_ms", "said"), [(200, "1 s"), (90_000, "90 s"), (90_001, "2 min")])
-def test_the_time_that_an_old_key_is_kept_for_is_never_nothing(tmp_path: Path, left_ms: int, said: str) -> None:
-    create_identity(tmp_path / "identity", "test")
-    rings = load(tmp_path / "identity").begun(PEER_CA, 0).turned(PEER_CA, 0)
-    clock = SimpleNamespace(wall_ms=lambda: 3_600_000 - left_ms)
+def rotated(folder: Path, clock: Any) -> KeyRotator:
+    """Of a store whose peer CA came into use at the time 0."""
+    create_identity(folder / "identity", "test")
+    rings = load(folder / "identity").begun(PEER_CA, 0).turned(PEER_CA, 0)
     raft, store = SimpleNamespace(announcements=dict), SimpleNamespace(level=LEVEL)
-    nobody: Any = None
+    keeper: Any = SimpleNamespace(take_newer=lambda: asyncio.sleep(0))
     keys: Any = SimpleNamespace(rings=rings)
     others: Any = raft, store, SimpleNamespace(live=dict), clock
-    rotator = KeyRotator(keys, nobody, *others, "safe-0", 3600.0)
+    return KeyRotator(keys, keeper, *others, "safe-0", 3600.0)
+
+
+@pytest.mark.parametrize(("left_ms", "said"), [(200, "1 s"), (90_000, "90 s"), (90_001, "2 min")])
+def test_the_time_that_an_old_key_is_kept_for_is_never_nothing(tmp_path: Path, left_ms: int, said: str) -> None:
+    rotator = rotated(tmp_path, SimpleNamespace(wall_ms=lambda: 3_600_000 - left_ms, now=lambda: 0.0))
     with pytest.raises(Rejected, match=f"the old key is kept for {said} more"):
-        asyncio.run(rotator.retire(PEER_CA))
+        asyncio.run(rotator.retire(PEER_CA, 1.0))
+
+
+def test_a_date_from_a_clock_that_was_a_year_ahead_keeps_the_old_key_no_longer(tmp_path: Path) -> None:
+    clock = SimpleNamespace(wall_ms=lambda: -365 * 86_400_000, now=lambda: 0.0)
+    rotator = rotated(tmp_path, clock)
+    with pytest.raises(Rejected, match="kept for 60 min more"):
+        asyncio.run(rotator.retire(PEER_CA, 1.0))
+    clock.now = lambda: 3599.0
+    with pytest.raises(Rejected, match="kept for 1 s more"):
+        asyncio.run(rotator.retire(PEER_CA, 1.0))

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from node.clock import SystemClock
+from node.cluster_clock import ClusterClock
 from node.crypto import certs
 from node.crypto.envelope import FileKeys
 from node.crypto.identity import create_identity
@@ -83,7 +84,8 @@ class Trio:
             peer_listen=self.peers[name],
             **self.extra,
         )
-        node = RaftNode(settings, Machine(), FileKeys(self.root, "test"), lambda: contexts, SystemClock())
+        clock = ClusterClock(SystemClock(), alone=lambda: False)
+        node = RaftNode(settings, Machine(), FileKeys(self.root, "test"), lambda: contexts, clock)
         await node.start()
         self.nodes[name] = node
         return node

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -138,3 +139,29 @@ def test_a_change_that_may_have_been_made_is_remembered():
         retries.record(answered(SERVERS[0], "no_quorum"))
         end = retries.next(1.0)
         assert isinstance(end, Stop) and end.unsure is unsure
+
+
+def tried(servers, answers):
+    """The servers that are asked, and how it ends; `answers` in their order, None for a success."""
+    retries, asked, left = Retries(servers, 0, 0.0, 10.0, patient=True), "", list(answers)
+    while not isinstance(step := retries.next(0.0), Stop):
+        if isinstance(step, Attempt):
+            asked += step.server
+            if (kind := left.pop(0)) is None:
+                return asked, None
+            retries.record(Failure(kind, step.server, "because"))
+    return asked, step.best().kind
+
+
+@pytest.mark.parametrize(
+    ("servers", "answers", "outcome"),
+    [
+        ("abc", ["untimely", "untimely", None], ("abc", None)),
+        ("abc", ["untimely", "answered", "answered", "untimely", None], ("abcab", None)),
+        ("abc", ["untimely", "unreachable", "untimely"], ("abc", "untimely")),
+        ("a", ["untimely", None], ("aa", None)),
+        ("a", ["untimely"] * 4, ("aaaa", "untimely")),
+    ],
+)
+def test_a_token_is_untimely_only_if_no_node_takes_it(servers, answers, outcome):
+    assert tried(tuple(servers), answers) == outcome

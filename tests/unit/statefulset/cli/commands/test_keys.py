@@ -6,6 +6,8 @@ import time
 
 import pytest
 
+from node.errors import Rejected
+
 AWAY = "safe-2 does not have the newest keys yet"
 COPY = "next: take a new copy of the Secret raftsafe-identity"
 
@@ -35,3 +37,27 @@ def test_it_says_what_is_to_be_done_next(safe, server):
     assert (rotated.code, retired.code) == (0, 0) and server.node.keys.asked == [("begin", "root"), ("retire", "root")]
     assert rotated.error == f"{COPY}\n"
     assert retired.error == f"{COPY} and destroy the old one; older backups open only with the recovery key\n"
+
+
+@pytest.mark.parametrize(("kind", "code"), [("data", 3), ("root", 0)])
+def test_a_node_that_cannot_confirm_a_retirement_is_not_taken_for_one_that_has(safe, server, monkeypatch, kind, code):
+    (ring,) = server.node.keys.view()
+    del ring["erasing"]
+    monkeypatch.setattr(server.node.keys, "view", lambda: [{**ring, "kind": kind}])
+    result = safe("keys", "retire", kind)
+    assert result.code == code and "runs a version before 0.3.0" in result.error
+
+
+def test_a_node_that_finds_the_token_expired_is_not_the_last_word(safe, server, monkeypatch):
+    authorizer = server.node.authorizer
+    authenticate, refusals = authorizer.authenticate, [Rejected("the token expired", code="token_expired")] * 5
+
+    async def by_a_wrong_clock(token):
+        if refusals:
+            raise refusals.pop()
+        return await authenticate(token)
+
+    monkeypatch.setattr(authorizer, "authenticate", by_a_wrong_clock)
+    refused = safe("keys", "status")
+    assert refused.code == 1 and "the token expired" in refused.error
+    assert refusals and safe("keys", "status").code == 0

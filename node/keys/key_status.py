@@ -1,0 +1,132 @@
+"""What `safe keys status` shows of each key, and what stands between it and its next step. Changes nothing."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+from node.clock import Clock
+from node.crypto.keyring import Keyring
+from node.crypto.rings import KINDS, ROOT, SEALING, Key
+from node.keys import leftovers
+from node.keys.leftovers import Leftover, reached
+from node.keys.node_keys import NodeKeys
+from node.raft.node import RaftNode
+from node.store.store import Store
+
+DATA: Final = "data"
+"""The one kind that is not in the identity but in the replicated state."""
+
+
+class KeyStatus:
+    """`retire_after`: seconds for which an old key is kept at least. `left`: the newest data key, and how many values
+    are sealed with older ones; set by the rotator."""
+
+    def __init__(
+        self, keys: NodeKeys, raft: RaftNode, store: Store, keyring: Keyring, clock: Clock, retire_after: float
+    ) -> None:
+        self._keys, self._raft, self._store, self._keyring = keys, raft, store, keyring
+        self._clock, self._retire_after = clock, retire_after
+        self.left = (0, 0)
+        # By kind: the key in use, and when this process first saw it (monotonic seconds).
+        self._seen: dict[str, tuple[str, float]] = {}
+        # By kind: the last retirement that all members have confirmed. It stays confirmed when one of them goes away.
+        self._confirmed: dict[str, str | int] = {}
+
+    def view(self) -> list[dict[str, Any]]:
+        root, *others = KINDS
+        return [self.ring(kind) for kind in (root, DATA, *others)]
+
+    def ring(self, kind: str) -> dict[str, Any]:
+        """Without a key. `waits_for`: what is between it and its next step; of one with an `older` key that is to
+        retire it. `erasing`: where a retired key may still be."""
+        found = self._data() if kind == DATA else self._identity(kind)
+        return {"kind": kind, **found, "erasing": [each.why for each in self.leftovers(kind)]}
+
+    def lacking(self, part: str) -> list[str]:
+        """The members that have not announced this node's revision, or a newer one, for their `keys` or `files`."""
+        own = self._keys.rings.revision
+        return sorted(name for name, said in self._raft.announcements().items() if not reached(said.get(part), own))
+
+    def leftovers(self, kind: str) -> list[Leftover]:
+        """Empty when no member has a file with a retired key of this kind."""
+        retirement: str | int
+        if kind == DATA:
+            retirement, retired = self._store.key_erased, self._keyring.retired > 0
+        else:
+            ring = self._keys.rings[kind]
+            retirement = ring.current.id
+            retired = not ring.older and ring.current.since_ms != ring.current.made_ms  # the first key has one date
+        if not retired or self._confirmed.get(kind) == retirement:
+            return []
+        status = self._raft.status()
+        members, connected = self._raft.announcements() or {status.name: {}}, {status.name, *status.connected}
+        if kind == DATA:
+            found = leftovers.of_data_key(members, connected, self._store.key_erased)
+        else:
+            found = leftovers.of_identity_key(members, connected, self._keys.rings.revision)
+        if not found:
+            self._confirmed[kind] = retirement
+        return found
+
+    def _data(self) -> dict[str, Any]:
+        """The data keys as a ring: the newest seals."""
+        *older, newest = [
+            {"id": str(generation), "made_ms": made, "since_ms": made}
+            for generation, made in self._keyring.live().items()
+        ] or [{"id": "0", "made_ms": 0, "since_ms": 0}]
+        generation, left = self.left
+        counted, waits = generation == self._keyring.generation, []
+        if older and not counted:
+            waits = ["values are sealed anew"]
+        elif older:
+            waits = [f"{left} values are to be sealed anew"] if left else self._kept(DATA, newest)
+        return {**newest, "next": None, "older": older[::-1], "left": left if counted else None, "waits_for": waits}
+
+    def _identity(self, kind: str) -> dict[str, Any]:
+        ring = self._keys.rings[kind]
+        return {
+            **_shown(ring.current),
+            "next": _shown(ring.next) if ring.next else None,
+            "older": [_shown(key) for key in ring.older],
+            "left": 0,
+            "waits_for": self._waits_for(kind),
+        }
+
+    def _waits_for(self, kind: str) -> list[str]:
+        ring = self._keys.rings[kind]
+        if ring.next is None and (not ring.older or kind == SEALING):
+            return []
+        waits = [f"{name} does not have the newest keys yet" for name in self.lacking("keys")]
+        if ring.next is not None:
+            return waits
+        if kind == ROOT:
+            waits += [
+                f"{name} has files of the old key" for name in sorted({*self.lacking("files"), *self._old_logs()})
+            ]
+            waits += [f"data key {generation} is of the old key" for generation in self._keyring.outdated()]
+        return waits + self._kept(kind, _shown(ring.current))
+
+    def _old_logs(self) -> list[str]:
+        """The members whose logs hold data keys as the old root key wrapped them. One that cannot erase holds nothing
+        up: the old root key opens none of its files once their headers are renewed."""
+        index, members = self._store.key_erased, self._raft.announcements()
+        return [name for name, said in members.items() if "erased" in said and not reached(said["erased"], index)]
+
+    def _kept(self, kind: str, current: dict[str, Any]) -> list[str]:
+        """A date from a clock that was ahead holds nothing up: the time counts from this node's first look at most."""
+        now = self._clock.now()
+        if self._seen.get(kind, ("", 0.0))[0] != current["id"]:
+            self._seen[kind] = current["id"], now
+        used = max((self._clock.wall_ms() - current["since_ms"]) / 1000, now - self._seen[kind][1])
+        left = self._retire_after - used
+        return [f"the old key is kept for {_duration(left)} more"] if left > 0 else []
+
+
+def _shown(key: Key) -> dict[str, Any]:
+    return {"id": key.id, "made_ms": key.made_ms, "since_ms": key.since_ms}
+
+
+def _duration(seconds: float) -> str:
+    """Rounded up: whoever waits for so long has waited long enough."""
+    return f"{math.ceil(seconds / 60)} min" if seconds > 90 else f"{math.ceil(seconds)} s"

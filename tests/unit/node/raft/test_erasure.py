@@ -1,0 +1,97 @@
+"""What the state machine has erased leaves the disk. tests/simulation does the same among crashes."""
+
+from __future__ import annotations
+
+import errno
+
+import pytest
+
+from node.raft.interfaces import SnapshotMeta
+from node.raft.snapshot import SnapshotFolder
+
+from .conftest import Trio
+
+
+def names(trio, name="safe-0"):
+    return sorted(path.name for path in (trio.folder / name).iterdir() if path.name != "lock")
+
+
+@pytest.fixture
+async def single(tmp_path):
+    made = Trio(tmp_path, 1, erase_every=3600.0, election_min=0.04, election_max=0.08, heartbeat=0.01)
+    await made.start_all()
+    await made.leader()
+    yield made
+    await made.stop("safe-0")
+
+
+async def erase(trio, command):
+    node = trio.nodes["safe-0"]
+    await node.propose(command, 20.0)
+    node.machine.erased = node.last_applied
+    assert node.status().disk.erasing
+    node.erase_now(node.last_applied)
+    await trio.eventually(lambda: not node.status().disk.erasing)
+
+
+async def test_one_snapshot_and_an_empty_log_are_left_and_the_node_starts_from_them(single):
+    await erase(single, b"one")
+    (single.folder / "safe-0" / "receiving.part").write_bytes(b"of a transfer that broke off")
+    await erase(single, b"two")
+    index = single.nodes["safe-0"].last_applied
+    assert names(single) == [f"snapshot-{index:020d}-0000000001.rss", "wal-0000000003.seg"]
+    await single.stop("safe-0")
+    node = await single.start("safe-0")
+    assert list(node.machine.seen) == [b"one", b"two"] and node.core.log.base_index == index
+
+
+async def test_files_that_cannot_be_removed_are_not_called_erased(single, monkeypatch):
+    original, tries = SnapshotFolder.keep_newest, []
+
+    def fails_once(folder):
+        tries.append(single.nodes["safe-0"].erased)
+        if len(tries) == 1:
+            raise OSError(errno.EIO, "input/output error")
+        original(folder)
+
+    monkeypatch.setattr("node.raft.disk.SNAPSHOT_PAUSE", 0.01)
+    monkeypatch.setattr(SnapshotFolder, "keep_newest", fails_once)
+    await erase(single, b"one")
+    assert tries == [0, 0] and len(names(single)) == 2
+
+
+def purge_for(rig, seconds, answering):
+    """One purge after the other, with a disk that answers at once. When each round ended, in seconds."""
+    core, began, ended = rig.core, rig.clock.time, []
+    while rig.clock.time < began + seconds:
+        rig.clock.time += 0.05
+        core.propose(b"purge", None)
+        for _ in range(2):
+            core.tick()
+            ready = core.take_ready(disk_free=True)
+            core.durable(ready.lsn)
+            if ready.capture is not None:
+                core.state.snapshots.latest = lambda meta=ready.capture: meta
+                core.snapshot_saved(SnapshotMeta(*ready.capture.packed()))
+            if ready.erase:
+                core.erasure.removed(completely=True)
+                ended.append(int(rig.clock.time - began))
+            end = core.log.last_index
+            for member in answering:
+                rig.receive(member, type="append_response", term=1, seq=core.replication.seq, ok=True, index=end)
+            core.apply()
+        rig.machine.erased = core.state.last_applied
+    return ended
+
+
+def test_thousands_of_purges_cost_one_snapshot_a_minute(rig):
+    rig.lead()
+    assert purge_for(rig, 150, ("b.1", "c.1")) == [59, 119]
+    assert len(rig.machine.applied) > 2900
+
+
+def test_a_leader_waits_for_a_member_that_catches_up_but_not_for_ever(rig, monkeypatch):
+    monkeypatch.setattr("node.raft.replication.WINDOW_ENTRIES", 5)
+    rig.lead()
+    rig.core.erasure.pause = 2.0
+    assert purge_for(rig, 12, ("b.1",)) == [9]
