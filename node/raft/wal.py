@@ -101,6 +101,7 @@ class Wal:
             if last:
                 self._settle(name, segment.newest, data[segment.newest : segment.good])
         log.replayed()
+        self.files.unlink(PART)  # durable with the name of the next segment
         self.member = self.member or new_member
         self.end = wal_format.End(log.term, log.vote, log.last_index, log.last_term, log.commit_hint)
         self._open_segment()
