@@ -176,10 +176,10 @@ def beside(declared: DeclaredSecret, record: Record, origin: Origin) -> list[com
     """What has to change of a secret whose fields are right: grants and window."""
     out: list[commands.Part] = []
     now, wanted = set(record.grants), set(record.grants if declared.grants is None else declared.grants)
+    if now - wanted:  # first, so that a swap works at the limits
+        out.append(commands.Revoke(**origin, name=record.name, grants=tuple(now - wanted)))
     if wanted - now:
         out.append(commands.Grant(**origin, name=record.name, grants=tuple(wanted - now)))
-    if now - wanted:
-        out.append(commands.Revoke(**origin, name=record.name, grants=tuple(now - wanted)))
     begin = record.not_before_ms if declared.not_before_ms is KEEP else declared.not_before_ms
     end = record.expires_ms if declared.expires_ms is KEEP else declared.expires_ms
     if (begin, end) != (record.not_before_ms, record.expires_ms):

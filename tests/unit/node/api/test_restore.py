@@ -161,3 +161,12 @@ async def test_a_dry_run_of_apply_confirms_no_guess(api):
     assert await result(b"right", "workload-token") == await result(b"wrong", "workload-token")
     words = [(await result(value, "good-token"))["secrets"][0]["result"] for value in (b"right", b"wrong")]
     assert words == ["unchanged", "updated"] and api.node.store.get("payments/db").version == 1
+
+
+async def test_an_apply_swaps_grants_at_their_limit(api):
+    api.node.store._limits = Limits(grants=1)
+    await api.put("pay/db", grants=["pay/old"])
+    answer = await api.call(
+        "POST", "/v1/apply", {"secrets": [{"name": "pay/db", **encoded(b"v"), "grants": ["pay/new"]}]}
+    )
+    assert answer.status == 200 and api.node.store.get("pay/db").grants == ("pay/new",)
