@@ -103,7 +103,7 @@ class Restore:
         self._rehearsal = self._store.rehearsal() if dry else None
         self._audit = AdminAudit(api.services.settings.name, api.services.clock)
         self._in_backup: set[str] = set()
-        self._complete = True  # every secret of the backup is in the store, in some form
+        self._complete = True  # the store has every secret of the backup that a pod may have
         self._tally = tally
 
     async def restore(self, records: list[Record]) -> None:
@@ -152,7 +152,7 @@ class Restore:
             if result["code"] not in CHANGED:
                 break
             await self._catch_up()
-        self._complete &= there is not None
+        self._complete &= there is not None or saved is None or not saved.saved.grants
         self._note(step, step.code, {})
         return step
 

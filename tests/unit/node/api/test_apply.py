@@ -259,7 +259,7 @@ async def test_rights_and_rate_come_before_anything_sealed_is_opened(api, monkey
     assert (await api.call("POST", "/v1/apply", body, token="workload-token")).json["code"] == "forbidden"
     assert opened == []
     charged = []
-    monkeypatch.setattr(RateLimits, "charge", lambda self, identity, tokens: charged.append(tokens))
+    monkeypatch.setattr(RateLimits, "charge", lambda self, identity, tokens, paid: charged.append(tokens))
     assert (await api.call("POST", "/v1/apply", body)).status == 200
     assert len(opened) == 40 * 64 and sum(charged) >= len(opened)
 
