@@ -1,0 +1,118 @@
+"""What must hold after every step. Each check compares the product with the model, or with a rule of its own."""
+
+from __future__ import annotations
+
+import time
+
+from . import model
+from .world import PATIENCE, require
+
+OWN = "raftsafe/"
+
+
+def now():
+    return time.time() * 1000
+
+
+def window_of(found):
+    return found["not_before_ms"], found["expires_ms"]
+
+
+def store(world, state, changed):
+    """The admin API shows the state of the model; of the `changed` secrets also every version's values. Returns
+    the index of the last change."""
+    listed = {name: one for name, one in world.listed().items() if not name.startswith(OWN)}
+    require(listed.keys() == state.keys(), "state", f"the store has {sorted(listed)}, not {sorted(state)}")
+    for name, secret in state.items():
+        found, canary = listed[name], listed[name]["canary"]
+        actual = found["version"], found["deleted"], set(found["grants"]), window_of(found)
+        expected = secret.current.number, secret.deleted, set(secret.grants), secret.window
+        require(actual == expected, "state", f"{name} has (version, deleted, grants, window) {actual}, not {expected}")
+        actual = canary and (canary["state"] == "undone", canary["before"], canary["wave"])
+        expected = secret.canary and (secret.canary.undone, secret.canary.before, secret.canary.wave)
+        require(actual == expected, "state", f"the canary of {name} is (undone, before, wave) {actual}, not {expected}")
+        if name in changed:
+            _history(world, name, secret)
+    return max((one["index"] for one in listed.values()), default=0)
+
+
+def _history(world, name, secret):
+    actual = [one["version"] for one in reversed(world.get(f"secrets/{name}/history")["versions"])]
+    expected = [one.number for one in secret.versions]
+    require(actual == expected, "state", f"{name} keeps the versions {actual}, not {expected}")
+    for one in () if secret.deleted else secret.versions:
+        require(
+            world.fields(name, one.number) == one.fields, "state", f"version {one.number} of {name} has other values"
+        )
+
+
+def pods(world, state, before, withheld, former):
+    """All pods come to have what is due, and nothing else on the way. `before`: their files before this step.
+    `withheld`: values that were deleted, undone or only tried, and that nobody has named since. `former`: files from a
+    lost store, which stay until the new one replaces them or is restored; those that it replaces are taken out."""
+    for pod, kept in former.items():
+        for name in kept.keys() & _due(state, pod).keys():
+            world.wait_placed(pod, name)
+            del kept[name]
+    end = time.monotonic() + PATIENCE
+    while True:
+        files = world.files()
+        due = {pod: former.get(pod, {}) | _due(state, pod) for pod in files}
+        for pod, held in files.items():
+            for name, fields in held.items() - before.get(pod, {}).items():
+                secret, value = state.get(name), f"{pod} got {fields[0][1][:24]}"
+                require(secret and model.reaches(secret.grants, pod), "grant", f"{value} without a grant")
+                trying = secret.trial and fields == secret.current.fields and fields == due[pod].get(name)
+                require(
+                    trying or fields not in withheld, "withheld", f"{value}, which was deleted, undone or only tried"
+                )
+                require(fields == due[pod].get(name), "delivery", f"{value}, which is not due")
+        if files == due:
+            return files
+        late = sorted((pod, name) for pod in files for name, _ in files[pod].items() ^ due[pod].items())
+        require(time.monotonic() < end, "delivery", f"these do not have what is due: {late}")
+        time.sleep(0.01)
+
+
+def _due(state, pod):
+    return {name: fields for name, one in state.items() if (fields := model.delivered(one, pod, now()))}
+
+
+def audit(world, name, old, new, since):
+    """There are lines after the index `since` from which a reader learns how `old` became `new`."""
+    end = time.monotonic() + PATIENCE
+    while missing := _unexplained([one for one in world.audit() if _is_change(one, name, since)], old, new):
+        require(time.monotonic() < end, "audit", f"no line about {name} shows {missing}")
+        time.sleep(0.01)
+
+
+def _is_change(line, name, since):
+    read = line["event"] == "admin.secret.value" or line.get("dry_run")
+    return line.get("secret") == name and line.get("result") == "ok" and not read and (line["index"] or 0) > since
+
+
+def _unexplained(lines, old, new):
+    if not lines:
+        return "that it changed"
+    said = {key: value for line in lines for key, value in line.items() if value is not None or key.endswith("_ms")}
+    events = {line["event"].rpartition(".")[2] for line in lines} | {said.get("restore")}
+    if new is None:
+        return "" if "purge" in events else "the purge"
+    if old is not None and old.current.number == new.current.number and old.deleted != new.deleted:
+        return (
+            "" if events & ({"delete", "removed"} if new.deleted else {"undelete"}) else "the deletion or its undoing"
+        )
+    if old is None or old.current.number != new.current.number:
+        if said.get("version") != new.current.number:
+            return "the new version"
+        if events & {"put", "patch", "apply"} and said.get("fields") != [field for field, _ in new.current.fields]:
+            return "the names of its fields"
+        if "rollback" in events and not ((source := old.find(said.get("to"))) and source.fields == new.current.fields):
+            return "which version came back"
+    grants = set(said.get("grants_set", old.grants if old else ()))
+    if (grants | set(said.get("grants_added", ()))) - set(said.get("grants_removed", ())) != new.grants:
+        return "the new grants"
+    window = {"not_before_ms": None, "expires_ms": None}
+    if old is not None:  # an undo brings back the window from before the canary
+        window = dict(zip(window, old.trial.window if "undo" in events else old.window, strict=True))
+    return "" if window_of(window | said) == new.window else "the new window"

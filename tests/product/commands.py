@@ -1,0 +1,270 @@
+"""The steps that change secrets: each types a command, and compares what it says with what the model predicts."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import json
+import re
+import time
+from collections import Counter
+
+from . import checks, model
+from .model import KEEP, Refused
+from .world import require, until
+
+
+class Commands:
+    """`state`: the model. `seen`: how often each outcome was met."""
+
+    def __init__(self, world):
+        self.world = world
+        self.state = {}
+        self.purged = {}
+        self.withheld = set()
+        self.files = {}
+        self.own = 0
+        self.index = 0  # of the last change that was checked
+        self.former = {}
+        self.clock = 0
+        self.seen = Counter()
+        self.start_ms = int(time.time()) * 1000
+
+    # -- after every command ----------------------------------------------------------------------------------------
+
+    def settle(self, changes, named=()):
+        """Takes `changes` (name -> secret, None if purged) into the model, and checks everything. `named`: values
+        that the command asked for, so that all pods may get them."""
+        old = dict(self.state)
+        for name, secret in changes.items():
+            if secret is None:
+                self.purged[name] = self.state.pop(name).current.number
+            else:
+                self.state[name] = secret
+            self._withhold(old.get(name), secret)
+        self.withheld -= set(named)
+        changed = [name for name in changes if old.get(name) != changes[name]]
+        for name, secret in self.state.items():
+            if secret.trial and secret.trial.wave == 2 and name in changed:  # its quarter is chosen by chance
+                self._admit(name, secret.trial.pods | self._inside(name))
+        self.files = checks.pods(self.world, self.state, self.files, self.withheld, self.former)
+        since, self.index = self.index, checks.store(self.world, self.state, changed)
+        for name in changed:
+            checks.audit(self.world, name, old.get(name), changes[name], since)
+        self.world.forget_audit()
+
+    def _withhold(self, old, new):
+        if old is not None and (new is None or new.deleted) and old.settled():
+            self.withheld.add(old.settled()[0])
+        if new is not None and new.trial and (new.settled() or [None])[0] != new.current.fields:
+            self.withheld.add(new.current.fields)
+
+    def _inside(self, name):
+        self.world.wait_connected()
+        self.world.wait_applied()
+        return self.world.in_canary(name)
+
+    def _admit(self, name, pods, **changes):
+        secret = self.state[name]
+        self.state[name] = dataclasses.replace(secret, canary=dataclasses.replace(secret.canary, pods=pods, **changes))
+
+    def change(self, name, words, predict, stdin=None, named=False, free=False):
+        """Types one command about one secret. `free`: the store's limits do not apply. Returns its text if it worked."""
+        try:
+            secret = predict(self.state.get(name))
+            fits = free or model.fits(self.state, name, secret, self.own)
+            codes = {True: {""}, False: {"too_large"}, None: {"", "too_large"}}[fits]
+        except Refused as refused:
+            secret, codes = None, {refused.args[0], *self._also(name, refused.args[0], words[0])}
+        code, out, err = self.world.type(*words, stdin=stdin)
+        actual = self.code_of(code, err)
+        require(actual in codes, "result", f"it ends with {actual or 'success'}, not {sorted(codes)}: {out}{err}")
+        self.seen[f"{words[0]} {actual or 'ok'}"] += 1
+        if actual:
+            self.settle({})
+            return None
+        if said := re.search(r"at version (\d+)", out):
+            require(int(said[1]) == secret.current.number, "result", f"it names another version: {out}")
+        settled = secret and secret.settled()
+        self.settle({name: secret}, [settled[0]] if named and settled else [])
+        return out + err
+
+    def _also(self, name, code, command):
+        """Of two reasons to refuse, the manual does not say which is given."""
+        if command == "put" or (command == "patch" and code == "invalid"):
+            return {"usage", "invalid", "too_large"} if code == "invalid" else {"invalid"}
+        return {"usage"} if command == "patch" else set()
+
+    @staticmethod
+    def code_of(code, err):
+        found = re.search(r'^safe: .*\((\w+)\)$|"code": "(\w+)"', err, re.MULTILINE)
+        require(bool(code) == bool(found) and code in (0, 1, 2), "result", f"exit code {code} with: {err}")
+        return (found[1] or found[2]) if found else ""
+
+    # -- arguments --------------------------------------------------------------------------------------------------
+
+    def new(self, name):
+        self.clock += 1
+        return {"first": self.purged.get(name, 0) + 1, "born": self.clock}
+
+    def window(self, hours):
+        return tuple(self.start_ms + bound * 3_600_000 if isinstance(bound, int) else bound for bound in hours)
+
+    @staticmethod
+    def bounds(window):
+        """Key -> text, of the bounds that are named."""
+        return {key: _text(ms) for key, ms in zip(("not-before", "expires"), window, strict=True) if ms != KEEP}
+
+    def window_options(self, window):
+        return [word for key, text in self.bounds(window).items() for word in (f"--{key}", text)]
+
+    @staticmethod
+    def fields(name, tag, size, fields):
+        return tuple((field, f"{name}:{tag}:{field}:" + "-" * size) for field in fields)
+
+    # -- steps ------------------------------------------------------------------------------------------------------
+
+    def put(self, name, grants=None, window=model.ALWAYS, canary=False, **content):
+        fields, window, there = self.fields(name, **content), self.window(window), self.state.get(name)
+        grants = grants and frozenset(grants) | (there.grants if there else frozenset())  # --for must name them all
+        words = ["put", name, "--from-json", "-", *self.window_options(window)]
+        words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary
+        words += [word for grant in sorted(grants or ()) for word in ("--for", grant)]
+        options = {"grants": grants, "window": window, "canary": canary, **self.new(name)}
+        said = self.change(name, words, lambda one: model.put(one, fields, **options), dict(fields), named=not canary)
+        if said and canary:
+            tried = bool(self.state[name].trial)
+            require(("one pod gets it first" in said) == tried, "result", f"it does not say who gets it: {said}")
+            self.seen["canary " + ("begun" if tried else "untried")] += 1
+
+    def canary(self, name, **options):
+        self.put(name, canary=True, **options)
+
+    def patch(self, name, remove, window, **content):
+        changes = dict(self.fields(name, **content)[-1:])
+        remove, window = None if remove in changes else remove, self.window(window)
+        words = ["patch", name, "--from-json", "-", *self.window_options(window), *["--remove", remove] * bool(remove)]
+        every = changes | ({remove: None} if remove else {})
+        self.change(name, words, lambda one: model.patch(one, every, window), changes)
+
+    def window_step(self, name, window):
+        window = self.window(window)
+        self.change(
+            name, ["patch", name, *self.window_options(window)], lambda one: model.patch(one, {}, window), free=True
+        )
+
+    def expire(self, name):
+        """Time alone takes a secret away."""
+        end = (int(time.time()) + 2) * 1000
+        self.change(
+            name, ["patch", name, "--expires", _text(end)], lambda one: model.patch(one, {}, (KEEP, end)), free=True
+        )
+        time.sleep(max(0, end / 1000 - time.time()))
+        self.settle({})
+
+    def undo(self, name):
+        self.change(name, ["rollout", "undo", name], model.undo, free=True)
+
+    def rollback(self, name, back=None, with_grants=False):
+        there = self.state.get(name)
+        to = None if back is None else max(1, there.current.number - back) if there else 1
+        words = ["rollback", name, *["--to", to] * bool(to), *["--with-grants"] * bool(with_grants)]
+        self.change(
+            name, words, lambda one: model.rollback(one, to or model.previous(one), with_grants), named=bool(to)
+        )
+
+    def delete(self, name):
+        self.change(name, ["delete", name], model.delete, free=True)
+
+    def undelete(self, name):
+        self.change(name, ["undelete", name], model.undelete, named=True, free=True)
+
+    def purge(self, name):
+        self.change(name, ["purge", name, "--yes"], lambda one: model.existing(one, True) and None, free=True)
+
+    def grant(self, name, grant):
+        there = self.state.get(name)
+        free = there is not None and grant in there.grants
+        self.change(name, ["grant", name, grant], lambda one: model.grant(one, {grant}), free=free)
+
+    def revoke(self, name, grant):
+        there = self.state.get(name)
+        grant = grant if there is None or grant in there.grants else min(there.grants, default=grant)
+
+        def revoked(one):
+            if grant not in model.existing(one, deleted_too=True).grants:
+                raise Refused("not_granted")
+            return model.revoke(one, {grant})
+
+        self.change(name, ["revoke", name, grant], revoked, free=True)
+
+    def apply(self, name, own, others=None, like=None):
+        """`like`: the state whose values count as the same."""
+        file, state, words, codes = {}, dict(self.state), {}, {""}
+        for each, options in {**(others or {}), name: own}.items():
+            there, window = (like or self.state).get(each), self.window(options["window"])
+            fields = self.fields(each, options["tag"], options["size"], options["fields"])
+            fields = there.current.fields if there and options["same"] else fields
+            grants = None if options["grants"] is None else frozenset(options["grants"])
+            file[each] = {"fields": dict(fields), "canary": bool(options["canary"]), **self.bounds(window)}
+            file[each] |= {} if grants is None else {"for": sorted(grants)}
+            try:
+                secret, words[each] = model.apply(
+                    state.get(each), fields, grants, window, options["canary"], **self.new(each)
+                )
+            except Refused as refused:
+                codes = codes - {""} | {refused.args[0], "usage"}
+                continue
+            fits = secret == state.get(each) or model.fits(state, each, secret, self.own)
+            codes = codes if fits else codes | {"too_large"} if fits is None else codes - {""} | {"too_large"}
+            state[each] = secret
+        dry, real = (self._applied(file, *more) for more in (["--dry-run"], []))
+        require(dry == real, "dry run", f"the dry run says {dry}, the real one {real}")
+        require(real[0] in codes, "result", f"it ends with {real[0] or 'success'}, not {sorted(codes)}")
+        require(real[0] or real[1] == words, "result", f"it says {real[1]}, not {words}")
+        self.seen[f"apply {real[0] or 'ok'}"] += 1
+        changes = {} if real[0] else {each: state[each] for each in file}
+        written = [one for each, one in changes.items() if words[each] in ("created", "updated") and not one.trial]
+        self.settle(changes, [one.current.fields for one in written])
+
+    def _applied(self, file, *more):
+        code, out, err = self.world.type("apply", "-f", "-", "--json", *more, stdin={"secrets": file})
+        return self.code_of(code, err), not code and {one["name"]: one["result"] for one in json.loads(out)["secrets"]}
+
+    def wave(self, name):
+        """The canary takes one step, if its pods can become healthy."""
+        name = next((each for each in (name, *self.state) if each in self.state and self._can_advance(each)), None)
+        if name is None:
+            return
+        secret, world = self.state[name], self.world
+        granted = {pod for pod in self.files if model.reaches(secret.grants, pod)}
+        self._inside(name)
+        index = world.listed()[name]["index"]
+        world.gate.write_text(f"{name} {index}")
+        after = until(
+            lambda: (one := world.listed()[name])["index"] > index and one, f"the canary of {name} to advance"
+        )
+        world.gate.unlink()
+        world.typed.append(f"# the canary of {name} advances")
+        trial, everybody = secret.trial, secret.trial.wave == 3 or granted <= secret.trial.pods
+        if everybody:
+            require(after.get("untried") == (not granted), "result", f"{len(granted)} pods had it, and: {after}")
+            self.seen["canary " + ("passed" if granted else "passed untried")] += 1
+            self.settle({name: dataclasses.replace(secret, canary=None)}, [secret.current.fields])
+            return
+        wave, pods = trial.wave + bool(trial.pods), trial.pods | self._inside(name)
+        require(wave > 1 or len(pods) == 1, "withheld", f"the first wave has the pods {sorted(pods)}: {after}")
+        require(wave != 2 or len(pods - trial.pods) <= 2, "withheld", f"the second wave has the pods {sorted(pods)}")
+        self.seen[f"canary wave {wave}"] += 1
+        self.settle({name: dataclasses.replace(secret, canary=dataclasses.replace(trial, wave=wave, pods=pods))})
+
+    def _can_advance(self, name):
+        secret = self.state[name]
+        if not secret.trial or secret.deleted or not model.is_open(secret.window, checks.now()):
+            return False
+        granted = {pod for pod in self.files if model.reaches(secret.grants, pod)}
+        return secret.trial.pods <= granted
+
+
+def _text(ms):
+    return "never" if ms is None else datetime.datetime.fromtimestamp(ms // 1000, datetime.UTC).strftime("%FT%TZ")

@@ -1,0 +1,6 @@
+"""The limits of the store under test: small, so that a few commands reach each of them."""
+
+SECRETS = 6
+STORED_BYTES = 40_000
+HISTORY = 3
+GRANTS = 3

@@ -1,0 +1,299 @@
+"""The store as the manual describes it (commands, api, canary, delivery, backup, raft). It imports no product code.
+
+A state is a dict of immutable secrets. Each command is a function from a secret to the next one, or raises Refused.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from . import limits
+
+KEEP = "keep"
+"""A bound of the window that a command does not name."""
+ALWAYS = (None, None)
+OWN_BYTES = 2000
+"""At most this much is taken by the secrets in the namespace raftsafe."""
+
+
+class Refused(Exception):
+    """The argument is the code."""
+
+
+@dataclass(frozen=True)
+class Version:
+    """`fields`: sorted (name, value). `past`: "tried" if it never passed its canary, "deleted" if the secret was deleted
+    while all pods had it. `saved`: its grants and window when a restore replaced it."""
+
+    number: int
+    fields: tuple
+    past: str = ""
+    saved: tuple | None = None
+
+
+@dataclass(frozen=True)
+class Canary:
+    """Pods outside it have version `before`, with `window`."""
+
+    before: int
+    window: tuple
+    wave: int = 1
+    pods: frozenset = frozenset()
+    undone: bool = False
+
+
+@dataclass(frozen=True)
+class Secret:
+    """`versions`: oldest first. `undecided`: nobody has set or revoked its grants. `born`: the step that created it."""
+
+    versions: tuple
+    grants: frozenset = frozenset()
+    window: tuple = ALWAYS
+    deleted: bool = False
+    canary: Canary | None = None
+    undecided: bool = False
+    born: int = 0
+
+    @property
+    def current(self):
+        return self.versions[-1]
+
+    @property
+    def trial(self):
+        return self.canary if self.canary and not self.canary.undone else None
+
+    def find(self, number):
+        return next((one for one in self.versions if one.number == number), None)
+
+    def settled(self):
+        """(fields, window) of the pods outside a canary; None if they get nothing."""
+        version, window = (
+            (self.find(self.trial.before), self.trial.window) if self.trial else (self.current, self.window)
+        )
+        return None if self.deleted or version.past == "deleted" else (version.fields, window)
+
+
+def reaches(grants, pod):
+    namespace, account = pod.split("/")
+    return bool({pod, f"{namespace}/*", f"*/{account}", "*/*"} & grants)
+
+
+def is_open(window, now):
+    return (window[0] is None or window[0] <= now) and (window[1] is None or now < window[1])
+
+
+def delivered(secret, pod, now):
+    """The fields that `pod` has, or None."""
+    inside = secret.trial and (secret.trial.wave == 3 or pod in secret.trial.pods)
+    due = (secret.current.fields, secret.window) if inside and not secret.deleted else secret.settled()
+    return due[0] if due and reaches(secret.grants, pod) and is_open(due[1], now) else None
+
+
+def merged_window(window, change):
+    begin, end = (old if new == KEEP else new for old, new in zip(window, change, strict=True))
+    if begin is not None and end is not None and end <= begin:
+        raise Refused("invalid")
+    return begin, end
+
+
+def existing(secret, deleted_too=False):
+    if secret is None:
+        raise Refused("not_found")
+    if secret.deleted and not deleted_too:
+        raise Refused("deleted")
+    return secret
+
+
+def _next_version(secret, fields, kept=None, **changes):
+    """`secret` with a new current version, and without its canary."""
+    settled = secret.trial.before if secret.trial else secret.current.number
+    older = []
+    for one in secret.versions:
+        tried = one.past == "tried" or (secret.trial and one is secret.current)
+        older.append(
+            replace(one, past="tried" if tried else "deleted" if secret.deleted and one.number == settled else one.past)
+        )
+    older = [one for one in older[: -limits.HISTORY] if one.number == kept] + older[-limits.HISTORY :]
+    versions = (*older, Version(secret.current.number + 1, fields))
+    return replace(secret, **{"versions": versions, "canary": None, "deleted": False, **changes})
+
+
+def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, first=1, born=0):
+    """`first`: the version with which a new secret begins."""
+    window = merged_window(secret.window if secret else ALWAYS, window)
+    if grants is not None and len(grants) > limits.GRANTS:
+        raise Refused("too_large")
+    if secret is None:
+        return Secret((Version(first, fields),), grants or frozenset(), window, undecided=grants is None, born=born)
+    trial = None
+    if canary and secret.trial and secret.trial.wave == 3 and not secret.deleted:
+        secret = undo(secret)
+    if canary and secret.trial:
+        trial = Canary(secret.trial.before, secret.trial.window) if secret.deleted else secret.trial
+    elif canary and (secret.canary or not secret.deleted):
+        trial = Canary(secret.current.number, secret.window)
+    secret = _next_version(secret, fields, trial and trial.before, window=window, canary=trial)
+    return secret if grants is None else replace(secret, grants=grants, undecided=False)
+
+
+def patch(secret, changes, window):
+    """`changes`: field -> value, None to remove it."""
+    secret = existing(secret)
+    if not changes:
+        own = merged_window(secret.window, window)
+        trial = secret.trial and replace(secret.trial, window=merged_window(secret.trial.window, window))
+        return replace(secret, window=own, canary=trial or secret.canary)
+    fields = dict(secret.current.fields)
+    if any(value is None and field not in fields for field, value in changes.items()):
+        raise Refused("not_found")
+    fields = tuple(sorted((field, value) for field, value in (fields | changes).items() if value is not None))
+    if not fields:
+        raise Refused("invalid")
+    return put(secret, fields, window=window, canary=bool(secret.trial))
+
+
+def apply(secret, fields, grants, window, canary, **new):
+    """(secret, the word for it)."""
+    if secret is None or secret.deleted or secret.current.fields != fields:
+        word = "created" if secret is None or secret.deleted else "updated"
+        return put(secret, fields, grants=grants, window=window, canary=canary, **new), word
+    after = secret
+    if grants is not None:
+        after = grant(revoke(after, after.grants - grants), grants - after.grants)
+    if any(new not in (KEEP, old) for old, new in zip(secret.window, window, strict=True)):
+        after = patch(after, {}, window)
+    return after, "unchanged" if after == secret else "changed"
+
+
+def undo(secret):
+    trial = existing(secret).trial
+    if trial is None:
+        raise Refused("conflict")
+    before = secret.find(trial.before)
+    changes = {"window": trial.window, "canary": replace(trial, undone=True), "deleted": before.past == "deleted"}
+    return _next_version(secret, before.fields, **changes)
+
+
+def previous(secret):
+    """The version that a rollback means if it names none."""
+    older = [one for one in existing(secret, deleted_too=True).versions[:-1] if one.past != "tried"]
+    if secret.canary:
+        older = [one for one in older if one.number == secret.canary.before]
+    if not older:
+        raise Refused("not_found")
+    if older[-1].past == "deleted" and not secret.deleted:
+        raise Refused("conflict")
+    return older[-1].number
+
+
+def rollback(secret, to, with_grants):
+    old = existing(secret).find(to)
+    if old is secret.current:
+        raise Refused("conflict")
+    if old is None:
+        raise Refused("not_found")
+    if not with_grants:
+        return _next_version(secret, old.fields)
+    if old.saved is None:
+        raise Refused("conflict")
+    return _next_version(secret, old.fields, grants=old.saved[0], window=old.saved[1], undecided=False)
+
+
+def delete(secret):
+    return replace(existing(secret), deleted=True)
+
+
+def undelete(secret):
+    if not existing(secret, deleted_too=True).deleted:
+        raise Refused("conflict")
+    return replace(secret, deleted=False, versions=(*secret.versions[:-1], replace(secret.current, past="")))
+
+
+def grant(secret, grants):
+    if len(existing(secret).grants | grants) > limits.GRANTS:
+        raise Refused("too_large")
+    return replace(secret, grants=secret.grants | grants)
+
+
+def revoke(secret, grants):
+    taken = existing(secret, deleted_too=True).grants & grants
+    return replace(secret, grants=secret.grants - taken, undecided=secret.undecided and not taken)
+
+
+# -- restore ----------------------------------------------------------------------------------------------------------
+
+
+def restore(saved, there, *, replacing, named, newcomer, **new):
+    """(secret, the word for it; "" for none). `saved`: in the backup. `named`: by --secret."""
+    saved = None if saved is None or saved.deleted else saved
+    if saved is not None and there is not None and _is_same(saved, there):
+        return there, "same"
+    if saved is None or (saved.settled() is None and there is not None):
+        if replacing and there is not None and not there.deleted:
+            return delete(there), "removed"
+        return there, "" if saved is None else "kept"
+    if there is None or replacing or (there.deleted and named):
+        return _restored(saved, there, **new), "restored" if there is None or there.deleted else "replaced"
+    if newcomer and there.undecided and not there.deleted:
+        after = grant(there, saved.grants)
+        if not there.trial and there.window == ALWAYS and there.current.fields == saved.settled()[0]:
+            after = replace(after, window=saved.settled()[1])
+        if after != there:
+            return after, "regranted"
+    return there, "kept"
+
+
+def _is_same(saved, there):
+    if there.deleted:
+        return (
+            saved.settled() is None and there.current.past == "tried" and there.current.fields == saved.current.fields
+        )
+    same_current = (saved.current.fields, saved.window) == (there.current.fields, there.window)
+    if saved.grants != there.grants:
+        return False
+    if there.trial:
+        return bool(saved.trial) and same_current and saved.settled() == there.settled()
+    return same_current or saved.settled() == there.settled()
+
+
+def _restored(saved, there, **new):
+    if there is not None:
+        windows = {there.trial.before: there.trial.window} if there.trial else {}
+        windows[there.current.number] = there.window
+        versions = [
+            replace(one, saved=(there.grants, windows[one.number])) if one.number in windows else one
+            for one in there.versions
+        ]
+        there = replace(there, versions=tuple(versions))
+    if saved.trial:
+        there = put(there, saved.current.fields, grants=saved.grants, **new)
+        there = replace(there, versions=(*there.versions[:-1], replace(there.current, past="tried")), deleted=True)
+    if saved.settled() is None:
+        return there
+    return put(there, saved.settled()[0], grants=saved.grants, window=saved.settled()[1], **new)
+
+
+# -- limits -----------------------------------------------------------------------------------------------------------
+
+
+def weight(secret):
+    """(least, most) bytes: the manual does not say how much the encryption adds."""
+    if secret is None:
+        return 0, 0
+    grants = [*secret.grants, *(each for one in secret.versions if one.saved for each in one.saved[0])]
+    fields = [each for one in secret.versions for each in one.fields]
+    least = sum(len(field) + 64 + len(value) for field, value in fields) + sum(len(each) + 64 for each in grants)
+    return least, least + 80 * len(secret.versions) + 100 * len(fields)
+
+
+def fits(state, name, secret, own):
+    """Whether the store takes `secret`; None if that is too close to call. `own`: how many raftsafe/ has."""
+    if name not in state and len(state) + own >= limits.SECRETS:
+        return False
+    (old_least, old_most), (least, most) = weight(state.get(name)), weight(secret)
+    others = [weight(one) for other, one in state.items() if other != name]
+    if most <= old_least or most + sum(one[1] for one in others) + OWN_BYTES <= limits.STORED_BYTES:
+        return True
+    if least > old_most and least + sum(one[0] for one in others) > limits.STORED_BYTES:
+        return False
+    return None

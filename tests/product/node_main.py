@@ -1,0 +1,36 @@
+"""`safe-node` with small limits and short pauses. A canary takes its next step only when the test allows it, by naming
+the secret and its index in the file of the first argument; the decision itself is the node's."""
+
+import contextlib
+import functools
+import sys
+from pathlib import Path
+
+import limits
+
+from node.__main__ import main
+from node.canaries import course, driver
+from node.store import records, store
+
+gate = Path(sys.argv.pop(1))
+decide = course.Course.decide
+
+
+def decide_when_allowed(self, record, heard, now):
+    with contextlib.suppress(FileNotFoundError):
+        if gate.read_text() == f"{record.name} {record.index}":
+            return decide(self, record, heard, now)
+    return None
+
+
+course.Course.decide = decide_when_allowed
+course.LEAST = driver.SETTLED = driver.SHARE = 0.0
+course.VACANT, driver.AWAY, driver.PAUSE = 0.5, 0.5, 0.05
+store.Limits = functools.partial(
+    records.Limits,
+    secrets=limits.SECRETS,
+    stored_bytes=limits.STORED_BYTES,
+    history=limits.HISTORY,
+    grants=limits.GRANTS,
+)
+sys.exit(main())
