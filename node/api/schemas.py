@@ -240,6 +240,7 @@ SCHEMAS: Final[Json] = {
                 "type": "boolean",
                 "description": "true: the secret had a window of validity before this put, and has none now",
             },
+            "deleted": {"type": "boolean", "description": "true: an undo has left it deleted, as before the canary"},
             "untried": _UNTRIED,
         },
     },

@@ -71,6 +71,8 @@ def _decided(state: View, command: c.Single, index: int, limits: Limits) -> Outc
         notes["window_cleared"] = True
     if record.mark == UNTRIED and isinstance(command, c.Put):
         notes["untried"] = True
+    if record.deleted and isinstance(command, c.Undo):
+        notes["deleted"] = True
     return Outcome(ok(record.name, record.version, index, **notes), records=(record,))
 
 

@@ -163,7 +163,8 @@ class Commands:
         self.settle({})
 
     def undo(self, name):
-        self.change(name, ["rollout", "undo", name], model.undo, free=True)
+        said = self.change(name, ["rollout", "undo", name], model.undo, free=True)
+        require(not said or ("deleted" in said) == self.state[name].deleted, "result", f"it is not so: {said}")
 
     def rollback(self, name, back=None, with_grants=False):
         there = self.state.get(name)

@@ -159,6 +159,5 @@ def undo(name: str, why: str | None, as_json: bool, timeout: float) -> None:
     """
     with options.client(timeout) as client:
         answer = client.change("POST", f"/v1/secrets/{name}/undo", body={"why": why} if why else None).data
-    answers.show(
-        answer, as_json, f"{name} is at version {answer['version']}, with the fields that it had before the canary"
-    )
+    how = "deleted, as it was" if answer.get("deleted") else "with the fields that it had"
+    answers.show(answer, as_json, f"{name} is at version {answer['version']}, {how} before the canary")

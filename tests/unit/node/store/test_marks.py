@@ -49,8 +49,7 @@ def test_a_canary_on_a_deleted_secret_has_no_fallback(tried, undone):
     tried.do(tried.put(sealed=b"three", canary=True))
     assert record(tried).former().deleted and record(tried).canary_view()["absent"]
     assert record(tried).trying.pods == ()
-    tried.do(tried.make(c.Undo))
-    assert record(tried).deleted
+    assert tried.do(tried.make(c.Undo))["deleted"] and record(tried).deleted
     tried.do(tried.put(sealed=b"three", canary=True))
     assert record(tried).trying is not None and record(tried).former().deleted
 
