@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from statefulset.doctor import backups, canaries, installation, network, nodes, pods, services, workloads
+from statefulset.doctor import backups, canaries, installation, network, nodes, pods, services, storage, workloads
 from statefulset.doctor.facts import Facts
 from statefulset.doctor.finding import Check, Finding, Level
 
@@ -14,7 +14,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     installation.install,
     services.services,
     pods.images,
-    nodes.storage,
+    storage.storage,
     pods.pods,
     installation.rights,
     nodes.clocks,
