@@ -93,7 +93,13 @@ def status_of(
         size=len(config.wanted(configured)),
         connected=tuple(sorted(name_of(m) for m in state.connected)),
         quorum=quorum,
-        ready=may and quorum and state.disk_ok and core.follower.caught_up and core.receiver.installing is None,
+        # The thread that writes knows of trouble a moment before the core does.
+        ready=may
+        and quorum
+        and state.disk_ok
+        and not disk.trouble
+        and core.follower.caught_up
+        and core.receiver.installing is None,
         disk_ok=state.disk_ok,
         disk=disk,
         level=core.machine.level,
