@@ -56,7 +56,7 @@ async def test_a_window_that_ends_before_it_begins_is_named_and_restored_as_expi
 
 
 async def test_a_value_that_does_not_open_is_named_and_skipped(api, other, audited):
-    await api.put("pay/bad")
+    await api.put("pay/bad", grants=["pay/web"])
     stored(api, "pay/bad", sealed=bytes(40))
     data, before = await filled(api), other.node.keyring.store
     status, problem = await verified(api, data)

@@ -90,13 +90,18 @@ def test_the_same_bytes_under_a_higher_version_are_no_change_for_an_application(
     """What the pods outside a canary get when it is undone."""
     apply(files, secret("shop/db"), secret("shop/api", user=b"u", password=b"p"))
     files.notified()
-    seen = [os.readlink(memory / "..data"), (memory / "db").stat(), (memory / "api").stat()]
+
+    def visible():  # not the time of access, which the comparison of the bytes changes
+        found = [(memory / name).stat() for name in ("db", "api")]
+        return os.readlink(memory / "..data"), [(each.st_ino, each.st_mtime_ns, each.st_ctime_ns) for each in found]
+
+    seen = visible()
     changes = {
         "shop/db": secret("shop/db", 3, value=b"v1"),
         "shop/api": secret("shop/api", 2, password=b"p", user=b"u"),
     }
     assert not files.apply(FilesUpdate(changes, 9, True, {"shop/db": 3}), "shop", notify=True)
-    assert [os.readlink(memory / "..data"), (memory / "db").stat(), (memory / "api").stat()] == seen
+    assert visible() == seen
     assert not files.notification_pending and files.differing(changes) == {}
     again = Generations(str(memory)).recover()
     assert again == files.manifest and again.versions() == {"shop/db": 3, "shop/api": 2}
