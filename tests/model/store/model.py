@@ -104,7 +104,7 @@ class Model:
                 return "too_large"
             version = dict(self.purged).get(command.name, self.floor)
             secret = {"version": version, "created": command.t, "old": {}, "grants": set(), "window": (None, None)}
-            secret["canary"] = None
+            secret |= {"canary": None, "gone": set()}
         if command.grants is not None:
             if len(command.grants) > LIMITS.grants:
                 return "too_large"
@@ -115,10 +115,16 @@ class Model:
             "id": command.write_id,
             "key": command.generation,
         }
-        canary = self.canary(secret, command) if command.canary and (exists or secret["canary"]) else None
-        self.renew(secret, content, canary)
         asked = (command.not_before_ms, command.expires_ms)
         window = tuple(old if new is KEEP else new for old, new in zip(secret["window"], asked, strict=True))
+        running = self.running(secret)
+        if command.canary and exists and running and running["wave"] == 3:
+            self.go_back(secret, command.t, "")
+            running = None
+        if secret.get("deleted"):
+            secret["gone"].add(running["before"] if running else secret["version"])
+        canary = self.canary(secret, command) if command.canary and (exists or secret["canary"]) else None
+        self.renew(secret, content, canary)
         if None not in window and window[1] <= window[0]:
             return "invalid"
         secret |= {"deleted": False, "window": window}
@@ -126,12 +132,14 @@ class Model:
         return None
 
     def canary(self, secret: dict[str, Any], command: c.Put) -> dict[str, Any]:
-        """Who has something newer than the others already gets the newest; in the last wave that is everybody."""
+        """Who has something newer than the others already gets the newest; after a deletion nobody has."""
         version, running = secret["version"], self.running(secret)
         again = {"version": version + 1, "index": self.index, "since_ms": command.t}
-        if running and running["wave"] < 3:
+        if running and not secret["deleted"]:
             return running | again
         begin, end = secret["window"]
+        if running:
+            version, begin, end = running["before"], running["not_before_ms"], running["expires_ms"]
         waves = {"wave": 1, "pods": (), "bound": 0, "second": 0, "third": 0, "undone": False, "why": ""}
         return {"before": version, "not_before_ms": begin, "expires_ms": end, **waves, **again}
 
@@ -144,6 +152,7 @@ class Model:
             for version in sorted(secret["old"])[: -LIMITS.history]:
                 if canary is None or version != canary["before"]:
                     del secret["old"][version]
+                    secret["gone"].discard(version)
         secret["version"] += 1
         secret |= {"content": content, "canary": canary}
 
@@ -160,6 +169,9 @@ class Model:
         if canary := self.running(secret):
             named = {"not_before_ms": command.not_before_ms, "expires_ms": command.expires_ms}
             secret["canary"] = canary | {bound: at for bound, at in named.items() if at is not KEEP}
+            begin, end = (secret["canary"][bound] for bound in named)
+            if begin is not None and end is not None and end <= begin:
+                return "invalid"
         return None
 
     def admit(self, secret: dict[str, Any], command: c.Admit) -> str | None:
@@ -186,10 +198,15 @@ class Model:
         canary = self.running(secret)
         if not canary or command.if_version not in (None, secret["version"]):
             return "conflict"
+        self.go_back(secret, command.t, command.why)
+        return None
+
+    def go_back(self, secret: dict[str, Any], t: int, why: str) -> None:
+        canary = secret["canary"]
+        secret["deleted"] = canary["before"] in secret["gone"]
         self.renew(secret, secret["old"][canary["before"]])
         secret["window"] = (canary["not_before_ms"], canary["expires_ms"])
-        secret["canary"] = canary | {"since_ms": command.t, "undone": True, "why": command.why}
-        return None
+        secret["canary"] = canary | {"since_ms": t, "undone": True, "why": why}
 
     def delete(self, secret: dict[str, Any], command: c.Delete) -> str | None:
         if secret["deleted"]:
@@ -259,6 +276,7 @@ def shown(store: Store) -> dict[str, dict[str, Any]]:
                 "key": record.generation,
             },
             "deleted": record.deleted,
+            "gone": {old.version for old in record.history if old.mark == "deleted"},
             "window": (record.not_before_ms, record.expires_ms),
             "index": record.index,
             "canary": None if record.canary is None else record.canary._asdict(),
