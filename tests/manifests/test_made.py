@@ -70,7 +70,11 @@ def injected(pod: Document) -> Document:
 def test_an_injected_pod_is_valid_and_restricted(mode: str, given: dict[str, str]) -> None:
     wishes = {"inject": "true", "mode": mode, **given}
     metadata = {"name": "web", "annotations": {f"raftsafe.io/{key}": value for key, value in wishes.items()}}
-    spec = {"containers": [APP], "initContainers": [{**APP, "name": "first"}], "securityContext": RESTRICTED}
+    spec = {
+        "containers": [APP],
+        "initContainers": [{**APP, "name": "first"}],
+        "securityContext": RESTRICTED | {"fsGroup": 5},
+    }
     made = injected({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
     valid(made)
     assert pod_security.violations(made["spec"]) == []
