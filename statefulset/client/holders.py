@@ -7,20 +7,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from statefulset.client import merge
 from statefulset.client.merge import Rollout
+
+HISTORY: Final = 11
+"""Older versions that a store lists at most."""
 
 
 @dataclass
 class Holders:
     """`pods`: version -> pods whose application uses it; `newest`: the highest version. In words: `needed`, why an
     older value is still in use; `unknown`, what would have to be known. `since_ms`: when the last pod said that it has
-    the newest one, None if no pod has."""
+    the newest one, None if no pod has. `perhaps`: version -> pods that started with an older one; a container that
+    was restarted since has read this one, which no sidecar can see."""
 
     newest: int
     pods: dict[int, list[str]] = field(default_factory=dict)
+    perhaps: dict[int, list[str]] = field(default_factory=dict)
     needed: list[str] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
     since_ms: int | None = None
@@ -53,6 +58,8 @@ def holders(found: Rollout, receipts: Sequence[dict[str, Any]] | None) -> Holder
             _unknown_start(out, name, told.get(name))
             continue
         out.pods.setdefault(used, []).append(name)
+        for later in range(max(used + 1, (version or 0) - HISTORY), (version or 0) + 1):
+            out.perhaps.setdefault(later, []).append(name)
         if used < found.version:
             out.needed.append(
                 f"{name} uses version {used} until it restarts" if pinned else f"{name} has version {used}"

@@ -35,7 +35,14 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     versions: list[dict[str, Any]] = answer.data["versions"]
     if as_json:
         if found is not None:
-            answer.data["versions"] = [{**one, "pods": found.pods.get(one["version"], [])} for one in versions]
+            answer.data["versions"] = [
+                {
+                    **one,
+                    "pods": found.pods.get(one["version"], []),
+                    "perhaps_pods": found.perhaps.get(one["version"], []),
+                }
+                for one in versions
+            ]
             answer.data["older"] = found.as_json()
         output.say_json(answer.data)
     else:
@@ -45,7 +52,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
                 output.when(version["created_ms"]),
                 answers.fields(version),
                 _state(number, version, answer.data),
-                *([] if found is None else [_count(found.pods.get(version["version"], []))]),
+                *([] if found is None else [_count(found, version["version"])]),
             )
             for number, version in enumerate(versions)
         ]
@@ -72,8 +79,10 @@ def _holders(client: Client, name: str) -> Holders:
     return holders(rollout, [item for reply in told for item in reply.data])
 
 
-def _count(pods: list[str]) -> str:
-    return f"{len(pods)}: {output.few(pods, SHOWN)}" if pods else "0"
+def _count(found: Holders, version: int) -> str:
+    pods, perhaps = found.pods.get(version, []), found.perhaps.get(version, [])
+    text = f"{len(pods)}: {output.few(pods, SHOWN)}" if pods else "0"
+    return f"{text}; after a container restart also {output.few(perhaps, SHOWN)}" if perhaps else text
 
 
 def _older(found: Holders) -> str:

@@ -59,6 +59,7 @@ def test_what_cannot_be_known_is_said(pods, receipts, nodes, why):
 def test_a_process_holds_the_version_that_it_started_with(version, receipts):
     out = holders(found(pod(version=version, pinned=True, in_use=1)), receipts)
     assert (out.pods, out.needed, out.unknown) == ({1: ["a/p"]}, ["a/p uses version 1 until it restarts"], [])
+    assert out.perhaps == ({2: ["a/p"]} if version else {}), "its container may have restarted"
     assert holders(found(pod(pinned=True, in_use=2)), receipts).may_go
 
 
