@@ -77,9 +77,14 @@ class CanaryDriver:
         found = [
             (record.trying.index, record.name, record)
             for record in self._store.canaries()
-            if record.trying is not None and not record.deleted
+            if record.trying is not None and not record.deleted and not self._is_early(record)
         ]
         return [record for *_, record in sorted(found, key=lambda one: one[:2])[:AT_ONCE]]
+
+    def _is_early(self, record: Record) -> bool:
+        """No pod could try it yet, and the first one would lose the version that is valid."""
+        assert record.trying is not None
+        return not record.trying.pods and (record.not_before_ms or 0) > self._clock.wall_ms()
 
     async def _report(self, found: list[Record]) -> None:
         if self._clock.now() >= self._speaks_at and (found or self._said):

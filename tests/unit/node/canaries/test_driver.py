@@ -238,3 +238,16 @@ def test_nothing_is_said_while_nothing_is_tried(world: World) -> None:
     world.until(lambda: world.record.canary is None)
     world.step()
     assert all(parts == {"canaries": {}} for parts in world.announcements.values())
+
+
+def test_a_canary_begins_when_its_version_is_valid() -> None:
+    world = World()
+    world.put(b"old")
+    content = {"fields": (("value", 1),), "generation": 1, "write_id": b"new", "sealed": b"new"}
+    world.do(c.Put, name=NAME, canary=True, not_before_ms=int(world.now + 1000) * 1000, **content)
+    for _ in range(9):
+        world.step(100)
+    assert world.record.trying is not None and not world.record.trying.pods
+    world.step(100)
+    world.until(lambda: world.record.canary is None)
+    assert world.record.sealed == b"new"
