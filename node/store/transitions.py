@@ -119,8 +119,15 @@ def _changed(state: View, command: c.Command, index: int, limits: Limits) -> Rec
     if isinstance(command, c.Undelete):
         if not record.deleted:
             raise Refused("conflict", f"{record.name} is not deleted", "there is nothing to undo")
-        mark = "" if record.mark == SUPERSEDED else record.mark
-        return dataclasses.replace(record, deleted=False, mark=mark, updated_ms=command.t, index=index)
+        if record.mark == SUPERSEDED:
+            message = f"version {record.version} of {record.name} was restored from a canary that had not passed"
+            raise Refused(
+                "conflict", message, f"to give it to all pods: safe rollback {record.name} --to {record.version}"
+            )
+        return dataclasses.replace(record, deleted=False, updated_ms=command.t, index=index)
+    if isinstance(command, c.Rollback) and record.mark == SUPERSEDED and command.to == record.version:
+        _check_version(command, record)
+        return dataclasses.replace(record, deleted=False, mark="", updated_ms=command.t, index=index)
     if isinstance(command, c.Revoke):
         return _regranted(record, set(record.grants) - set(command.grants), command, index)
     if record.deleted:

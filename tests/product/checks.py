@@ -100,7 +100,9 @@ def _unexplained(lines, old, new):
         return "" if "purge" in events else "the purge"
     if old is not None and old.current.number == new.current.number and old.deleted != new.deleted:
         return (
-            "" if events & ({"delete", "removed"} if new.deleted else {"undelete"}) else "the deletion or its undoing"
+            ""
+            if events & ({"delete", "removed"} if new.deleted else {"undelete", "rollback"})
+            else "the deletion or its undoing"
         )
     if old is None or old.current.number != new.current.number:
         if said.get("version") != new.current.number:

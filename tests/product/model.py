@@ -187,6 +187,8 @@ def previous(secret):
 
 
 def rollback(secret, to, with_grants):
+    if secret is not None and secret.current.past == "tried" and to == secret.current.number:  # held back by a restore
+        return replace(secret, deleted=False, versions=(*secret.versions[:-1], replace(secret.current, past="")))
     old = existing(secret).find(to)
     if old is secret.current:
         raise Refused("conflict")
@@ -204,9 +206,9 @@ def delete(secret):
 
 
 def undelete(secret):
-    if not existing(secret, deleted_too=True).deleted:
+    if not existing(secret, deleted_too=True).deleted or secret.current.past == "tried":
         raise Refused("conflict")
-    return replace(secret, deleted=False, versions=(*secret.versions[:-1], replace(secret.current, past="")))
+    return replace(secret, deleted=False)
 
 
 def grant(secret, grants):

@@ -167,3 +167,9 @@ def test_a_rehearsal_adds_up_and_changes_nothing(make_log):
     predicted = [msgpack.unpackb(rehearsal.answer(command)).get("code") for command in commands]
     assert len(log.store) == 0 and rehearsal.room()["secrets"] == 0
     assert predicted == [log.do(command).get("code") for command in commands] == [None, None, "too_large"]
+
+
+def test_a_version_that_a_restore_held_back_is_delivered_only_by_its_number(tried):
+    tried.do(tried.put("a/held", restore=True, held_back=True))
+    assert tried.code(tried.make(c.Undelete, "a/held")) == "conflict"
+    assert tried.version(tried.make(c.Rollback, "a/held", to=1)) == 1 and not tried.store.get("a/held").deleted
