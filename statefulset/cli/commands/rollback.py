@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from statefulset import output
 from statefulset.cli import answers, options, parsing
 from statefulset.client.errors import REFUSED, ClientError
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
 
 TRIED: Final = ("undone", "superseded")
 """Marks of versions that never passed their canary."""
@@ -33,25 +36,44 @@ def rollback(
       safe rollback shop/db --with-grants
     """
     with options.client(timeout) as client:
-        old: dict[str, Any] = {}
+        found = _history(client, name, needed=to is None)
         if to is None:
-            found = client.read(f"/v1/secrets/{name}/history", patient=True).data
-            old = _previous(found)
             # What was looked at is what is replaced, or nothing is.
-            to, if_version = old["version"], if_version or found["versions"][0]["version"]
+            to, if_version = _previous(found, with_grants), if_version or found["versions"][0]["version"]
+        saved = [one["version"] for one in found.get("versions", ()) if one.get("before_restore")]
         body: dict[str, Any] = {"to": to} if if_version is None else {"to": to, "if_version": if_version}
         body |= {"with_grants": True} if with_grants else {}
-        answer = client.change("POST", f"/v1/secrets/{name}/rollback", body=body).data
+        try:
+            answer = client.change("POST", f"/v1/secrets/{name}/rollback", body=body).data
+        except ClientError as error:
+            if with_grants and error.message.startswith("the body has a key that does not exist"):
+                error.message, error.hint = "--with-grants needs nodes of 0.3.0 or later", "upgrade the store"
+            elif with_grants and error.code == "conflict" and saved and to not in saved:
+                error.hint = (
+                    f"a restore replaced version {saved[0]}: safe rollback {name} --to {saved[0]} --with-grants"
+                )
+            raise
     what = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer['version']}, with the {what} of version {to}")
-    if old.get("before_restore") and not with_grants:
+    if to in saved and not with_grants:
         output.note(
             f"note: a restore replaced version {to}, and its grants and window stay in force; to undo those too: "
             f"safe rollback {name} --to {to} --with-grants"
         )
 
 
-def _previous(found: dict[str, Any]) -> dict[str, Any]:
+def _history(client: Client, name: str, *, needed: bool) -> dict[str, Any]:
+    """Empty if it is not needed and this person may only update. Raises ClientError."""
+    try:
+        found: dict[str, Any] = client.read(f"/v1/secrets/{name}/history", patient=True).data
+    except ClientError as error:
+        if needed or error.code != "forbidden":
+            raise
+        return {}
+    return found
+
+
+def _previous(found: dict[str, Any], with_grants: bool) -> int:
     """The newest older version that all pods have had. Nodes older than 0.3.0 mark no versions. Raises ClientError."""
     name, older, canary = found["name"], found["versions"][1:], found.get("canary")
     settled = [one for one in older if one.get("mark") not in TRIED]
@@ -68,5 +90,6 @@ def _previous(found: dict[str, Any]) -> dict[str, Any]:
     if previous.get("mark") == "deleted" and not found["deleted"]:
         message = f"{name} was deleted at version {previous['version']}, so that value comes back only when it is named"
         hint = f"safe rollback {name} --to {previous['version']}"
+        hint += " --with-grants" if with_grants or previous.get("before_restore") else ""
         raise ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
-    return previous
+    return int(previous["version"])

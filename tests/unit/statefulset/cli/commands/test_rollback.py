@@ -63,3 +63,11 @@ def test_a_full_store_keeps_its_verified_backup(typed, server):
     server.node.store._limits = Limits(secrets=2)
     result = typed("backup keygen k", "backup save b --prove")
     assert result.code == 0 and "the store is full" in result.error and typed("backup verify b").code == 0
+
+
+def test_every_hint_after_a_restore_keeps_a_revoked_workload_out(typed):
+    typed("backup keygen k", "backup save b", "put a/db < new", "revoke a/db a/web", "delete a/db")
+    refused = typed("backup restore b --replace --yes", "rollback a/db")
+    assert refused.code == 1 and "safe rollback a/db --to 2 --with-grants" in refused.error
+    assert "--to 2 --with-grants" in typed("rollback a/db --to 2").error
+    assert "--to 2 --with-grants" in typed("rollback a/db --with-grants").error
