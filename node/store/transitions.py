@@ -116,18 +116,8 @@ def _changed(state: View, command: c.Command, index: int, limits: Limits) -> Rec
         return _put(state, command, index, limits)
     assert not isinstance(command, (c.AddKey, c.ReplaceKey, c.Reseal, c.RaiseLevel, c.Purge, c.Batch))
     record, marked = _current(state, command.name), state.level >= MARKS
-    if isinstance(command, c.Undelete):
-        if not record.deleted:
-            raise Refused("conflict", f"{record.name} is not deleted", "there is nothing to undo")
-        if record.mark == SUPERSEDED:
-            message = f"version {record.version} of {record.name} was restored from a canary that had not passed"
-            raise Refused(
-                "conflict", message, f"to give it to all pods: safe rollback {record.name} --to {record.version}"
-            )
-        return dataclasses.replace(record, deleted=False, updated_ms=command.t, index=index)
-    if isinstance(command, c.Rollback) and record.mark == SUPERSEDED and command.to == record.version:
-        _check_version(command, record)
-        return dataclasses.replace(record, deleted=False, mark="", updated_ms=command.t, index=index)
+    if isinstance(command, c.Undelete) or _names_held_back(command, record):
+        return _undeleted(record, command, index)
     if isinstance(command, c.Revoke):
         return _regranted(record, set(record.grants) - set(command.grants), command, index)
     if record.deleted:
@@ -146,6 +136,24 @@ def _changed(state: View, command: c.Command, index: int, limits: Limits) -> Rec
     if isinstance(command, c.Undo):
         return canaries.undone(record, command.why, command.t, index, limits, marked)
     return _rolled_back(record, command, index, limits, marked)
+
+
+def _names_held_back(command: c.Command, record: Record) -> bool:
+    """Whether it asks for a version that a restore has held back, and that is all the secret has."""
+    named = isinstance(command, c.Rollback) and command.to == record.version and not command.with_grants
+    return named and record.mark == SUPERSEDED
+
+
+def _undeleted(record: Record, command: c.Command, index: int) -> Record:
+    if isinstance(command, c.Rollback):
+        _check_version(command, record)
+        return dataclasses.replace(record, deleted=False, mark="", updated_ms=command.t, index=index)
+    if not record.deleted:
+        raise Refused("conflict", f"{record.name} is not deleted", "there is nothing to undo")
+    if record.mark == SUPERSEDED:
+        message = f"version {record.version} of {record.name} was restored from a canary that had not passed"
+        raise Refused("conflict", message, f"to give it to all pods: safe rollback {record.name} --to {record.version}")
+    return dataclasses.replace(record, deleted=False, updated_ms=command.t, index=index)
 
 
 def _current(state: View, name: str) -> Record:

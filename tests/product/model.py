@@ -187,7 +187,8 @@ def previous(secret):
 
 
 def rollback(secret, to, with_grants):
-    if secret is not None and secret.current.past == "tried" and to == secret.current.number:  # held back by a restore
+    held_back = secret is not None and secret.current.past == "tried"
+    if held_back and to == secret.current.number and not with_grants:  # held back by a restore
         return replace(secret, deleted=False, versions=(*secret.versions[:-1], replace(secret.current, past="")))
     old = existing(secret).find(to)
     if old is secret.current:

@@ -63,11 +63,12 @@ def rollback(
 
 
 def _history(client: Client, name: str, *, needed: bool) -> dict[str, Any]:
-    """Empty if it is not needed and this person may only update. Raises ClientError."""
+    """Empty if it is not needed and cannot be read; it then only improves the messages. Raises ClientError."""
+    path, local = f"/v1/secrets/{name}/history", options.consistency(not needed)
     try:
-        found: dict[str, Any] = client.read(f"/v1/secrets/{name}/history", patient=True).data
+        found: dict[str, Any] = client.read(path, local, patient=True).data
     except ClientError as error:
-        if needed or error.code != "forbidden":
+        if needed or error.code not in ("forbidden", "not_found"):
             raise
         return {}
     return found
