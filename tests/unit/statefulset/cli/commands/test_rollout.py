@@ -146,4 +146,5 @@ def test_what_a_process_still_uses_is_shown_and_not_waited_for(safe, stored):
     assert result.code == 0 and "uses version 1 until it restarts" in result.text
     assert "in use until it restarts: payments/db@1" in safe("sidecars").text
     *_, newest, oldest, verdict = safe("history", "payments/db", "--pods").text.splitlines()
-    assert newest.endswith(" 0") and oldest.endswith("1: payments/api-0") and "still needed" in verdict
+    assert newest.endswith(" 0; after a container restart also payments/api-0")
+    assert oldest.endswith("1: payments/api-0") and "still needed" in verdict
