@@ -13,6 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from node.store.levels import RELEASES
+from statefulset import VERSION
+
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
 FOLDERS = "node|sidecar|statefulset|tests|docs"
@@ -29,6 +32,16 @@ HISTORY = re.compile(
     r"|(?<!\bis )(?<!\bare )(?<!\bbe )\bused to\b"
 )
 """Pages say what is; what was is in the commits."""
+OLD_RELEASES = "|".join(map(re.escape, sorted(set(RELEASES.values()) - {VERSION})))
+VERSION_NOTE = re.compile(
+    rf"(?<![\w.])v?(?:{OLD_RELEASES})(?!\.?\d)"
+    rf"|\b(?:before|than|since|from) {re.escape(VERSION)}|{re.escape(VERSION)} or (?:later|newer)"
+    r"|\blevels? \d+|\b(?:old|older|too old a) sidecars?\b",
+    re.IGNORECASE,
+)
+"""A note that applies only to some releases or storage levels."""
+PAGES_WITH_RELEASES = ("upgrading.md", "promises.md", "measurements.md")
+"""Besides upgrading.md, these may name an earlier release: as a stable one, and as a benchmark's baseline."""
 
 
 @functools.cache
@@ -83,6 +96,11 @@ def wrong_links(page: Path, text: str) -> list[str]:
     return out
 
 
+def version_notes(text: str) -> list[str]:
+    """Return the mentions of earlier releases and of storage levels, also across links and line breaks."""
+    return VERSION_NOTE.findall(" ".join(LINK.sub("", text).split()))
+
+
 def environments() -> set[str]:
     tox = configparser.ConfigParser()
     tox.read(ROOT / "tox.ini", "utf-8")
@@ -101,6 +119,17 @@ def test_a_page_names_what_exists_and_tells_no_history(page: Path) -> None:
     assert wrong_links(page, text) == []
     assert wrong_environments(text) == []
     assert HISTORY.findall(text) == []
+
+
+def test_notes_about_old_releases_are_only_in_the_upgrading_page() -> None:
+    manual = [page for page in PAGES if page.parent.name != ".github" and page.name not in PAGES_WITH_RELEASES]
+    assert [(page.name, note) for page in manual for note in version_notes(page.read_text("utf-8"))] == []
+
+
+def test_version_notes_are_found_but_other_versions_are_not() -> None:
+    notes = f"A 0.2.0 node, an older\nsidecar, [level](upgrading.md#levels) 9, {VERSION} or later, and 0.1.0."
+    assert version_notes(notes) == ["0.2.0", "older sidecar", "level 9", f"{VERSION} or later", "0.1.0"]
+    assert version_notes(f"node:{VERSION}, pysyncobj 0.3.17, 10.1.0.2, and the [level](upgrading.md#levels)") == []
 
 
 def test_comments_name_files_that_exist() -> None:
