@@ -21,9 +21,9 @@ MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
 PATIENCE = 60.0
 
 
-def steps(text: str) -> list[tuple[str, list[str]]]:
+def steps(text: str, marker: str = MARKER) -> list[tuple[str, list[str]]]:
     """(command, lines expected) of the console block after the marker."""
-    block = text.split(MARKER, 1)[1].split("```console\n", 1)[1].split("```", 1)[0]
+    block = text.split(marker, 1)[1].split("```console\n", 1)[1].split("```", 1)[0]
     out: list[tuple[str, list[str]]] = []
     for line in block.splitlines():
         if line.startswith("$ "):
