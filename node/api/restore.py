@@ -46,7 +46,7 @@ from node.model.answers_cluster import Contents, Note, Restored
 from node.model.queries import RestoreQuery
 from node.model.quota import INSTALLED
 from node.store import commands
-from node.store.levels import MARKS, NEWEST, QUOTAS
+from node.store.levels import MARKS, NEWEST, QUOTAS, RESTORED_TIMES
 from node.store.records import Record
 
 MAX_CONCURRENT_COMMANDS: Final = 64
@@ -253,23 +253,24 @@ class Restorer:
     def _groups(self, entries: Sequence[BackupEntry]) -> list[list[Record]]:
         """Return groups of new secrets that one command each can create, which costs the nodes much less.
 
-        A command has one time, and a restored value keeps its age, so a group consists of secrets that were written at
-        the same time, as by one `safe apply`. Near the store's limits there are no groups, so that the same secrets
-        are skipped as in the dry run.
+        A restored value keeps its age. Below level RESTORED_TIMES a command has only one time, so a group consists of
+        secrets that were written together, as by one `safe apply`. Near the store's limits there are no groups, so that
+        the same secrets are skipped as in the dry run.
         """
         store, limits = self._store, self._store.limits
         room_needed = 2 * sum(saved.saved.weight for saved in entries)  # generated fields may be added
         has_room = store.stored_bytes + room_needed <= limits.stored_bytes
         if self._dry or not has_room or store.stored_secrets + len(entries) > limits.secrets:
             return []
-        by_time: dict[int, list[Record]] = {}
+        groups: dict[int | None, list[Record]] = {}
         for entry in entries:
             saved = entry.saved
             # Any other secret needs notes, or more than a put of its record.
             is_plain = entry.settled is saved and saved.rotation is None and saved.name != RECOVERY_KEY
             if is_plain and saved.weight <= MAX_GROUPED_BYTES and store.get(saved.name) is None:
-                by_time.setdefault(saved.written_ms, []).append(saved)
-        return [group for group in by_time.values() if len(group) > 1]
+                shared_time = saved.written_ms if store.level < RESTORED_TIMES else None
+                groups.setdefault(shared_time, []).append(saved)
+        return [group for group in groups.values() if len(group) > 1]
 
     async def _restore_group(self, secrets: Sequence[Record]) -> list[RestoreStep]:
         """Create the secrets with one command, and return their steps.

@@ -89,13 +89,16 @@ class RestoreCommands:
         return batch(changes=settled), notes
 
     def build_group(self, secrets: Sequence[Record]) -> commands.Batch:
-        """Return one command that creates these secrets, which were written at the same time and have no rotation.
+        """Return one command that creates these secrets, which have no rotation. Each value keeps its age.
 
         The command applies only if the store has none of them. It is subject to quotas. Raises Rejected.
         """
         origin = new_origin(self._api)
         origin["t"] = secrets[0].written_ms
-        puts = tuple(self._build_put(origin, saved.name, self._open(saved), saved.access) for saved in secrets)
+        puts = tuple(
+            self._build_put({**origin, "t": saved.written_ms}, saved.name, self._open(saved), saved.access)
+            for saved in secrets
+        )
         return commands.Batch(**origin, expect=tuple((saved.name, 0) for saved in secrets), changes=puts)
 
     def _open(self, saved: Record) -> dict[str, bytes]:

@@ -54,10 +54,10 @@ class RestoreWriter:
             for step in steps:
                 self.audit_failure(step, error.code)
             # The command may still take effect, even after the request has ended.
-            self._api.proposals.track(command.rid, functools.partial(self._audit_applied, steps, command.t, late=True))
+            self._api.proposals.track(command.rid, functools.partial(self._audit_applied, steps, command, late=True))
             raise
         if result["ok"]:
-            self._audit_applied(steps, command.t, result)
+            self._audit_applied(steps, command, result)
         return result
 
     async def propose(self, command: commands.Command) -> dict[str, Any]:
@@ -90,13 +90,14 @@ class RestoreWriter:
             self._finish_line(step, code)
 
     def _audit_applied(
-        self, steps: Sequence[RestoreStep], written_ms: int, result: dict[str, Any], *, late: bool = False
+        self, steps: Sequence[RestoreStep], command: Change, result: dict[str, Any], *, late: bool = False
     ) -> None:
         """Write the audit lines for the steps of an applied command.
 
-        `written_ms` is when the restored values were first written, and `late` means that the command was applied after
-        the request had ended.
+        `late` means that the command was applied after the request had ended.
         """
+        parts = command.changes if isinstance(command, commands.Batch) else (command,)
+        written_ms = {part.name: part.t for part in parts}
         is_batch = "changed" in result
         versions = {name: version for name, version, _ in result.get("changed", ())}
         has_effects = not result.keys().isdisjoint(EFFECTS)
@@ -110,7 +111,7 @@ class RestoreWriter:
                 if in_progress := effects.get("in_progress"):
                     line.details["in_progress"] = in_progress
             if step.action in ("restored", "replaced"):  # the other steps write no value
-                line.details["written_ms"] = written_ms
+                line.details["written_ms"] = written_ms[step.name]
             self._finish_line(step, "ok")
 
     def _start_line(self, step: RestoreStep, version: int | None, index: int | None) -> RequestContext:

@@ -1,7 +1,8 @@
 """Encodes commands for the log, and decodes them.
 
 A command is a msgpack map: "op", then its columns by name. Defaults are left out, so equal commands are equal bytes.
-The changes of a batch are such maps without the id, time and actor that they share with it.
+The changes of a batch are such maps without the id, time and actor that they share with it. From level
+RESTORED_TIMES, a restored put can have a time of its own.
 
 A column is a field of the command, or one of its attributes (columns.py). Each has the storage level, or version of the
 stored format, that introduced it. NONE is the value of `attributes` that clears all of them, and KEPT is the one that
@@ -19,10 +20,10 @@ from msgspec import UNSET, Meta, Struct
 
 from node.errors import Rejected, level_too_low
 from node.model.attributes import KEPT, NONE
-from node.model.basic import CHANGE_RULES, MAX_BATCH, MAX_GRANTS
+from node.model.basic import CHANGE_RULES, MAX_BATCH, MAX_GRANTS, Millis
 from node.store.columns import KEEP, RETIRED_KEY_BYTES, Stored, columns, invalid_field, nest_attributes, validate
-from node.store.commands import AddKey, Batch, Command, Origin, PatchMeta, Put
-from node.store.levels import NEWEST
+from node.store.commands import AddKey, Batch, Command, Origin, Part, PatchMeta, Put
+from node.store.levels import NEWEST, RESTORED_TIMES
 from node.store.rotation import CLEANUP
 from sidecar.wire import names
 
@@ -49,7 +50,7 @@ _PART_FIELDS: Final = _stored_fields(Put, "attributes", *_ORIGIN_KEYS)
 _PART_VALUES: Final = operator.attrgetter(*_PART_FIELDS)
 _FlatPart: Final[Any] = msgspec.defstruct(
     "FlatPart",
-    [("op", Literal["put"]), *_PART_FIELDS.values()],
+    [("op", Literal["put"]), *_PART_FIELDS.values(), ("t", Millis | None, None)],
     bases=(Stored,),
     omit_defaults=True,
 )
@@ -75,13 +76,12 @@ def encode(command: Command, level: int = 1) -> bytes:
     if level == NEWEST and _is_flat_put(command):
         body = command  # the common case: it is flat already, and no field is too new
     elif level == NEWEST and type(command) is Batch and all(map(_is_flat_put, command.changes)):
-        flat_parts = tuple([_FlatPart("put", *_PART_VALUES(put)) for put in command.changes])
+        flat_parts = tuple([_FlatPart("put", *_PART_VALUES(put), _own_time(put, command)) for put in command.changes])
         body = _FlatBatch(command.rid, command.t, command.actor, command.expect, flat_parts, command.exempt)
     else:
         body = _flatten(command, level)
         if isinstance(command, Batch):
-            parts = (_flatten(change, level) for change in command.changes)
-            body["changes"] = tuple({key: part[key] for key in part if key not in _ORIGIN_KEYS} for part in parts)
+            body["changes"] = tuple(_flatten_change(change, command, level) for change in command.changes)
     try:
         packed = msgspec.msgpack.encode(body)
     except (UnicodeEncodeError, OverflowError):
@@ -125,13 +125,18 @@ def _is_flat_put(command: Command) -> bool:
     return type(command) is Put and command.attributes is NONE
 
 
+def _own_time(change: Part, batch: Batch) -> int | None:
+    """Return the time of a change, or None if it is that of its batch."""
+    return None if change.t == batch.t else change.t
+
+
 def _from_flat_batch(flat: Any) -> Batch:
     """Build a batch from its validated `_FlatBatch`. Raises Rejected."""
     rid, t, actor, changes = flat.rid, flat.t, flat.actor, []
     for part in flat.changes:
         fields = msgspec.structs.asdict(part)
-        del fields["op"]
-        changes.append(Put(rid=rid, t=t, actor=actor, **fields))
+        del fields["op"], fields["t"]
+        changes.append(Put(rid=rid, t=t if part.t is None else part.t, actor=actor, **fields))
     return Batch(rid=rid, t=t, actor=actor, expect=flat.expect, changes=tuple(changes), exempt=flat.exempt)
 
 
@@ -158,12 +163,26 @@ def _flatten(command: Command, level: int) -> dict[str, Any]:
     # The column is older than this value of it, which needs a later level.
     if isinstance(command, Put) and command.rotation is not None and command.rotation.step == CLEANUP:
         required_level = CHANGE_RULES
-    if required_level > level:
-        hint = "`safe status` shows when the level rises, or what blocks it"
-        raise level_too_low(f"this feature waits for level {required_level}, and the store is at level {level}", hint)
+    _require_level(required_level, level)
     if level < 2 and isinstance(command, Put):
         _check_level_1_fields(command)
     return body
+
+
+def _flatten_change(change: Part, batch: Batch, level: int) -> dict[str, Any]:
+    """Return the map of a change, without what it shares with its batch. Raises Retry if it needs a higher level."""
+    body = {key: value for key, value in _flatten(change, level).items() if key not in _ORIGIN_KEYS}
+    if (own_time := _own_time(change, batch)) is not None:
+        _require_level(RESTORED_TIMES, level)
+        body["t"] = own_time
+    return body
+
+
+def _require_level(required_level: int, level: int) -> None:
+    """Raise Retry if the store's level is below the required one."""
+    if required_level > level:
+        hint = "`safe status` shows when the level rises, or what blocks it"
+        raise level_too_low(f"this feature waits for level {required_level}, and the store is at level {level}", hint)
 
 
 def _check_level_1_fields(command: Put) -> None:
@@ -196,7 +215,7 @@ def _build_command(body: dict[str, Any]) -> Command:
 
 
 def _build_change(part: Any, batch: dict[str, Any]) -> Command:
-    """Build one change of a batch, with the request ID, time and actor of the batch. Raises Rejected."""
-    if not isinstance(part, dict) or not _ORIGIN_KEYS.isdisjoint(part) or part.get("op") == batch["op"]:
+    """Build one change of a batch, with the parts of the batch's origin that it lacks. Raises Rejected."""
+    if not isinstance(part, dict) or "rid" in part or "actor" in part or part.get("op") == batch["op"]:
         raise Rejected("the batch has a change that cannot be batched")
-    return _build_command(part | {key: batch[key] for key in _ORIGIN_KEYS if key in batch})
+    return _build_command({key: batch[key] for key in _ORIGIN_KEYS if key in batch} | part)

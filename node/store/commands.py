@@ -308,6 +308,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
     differs, the batch is a conflict.
     """
     changes: Annotated[tuple[Part, ...], Meta(min_length=1, max_length=4 * MAX_BATCH)]
+    """They have the batch's origin, except that a restored put keeps the time at which it was first written."""
     exempt: Annotated[bool, since(6)] = False
     """The batch restores one secret from a backup, and the limits of namespaces do not apply."""
 
@@ -320,7 +321,8 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
         for change in self.changes:
             if not isinstance(change, Part) or change.name not in expected:
                 raise Rejected("the batch has a change that cannot be batched")
-            if (change.rid, change.t, change.actor) != (self.rid, self.t, self.actor):
+            may_keep_time = isinstance(change, Put) and change.restore
+            if (change.rid, change.actor) != (self.rid, self.actor) or (change.t != self.t and not may_keep_time):
                 raise Rejected("a change in the batch has an id, time or actor of its own")
 
 

@@ -15,9 +15,11 @@ from typing import Final
 from node.errors import Fatal
 from node.model.basic import APPLICATIONS, CHANGE_RULES, ROTATIONS
 
+RESTORED_TIMES: Final = 11
+"""The level from which each restored put in a batch can have its own time, so that they can share a log entry."""
 RELEASES: Final[Mapping[int, str]] = {
     1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.2.0", 5: "0.3.0", 6: "0.3.0", 7: "0.3.0", ROTATIONS: "0.3.0",
-    CHANGE_RULES: "0.4.0", APPLICATIONS: "0.4.0",
+    CHANGE_RULES: "0.4.0", APPLICATIONS: "0.4.0", RESTORED_TIMES: "0.4.0",
 }  # fmt: skip
 """Level -> the first release that reads it. 2: snapshots name their columns; fields are named as Kubernetes allows.
 3: keys are rotated. 4: a new version may be tried by few pods first. 5: see MARKS. 6: see QUOTAS.

@@ -358,7 +358,11 @@ def short_header(packed: bytes) -> bytes:
 
 @pytest.mark.parametrize(
     ("level", "story"),
-    [(level, story) for level in (1, 3, 4, 5, 6, 8, 9, 10) for story in vector(f"answers_v{level}.json")["stories"]],
+    [
+        (level, story)
+        for level in (1, 3, 4, 5, 6, 8, 9, 10, 11)
+        for story in vector(f"answers_v{level}.json")["stories"]
+    ],
 )
 def test_commands_are_read_and_answered_to_the_byte(level: int, story: str) -> None:
     """Each story is a store of its own, with small limits where one is to be met."""

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.store import commands
 from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST
+from node.store.levels import NEWEST, RESTORED_TIMES
 from node.store.records import Limits
 
 from .test_backup import filled, restored, transfer
@@ -29,10 +29,18 @@ def batches(api):
     return [[put.name for put in command.changes] for command in decoded if isinstance(command, commands.Batch)]
 
 
-async def test_secrets_written_at_one_time_share_a_command_and_keep_their_own_data(backup, other, audited):
+@pytest.mark.parametrize(
+    ("level", "groups"),
+    [
+        (NEWEST, [NAMES]),
+        (RESTORED_TIMES - 1, [["pay/s0", "pay/s2", "pay/s4"], ["pay/s1", "pay/s3"], ["pay/s5"]]),
+    ],
+)
+async def test_new_secrets_share_a_command_and_keep_their_own_data(backup, other, audited, level, groups):
+    other.node.store._state.level = level
     result = await restored(other, backup, only="pay/*")
     assert result["restored_names"] == NAMES
-    assert batches(other) == [["pay/s0", "pay/s2", "pay/s4"], ["pay/s1", "pay/s3"], ["pay/s5"]]
+    assert batches(other) == groups
     lines = {line["secret"]: line for line in audited if line.get("restore") == "restored"}
     for name, written_ms in zip(NAMES, TIMES, strict=True):
         record, line = other.node.store.get(name), lines[name]

@@ -10,13 +10,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec import UNSET
 
-from node.errors import Rejected
+from node.errors import Rejected, Retry
 from node.model.basic import MAX_BATCH
 from node.store import commands as c
 from node.store.columns import MAX_SEALED_BYTES
 from node.store.command_bytes import MAX_COMMAND_BYTES, decode, encode
 from node.store.commands import MAX_ACTOR_CHARACTERS
-from node.store.levels import MARKS, NEWEST
+from node.store.levels import MARKS, NEWEST, RESTORED_TIMES
 
 from ....fakes.records import built
 
@@ -81,6 +81,23 @@ def test_batch_of_puts_is_the_same_map_at_every_level_that_knows_it(more: dict[s
     command = batch(expect=(("a/b", 3), ("a/c", 0)), changes=(put(**more), put(name="a/c")), exempt=exempt)
     assert msgpack.unpackb(encode(command, NEWEST)) == msgpack.unpackb(encode(command, NEWEST - 1))
     assert decode(encode(command, NEWEST)) == command
+
+
+@pytest.mark.parametrize("more", [{}, {"expires_ms": 9}], ids=["plain", "with attributes"])
+@pytest.mark.parametrize("own_time", [0, 77])
+def test_restored_put_keeps_its_time_in_a_batch_from_its_level_on(more: dict[str, Any], own_time: int) -> None:
+    changes = (put(restore=True), put(name="a/c", restore=True, t=own_time, **more))
+    command = batch(expect=(("a/b", 0), ("a/c", 0)), changes=changes)
+    assert decode(encode(command, RESTORED_TIMES)) == command
+    with pytest.raises(Retry, match=f"waits for level {RESTORED_TIMES}"):
+        encode(command, RESTORED_TIMES - 1)
+
+
+def test_other_put_with_its_own_time_in_a_batch_is_not_decoded() -> None:
+    body = msgpack.unpackb(encode(batch(), NEWEST))
+    body["changes"][0]["t"] = body["t"] + 1
+    with pytest.raises(Rejected, match="time or actor of its own"):
+        decode(msgpack.packb(body))
 
 
 @pytest.mark.parametrize("key", ["op", "name", "fields", "generation", "write_id", "sealed"])
@@ -245,7 +262,7 @@ def test_a_batch_that_is_too_large_is_not_encoded() -> None:
         {"op": "put"},
         {"op": "purge", "name": "a/b"},
         {"op": "add_key", "generation": 1, "wrapped": b"k"},
-        {"op": "grant", "name": "a/b", "grants": ["x/y"], "t": 5},
+        {"op": "grant", "name": "a/b", "grants": ["x/y"], "t": 6},
         {"op": "grant", "name": "a/c", "grants": ["x/y"]},
         {"op": "batch", "expect": [["a/b", 0]], "changes": []},
     ],
