@@ -18,11 +18,11 @@ import functools
 import logging
 import socket
 import ssl
+import time
 from collections import Counter
 from collections.abc import Callable
 from typing import ClassVar, Final
 
-from node.clock import SystemClock
 from node.listener.waiting_room import WaitingRoom
 from node.ticks import until_tick
 
@@ -314,18 +314,22 @@ COST_DECAY_STEPS: Final = 64
 
 
 class TimedHandshake(ssl.SSLObject):
-    """A TLS connection that measures how long its handshake steps take. All listeners share one estimate."""
+    """A TLS connection that measures the CPU time of its handshake steps. All listeners share one estimate.
+
+    Elapsed time would include the pauses in which other processes have the CPU. On a busy host, those would keep the
+    limit at its minimum just when thousands of sidecars are waiting.
+    """
 
     cost: ClassVar[float] = 0.005
     """The estimated seconds for the most expensive step. It starts with a cautious guess."""
 
     def do_handshake(self) -> None:
         """Run one step of the handshake, and update `cost`, which rises at once and falls slowly."""
-        began = SystemClock.now()
+        began = time.thread_time()
         try:
             super().do_handshake()
         finally:
-            took = SystemClock.now() - began
+            took = time.thread_time() - began
             cost = TimedHandshake.cost
             TimedHandshake.cost = took if took > cost else cost + (took - cost) / COST_DECAY_STEPS
 

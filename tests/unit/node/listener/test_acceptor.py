@@ -121,7 +121,9 @@ async def test_expensive_handshakes_lower_the_limit(start, contexts, monkeypatch
     handshake = ssl.SSLObject.do_handshake
 
     def dear(self):
-        time.sleep(0.004)
+        until = time.thread_time() + 0.004
+        while time.thread_time() < until:
+            pass
         handshake(self)
 
     monkeypatch.setattr(TimedHandshake, "cost", 0.0001)
@@ -131,6 +133,14 @@ async def test_expensive_handshakes_lower_the_limit(start, contexts, monkeypatch
     answers = await asyncio.gather(*(greeting(acceptor.port, contexts[1]) for _ in range(40)))
     assert answers == [b"hello"] * 40
     assert MIN_HANDSHAKES <= handshake_limit() <= 5
+
+
+def test_time_without_the_cpu_does_not_count_as_handshake_cost(contexts, monkeypatch):
+    monkeypatch.setattr(TimedHandshake, "cost", 0.0001)
+    monkeypatch.setattr(ssl.SSLObject, "do_handshake", lambda self: time.sleep(0.1))
+    monkeypatch.setattr(contexts[0], "sslobject_class", TimedHandshake)
+    contexts[0].wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True).do_handshake()
+    assert TimedHandshake.cost < 0.1
 
 
 async def test_full_listener_closes_without_a_handshake(start, contexts):
