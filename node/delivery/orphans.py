@@ -25,8 +25,11 @@ def pack(pods: Iterable[ServedPod]) -> bytes:
     return zlib.compress("\n".join(map("/".join, pods)).encode(), 1)
 
 
-def unpack(packed: object) -> set[ServedPod] | None:
-    """Decode an announced list of pods. Return None if it is incomplete, or missing as with a node of 0.2.0."""
+def _unpack_lines(packed: object) -> set[str] | None:
+    """Return the lines of an announced list, or None if it is incomplete, or missing as with a node of 0.2.0.
+
+    Lists are compared by their lines, because parsing them takes several times as long.
+    """
     if not isinstance(packed, bytes):
         return None
     reader = zlib.decompressobj()
@@ -34,20 +37,23 @@ def unpack(packed: object) -> set[ServedPod] | None:
         text = reader.decompress(packed, MAX_UNPACKED_BYTES).decode()
     except (zlib.error, ValueError):
         return None
-    pods = set()
-    for line in text.split("\n"):
+    return set(text.split("\n")) - {""} if reader.eof else None
+
+
+def _parse(lines: Iterable[str]) -> Iterator[ServedPod]:
+    """Yield the pod of each well-formed line."""
+    for line in lines:
         if line.count("/") >= 3:
             namespace, account, rest = line.split("/", 2)
             pod, _, mode = rest.rpartition("/")  # a pod name that the client chose may contain slashes
-            pods.add((namespace, account, pod, mode))
-    return pods if reader.eof else None
+            yield namespace, account, pod, mode
 
 
 def has_more_pods(lists: Iterable[object], limit: int) -> bool:
     """Return whether the packed lists name more than `limit` connected pods. One that has just moved counts once."""
-    connected: set[ServedPod] = set()
+    connected: set[str] = set()
     for packed in lists:
-        connected.update(pod for pod in unpack(packed) or () if pod[-1] != "init")
+        connected.update(line for line in _unpack_lines(packed) or () if not line.endswith("/init"))
         if len(connected) > limit:
             return True
     return False
@@ -59,8 +65,8 @@ class Orphans:
     def __init__(self) -> None:
         self._lists: dict[str, object] = {}
         """The packed list of pods of each member that was present at the last update."""
-        self._lost: dict[str, tuple[int, set[ServedPod]]] = {}
-        """For each lost member, when it was lost, and its pods that have not reconnected."""
+        self._lost: dict[str, tuple[int, set[str]]] = {}
+        """For each lost member, when it was lost, and the lines of its pods that have not reconnected."""
 
     def update(self, announced: Mapping[str, object], present: Collection[str], wall_ms: int) -> None:
         """Record the pods of the members that were just lost, and forget those that another member now serves.
@@ -75,11 +81,11 @@ class Orphans:
             name: orphans for name, orphans in self._lost.items() if name in announced and name not in present
         }
         for name in previous.keys() & announced.keys() - self._lists.keys():
-            if (pods := unpack(previous[name])) is not None:
+            if (pods := _unpack_lines(previous[name])) is not None:
                 self._lost[name] = wall_ms, pods
         # Unpack the lists only if one has changed and some orphan is still missing.
         if previous != self._lists and any(pods for _, pods in self._lost.values()):
-            seen = set[ServedPod]().union(*(unpack(packed) or () for packed in self._lists.values()))
+            seen = set[str]().union(*(_unpack_lines(packed) or () for packed in self._lists.values()))
             self._lost = {name: (since_ms, pods - seen) for name, (since_ms, pods) in self._lost.items()}
 
     def receipts(self) -> dict[str, tuple[int, Iterator[Receipt]]]:
@@ -87,7 +93,7 @@ class Orphans:
         return {name: (since_ms, _receipts(pods, name, since_ms)) for name, (since_ms, pods) in self._lost.items()}
 
 
-def _receipts(pods: Iterable[ServedPod], node: str, since_ms: int) -> Iterator[Receipt]:
+def _receipts(lines: Iterable[str], node: str, since_ms: int) -> Iterator[Receipt]:
     """Yield receipts as if the pods had disconnected from `node` at `since_ms`, with unknown versions."""
-    for namespace, account, pod, mode in sorted(pods):
+    for namespace, account, pod, mode in sorted(_parse(lines)):
         yield Receipt(pod, namespace, account, node, since_ms, 0, {}, "", mode, "", connected=False, stale=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.delivery.orphans import Orphans, pack, unpack
+from node.delivery.orphans import Orphans, pack
 
 NAME = st.text("abc-.0", min_size=1, max_size=8)
 
@@ -19,11 +19,21 @@ def known(orphans):
     return {name: "".join(each.pod for each in pods) for name, (_, pods) in orphans.receipts().items()}
 
 
+def orphans_of(packed):
+    """Return the pods that remain after a member with this list is lost, or None if they are unknown."""
+    orphans = Orphans()
+    for present in ("abc", "ab"):
+        orphans.update(lists(a="", b="") | {"c": packed}, present, 1)
+    if "c" not in orphans.receipts():
+        return None
+    return {(*receipt.key, receipt.mode) for receipt in orphans.receipts()["c"][1]}
+
+
 @settings(max_examples=50, derandomize=True)
 @given(st.sets(st.tuples(NAME, NAME, st.text("ab/", max_size=5), st.sampled_from(["run", "init"]))), st.integers(1, 9))
 def test_pod_list_is_decoded_completely_or_not_at_all(pods, cut):
-    assert unpack(pack(pods)) == pods
-    assert unpack(pack(pods)[:-cut]) is None and unpack(b"x" * cut) is None and unpack(None) is None
+    assert orphans_of(pack(pods)) == pods
+    assert orphans_of(pack(pods)[:-cut]) is None and orphans_of(b"x" * cut) is None and orphans_of(None) is None
 
 
 def test_orphans_are_listed_until_they_or_their_member_reconnect():
