@@ -27,13 +27,13 @@ from sidecar.wire import reasons
 
 log = logging.getLogger(__name__)
 
-BEATS_PER_HUB_TICK: Final = 4
-"""The hub gets a tick about five times a second."""
+BEATS_PER_HUB_TICK: Final = 5
+"""The hub gets a tick four times a second, when the node's other periodic tasks wake up anyway (node/ticks.py)."""
 MAX_STREAMS_FOR_COARSE_TIMER: Final = 4096
 """With up to this many streams, the timer wakes only once per hub tick and handles those beats together. That takes a
 few milliseconds, because few visits of a large store send a PING, and waking up is much of an idle node's CPU time.
 """
-MAX_CATCH_UP_BEATS: Final = 4
+MAX_CATCH_UP_BEATS: Final = BEATS_PER_HUB_TICK
 """The most overdue beats to handle in one iteration of the event loop, which Raft's heartbeats share."""
 
 
@@ -83,12 +83,17 @@ class Heartbeat:
         is taking over those of a failed one.
         """
         loop, beat_seconds = asyncio.get_running_loop(), self._limits.heartbeat / BUCKETS
-        done_until = loop.time()
+        tick_seconds = BEATS_PER_HUB_TICK * beat_seconds
+
+        def latest_tick() -> float:
+            return loop.time() // tick_seconds * tick_seconds
+
+        done_until = latest_tick()
         while True:
             min_beats = BEATS_PER_HUB_TICK if self._roster.count <= MAX_STREAMS_FOR_COARSE_TIMER else 1
             await asyncio.sleep(done_until + min_beats * beat_seconds - loop.time())
             # After a stall, catch up on at most one heartbeat, which already visits every stream.
-            done_until = max(done_until, loop.time() - self._limits.heartbeat)
+            done_until = max(done_until, latest_tick() - self._limits.heartbeat)
             beats = max(min_beats, min(MAX_CATCH_UP_BEATS, int((loop.time() - done_until) / beat_seconds)))
             done_until += beats * beat_seconds
             try:

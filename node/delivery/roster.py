@@ -11,7 +11,7 @@ from typing import Final
 
 from node.delivery.connection import Connection
 
-BUCKETS: Final = 32
+BUCKETS: Final = 30
 """The timer visits one bucket of connections per beat, and all of them once per heartbeat. That way 10 000 connections
 never take more than about 10 ms of one loop iteration.
 """
