@@ -1,10 +1,12 @@
 # The sidecar: its package, msgpack, uvloop, Jinja2 for pods with templates, and nothing else. In every pod with secrets.
 # From the top folder: buildah bud -f statefulset/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.4.0 .
-ARG BASE=docker.io/library/debian:trixie-slim
+ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
 # Down to "AS build" the same in all three images: Debian and Python are one layer for all of them.
 FROM ${BASE} AS debian
-RUN apt-get update -q && apt-get install -qy --no-install-recommends binutils ca-certificates python3 python3-pip python3-venv
+# The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
+RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
+ && apt-get install -qy --no-install-recommends binutils ca-certificates python3 python3-pip python3-venv
 COPY statefulset/images/system /build/
 RUN /build/system /system
 
@@ -34,7 +36,7 @@ RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-iso
  && cd /opt/raftsafe && rm -r lib/python3*/site-packages/node lib/python3*/site-packages/statefulset \
     bin/safe bin/safe-node bin/safe-control \
  && mkdir libexec && mv bin/safe-sidecar libexec && cp /build/statefulset/images/safe-sidecar bin \
- && python3 -m compileall -q -j 0 --invalidation-mode unchecked-hash /opt/raftsafe/lib
+ && python3 -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
 COPY --from=launcher /launcher /opt/raftsafe
 
 FROM system
