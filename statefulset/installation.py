@@ -96,3 +96,8 @@ def admin_url(namespace: str) -> str:
 def pod_admin_url(pod: str, namespace: str) -> str:
     """Return the URL of the admin API on one node, whether it is ready or not."""
     return f"https://{pod}.{service_host('safe-peers', namespace)}:{ADMIN_PORT}"
+
+
+def without_digest(image: str) -> str:
+    """Return an image's repository and tag. A release names its images as REPOSITORY:TAG@DIGEST."""
+    return image.partition("@")[0]

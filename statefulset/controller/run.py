@@ -35,7 +35,7 @@ from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import InjectorSettings
 from statefulset.injector.policies import PolicyReader
 from statefulset.injector.server import WebhookServer
-from statefulset.installation import IDENTITY
+from statefulset.installation import IDENTITY, without_digest
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -61,6 +61,11 @@ def run(environ: Mapping[str, str] = os.environ) -> int:
     return DONE
 
 
+def is_custom_image(image: str) -> bool:
+    """Return whether the name of a sidecar image differs from this release's, in any registry."""
+    return not without_digest(image).endswith(f"/sidecar:{VERSION}")
+
+
 async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     """Start the webhook, the controller and their background tasks, and stop them on a signal or if the loop ends."""
     asyncio.get_running_loop().set_exception_handler(unhandled.log_loop_error)
@@ -71,14 +76,13 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
     certificate = Certificate(api, settings.namespace, [settings.service, f"{settings.service}.cluster.local"])
-    is_custom_image = not settings.image.endswith(f"/sidecar:{VERSION}")
     injector = InjectorSettings(
         settings.image,
         settings.nodes,
         pull_policy=settings.pull_policy,
         pull_secrets=settings.pull_secrets,
         vault_json=settings.vault_json,
-        custom_image=is_custom_image,
+        custom_image=is_custom_image(settings.image),
     )
     connection = Connection(tuple(settings.server.split(",")), settings.ca_file, settings.token_file)
     # Shared with watch_members, which keeps its CA up to date. Store.statuses opens its own connections.

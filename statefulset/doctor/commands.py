@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from statefulset import manifests
+from statefulset import manifests, released
 from statefulset.doctor.facts import Facts, Installed
 from statefulset.installation import CONTROL, NAMESPACE, STATEFULSET
 from statefulset.kube import ownership
@@ -29,7 +29,10 @@ _VALUE_OPTIONS: Final = {
 @functools.cache
 def default_manifests() -> Sequence[Any]:
     """Return the manifests that `safe install` prints without options. Do not modify the cached result."""
-    return manifests.load()
+    options = manifests.Options(
+        image=released.image("node"), control_image=released.image("control"), sidecar_image=released.image("sidecar")
+    )
+    return manifests.install(manifests.load(), options)
 
 
 def kubectl(facts: Facts, command: str) -> str:

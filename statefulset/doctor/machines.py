@@ -17,7 +17,7 @@ from statefulset.doctor import commands, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, Level, few, installation_check, node_statuses
 from statefulset.doctor.outages import Outage
-from statefulset.installation import CONTROL, REPLACE_AFTER, REPLACEMENT
+from statefulset.installation import CONTROL, REPLACE_AFTER, REPLACEMENT, without_digest
 from statefulset.kube import pod_status
 
 TAGS_WITHOUT_REPLACEMENT: Final = (":0.1.0", ":0.2.0")
@@ -113,7 +113,7 @@ def _describe_replacement(facts: Facts, installed: Installed, member: str, all_o
         return "It is unknown whether safe-control will replace it"
     # The helpers in `commands` take a workload's spec, so wrap the pod as its template.
     spec = {"template": working[0]}
-    if str(commands.main_container(spec).get("image")).endswith(TAGS_WITHOUT_REPLACEMENT):
+    if without_digest(str(commands.main_container(spec).get("image"))).endswith(TAGS_WITHOUT_REPLACEMENT):
         return "This release of safe-control does not replace members"
     wait = commands.env_value(spec, "SAFE_REPLACE_AFTER") or REPLACE_AFTER
     if wait == "off":

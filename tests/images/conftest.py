@@ -1,6 +1,7 @@
 """The three images, built from a base image that is made here, and containers that run them as a cluster would.
 
 Needs root on Debian: installs buildah and debootstrap if they are not there. RAFTSAFE_BASE names another base image.
+RAFTSAFE_LAYOUTS names a directory with the images of a release, which are then tested instead.
 A container here is a mount namespace: the image's file system read-only, memory where the manifests have it, no root.
 """
 
@@ -106,13 +107,21 @@ def install(**packages: str) -> None:
         sh("apt-get", "install", "-qy", "--no-install-recommends", *missing, **quiet)
 
 
+def _references() -> list[str]:
+    """Load or build the images, and return their names or IDs in the order of NAMES."""
+    if layouts := os.environ.get("RAFTSAFE_LAYOUTS"):
+        # buildah names an image after the path of its layout, so that must be a valid image name.
+        return [sh("buildah", "pull", "--quiet", f"oci:{name}", cwd=layouts) for name in NAMES]
+    return build(ROOT)
+
+
 @pytest.fixture(scope="session")
 def images() -> Iterator[dict[str, Image]]:
     """What has not changed since the last time is not built again."""
     install(buildah="buildah", debootstrap="debootstrap", runc="runc")
     with contextlib.ExitStack() as closing:
         built = {}
-        for name, reference in zip(NAMES, build(ROOT), strict=True):
+        for name, reference in zip(NAMES, _references(), strict=True):
             built[name] = Image(name, reference)
             closing.callback(built[name].drop)
         yield built

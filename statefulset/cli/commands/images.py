@@ -8,9 +8,10 @@ from typing import Final
 
 import click
 
-from statefulset import reader
+from statefulset import reader, released
 from statefulset.cli import parsing
 from statefulset.client.errors import usage
+from statefulset.output import note_verbatim
 
 IMAGES_DIRECTORY: Final = Path(__file__).parents[2] / "images"
 
@@ -47,4 +48,10 @@ def images(base: str | None, tag: str | None, prefix: str | None, output: str | 
         raise usage("--ca takes a regular file, not a pipe", "it is mounted into the build")
     chosen = {"-b": base, "-t": tag, "-r": prefix, "-o": output, "-c": ca}
     words = [word for option, text in chosen.items() if text is not None for word in (option, text)]
-    return subprocess.run([str(IMAGES_DIRECTORY / "build"), *words], check=False).returncode
+    exit_code = subprocess.run([str(IMAGES_DIRECTORY / "build"), *words], check=False).returncode
+    if exit_code == 0 and released.image("node"):
+        note_verbatim(
+            "`safe install` uses the release's images. To use these instead, name them with --image, --control-image "
+            "and --sidecar-image."
+        )
+    return exit_code

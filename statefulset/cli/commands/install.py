@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from statefulset import output
+from statefulset import output, released
 from statefulset.cli import global_options, parsing
 from statefulset.client.errors import usage
 from statefulset.installation import NAMESPACE, REPLACE_AFTER
@@ -77,7 +77,11 @@ HELP_SECTIONS: Final = {
     help="The store's namespace; created if it does not exist. Default: that of `safe --store-namespace` or "
     f"SAFE_NAMESPACE, or else {NAMESPACE}.",
 )
-@click.option("--image", metavar="IMAGE", help="The node image. Default: the one that `safe images` builds.")
+@click.option(
+    "--image",
+    metavar="IMAGE",
+    help="The node image. Default: the release's, by digest; in a checkout, the one that `safe images` builds.",
+)
 @click.option("--control-image", metavar="IMAGE", help="The image of the webhook and controller.")
 @click.option("--sidecar-image", metavar="IMAGE", help="The image that is injected into pods.")
 @click.option(
@@ -230,9 +234,9 @@ def install(
             # A chart always has the default namespace. A --namespace of this command is passed on, so that
             # `_write_chart` refuses it.
             namespace=store_namespace if chart is None or namespace is not None else NAMESPACE,
-            image=image,
-            control_image=control_image,
-            sidecar_image=sidecar_image,
+            image=released.image("node", image),
+            control_image=released.image("control", control_image),
+            sidecar_image=released.image("sidecar", sidecar_image),
             storage_class=storage_class,
             storage_size=storage_size,
             ephemeral=ephemeral,
