@@ -24,12 +24,12 @@ PACKAGES: Final = ("node", "sidecar", "statefulset")
 def build(source: Path, *options: str) -> list[str]:
     """Runs the build script of these sources, which may be a release's. The images' names, in the order of NAMES."""
     ca = ["-c", os.environ["PIP_CERT"]] if os.environ.get("PIP_CERT") else []
-    return _twice(source / "statefulset" / "images" / "build", "-b", _base(source), *ca, *options).split()
+    return _twice(source / "statefulset" / "images" / "build", "-b", base_image(source), *ca, *options).split()
 
 
 def from_dockerfile(folder: Path, image: str) -> str:
     """Build a Dockerfile whose argument BASE names a Debian image, and return the image's ID."""
-    options = ["-q", "--layers", "--isolation=chroot", "--format=docker", "--build-arg", f"BASE={_base(ROOT)}"]
+    options = ["-q", "--layers", "--isolation=chroot", "--format=docker", "--build-arg", f"BASE={base_image(ROOT)}"]
     return _twice("buildah", "bud", *options, "-t", image, folder).split()[-1]
 
 
@@ -39,7 +39,7 @@ def saved(image: str, archive: Path) -> Path:
     return archive
 
 
-def _base(source: Path) -> str:
+def base_image(source: Path) -> str:
     """Return the name of the Debian image for these sources, and make it if necessary."""
     folder = source / "statefulset" / "images"
     (suite,) = re.findall(r"^base=\S+/debian:(\w+)-slim", (folder / "build").read_text(), re.M)

@@ -27,6 +27,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
 sandbox_image = "{PAUSE}"
 restrict_oom_score_adj = true
 cni = {{ bin_dir = "/usr/lib/cni", conf_dir = "/var/lib/net.d" }}
+registry = {{ config_path = "/var/lib/certs.d" }}
 """
 
 
@@ -40,7 +41,7 @@ class Machine:
 
     def create(self, families: Families) -> None:
         lab, hub = self._hub.folder, families[0].hub
-        for each in ("log", "lib/containerd", "lib/kubelet", "lib/net.d", "lib/volumes"):
+        for each in ("log", "lib/certs.d", "lib/containerd", "lib/kubelet", "lib/net.d", "lib/volumes"):
             (self.folder / each).mkdir(parents=True)
         names = ",".join(f"IP:{each.machine(self.number)}" for each in families)
         credential(lab, self.name, f"/O=system:nodes/CN=system:node:{self.name}", hub, names)
@@ -132,6 +133,12 @@ class Machine:
 
     def join(self) -> None:
         self._hub.run("ip", "link", "set", self.name, "master", "hub")
+
+    def trust_registry(self, endpoint: str) -> None:
+        """Let it pull images from a registry at HOST:PORT whose certificate is from the lab's CA."""
+        directory = self.folder / "lib/certs.d" / endpoint
+        directory.mkdir()
+        (directory / "ca.crt").write_bytes((self._hub.folder / "ca.crt").read_bytes())
 
     def load(self, *archives: Path) -> None:
         until(f"containerd runs on {self.name}", lambda: self.inside.run("ctr", "version"))

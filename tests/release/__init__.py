@@ -1,0 +1,1 @@
+"""The rehearsal of a release. docs/testing.md, "The release", describes it."""
