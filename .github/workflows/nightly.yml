@@ -11,9 +11,6 @@ concurrency:
   group: nightly
   cancel-in-progress: false
 
-env:
-  RAFTSAFE_BASE: docker.io/library/debian:trixie-slim
-
 jobs:
   long:
     name: ${{ matrix.run }}
@@ -42,7 +39,7 @@ jobs:
           - rotation
           - integrations
           - images
-          - audit-deps
+          - release
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     permissions:

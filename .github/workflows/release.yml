@@ -1,6 +1,5 @@
-# A tag such as v0.4.0 makes a release: images for two kinds of processors, a wheel and a Helm chart, each with a signed
-# record of where it was built, and each image with its bill of materials. How to check them: docs/operating.md, "Releases".
-# All is built by the scripts that build it anywhere else. `tox run -e lint` checks this file.
+# A tag such as v0.4.0 makes a release. `python -m statefulset.release` does the work, and `tox run -e release` rehearses
+# it. See .github/CONTRIBUTING.md, "Making a release".
 name: release
 on:
   push:
@@ -14,8 +13,7 @@ concurrency:
   cancel-in-progress: false
 
 env:
-  VERSION: ${{ github.ref_name }}
-  PREFIX: ghcr.io/${{ github.repository }}
+  TAG: ${{ github.ref_name }}
 
 jobs:
   test:
@@ -29,103 +27,74 @@ jobs:
         with:
           persist-credentials: false
       - name: The tag is the version
-        run: grep -qx "version = \"${VERSION#v}\"" pyproject.toml
+        run: grep -qxF "version = \"${TAG#v}\"" pyproject.toml
+      - run: .github/prepare
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4' && .venv/bin/tox run
 
-  image:
-    name: ${{ matrix.image }} for ${{ matrix.platform.name }}
+  images:
+    name: images for ${{ matrix.architecture }}
     needs: test
     strategy:
       matrix:
-        image: [node, sidecar, control]
-        platform:
-          - { name: amd64, runner: ubuntu-24.04 }
-          - { name: arm64, runner: ubuntu-24.04-arm }
-    runs-on: ${{ matrix.platform.runner }}
-    timeout-minutes: 30
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
     permissions:
       contents: read
-      packages: write
-      id-token: write
-      attestations: write
-      artifact-metadata: write
     env:
-      IMAGE: ${{ matrix.image }}
-      PLATFORM: ${{ matrix.platform.name }}
+      RAFTSAFE_LAYOUTS: ${{ github.workspace }}/out/release/images/${{ matrix.architecture }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - name: Build and push
-        id: build
-        env:
-          TOKEN: ${{ github.token }}
-          ACTOR: ${{ github.actor }}
+      - name: Install the tools
         run: |
-          PREFIX=${PREFIX,,}
-          docker login ghcr.io --username "$ACTOR" --password-stdin <<< "$TOKEN"
-          image=$(statefulset/images/build -e docker -r "$PREFIX" -t "${VERSION#v}-$PLATFORM" -o out "$IMAGE")
-          docker push --quiet "$image"
-          digest=$(docker inspect --format '{{index .RepoDigests 0}}' "$image")
-          echo "name=$PREFIX/$IMAGE" >> "$GITHUB_OUTPUT"
-          echo "digest=${digest#*@}" >> "$GITHUB_OUTPUT"
-      - name: Bill of materials
-        run: statefulset/images/materials "out/$IMAGE.tar" materials.json
-      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+          sudo apt-get update -q && sudo apt-get install -qy buildah
+          sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
+      - name: Build
+        run: sudo python3 -m statefulset.release images && sudo chown -R "$USER" out
+      - name: Start a store and an injected pod in these images
+        run: sudo --preserve-env=CI,RAFTSAFE_LAYOUTS .venv/bin/tox run -e images -- -k "read_only or three_pods or test_pod"
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
-          subject-name: ${{ steps.build.outputs.name }}
-          subject-digest: ${{ steps.build.outputs.digest }}
-          sbom-path: materials.json
-          push-to-registry: true
+          name: images-${{ matrix.architecture }}
+          path: out/release/images
+          if-no-files-found: error
 
-  release:
-    name: one name for both processors, wheel and chart
-    needs: image
+  publish:
+    name: package, sign and publish
+    needs: images
     runs-on: ubuntu-24.04
-    timeout-minutes: 15
+    timeout-minutes: 30
     permissions:
-      contents: write
-      packages: write
-      id-token: write
-      attestations: write
-      artifact-metadata: write
+      contents: write # to create the GitHub release
+      packages: write # to push to ghcr.io
+      id-token: write # to sign without a key
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - name: Join the images
-        id: join
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: images-*
+          merge-multiple: true
+          path: out/release/images
+      - name: Install the tools
+        run: |
+          .github/prepare
+          tests/release/install
+          python3 -m venv .venv && .venv/bin/pip install -q --require-hashes --no-deps -r statefulset/images/node.lock
+      - name: Publish in the registry
         env:
           TOKEN: ${{ github.token }}
-          ACTOR: ${{ github.actor }}
         run: |
-          PREFIX=${PREFIX,,}
-          docker login ghcr.io --username "$ACTOR" --password-stdin <<< "$TOKEN"
-          for name in node sidecar control; do
-            image=$PREFIX/$name:${VERSION#v}
-            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
-            digest=$(docker buildx imagetools inspect --format '{{.Manifest.Digest}}' "$image")
-            echo "${digest#sha256:}  $PREFIX/$name" >> images.txt
-            echo "$name=$image@$digest" >> "$GITHUB_OUTPUT"
-          done
-      - name: Wheel and chart
-        env:
-          NODE: ${{ steps.join.outputs.node }}
-          SIDECAR: ${{ steps.join.outputs.sidecar }}
-          CONTROL: ${{ steps.join.outputs.control }}
-        run: |
-          python3 -m venv .venv
-          .venv/bin/pip wheel -q --no-deps -w dist .
-          .venv/bin/pip install -q "$(echo dist/*.whl)[cli]"
-          .venv/bin/safe install --chart chart --image "$NODE" --sidecar-image "$SIDECAR" --control-image "$CONTROL"
-          helm package chart --destination dist
-      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
-        with:
-          subject-checksums: images.txt
-      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
-        with:
-          subject-path: dist/*
-      - name: Publish
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          PATH=$(tests/release/install):$PATH
+          .venv/bin/python -m statefulset.release package publish --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --keyless
+      - name: Attach the files to the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$VERSION" dist/* --verify-tag --title "$VERSION" --notes "See CHANGELOG.md"
+        run: gh release create "$TAG" out/release/files/* --verify-tag --title "$TAG" --notes "See CHANGELOG.md"

@@ -25,5 +25,3 @@ jobs:
           persist-credentials: false
       - run: .github/prepare
       - run: sudo --preserve-env=CI,RAFTSAFE_BASE .ci/run
-        env:
-          RAFTSAFE_BASE: docker.io/library/debian:trixie-slim
