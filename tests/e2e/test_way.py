@@ -30,7 +30,7 @@ pytestmark = [
 ]
 ROOT = Path(__file__).parents[2]
 MARKER = "<!-- typed by tests/e2e/test_way.py -->"
-ELSEWHERE = ("python3 -m venv", "statefulset/images/build", "kind load")
+ELSEWHERE = ("python3 -m venv", "safe images", "kind load")
 DEFAULT = re.compile(r"\(default\)")
 
 
@@ -67,8 +67,9 @@ class Shell:
 
 
 def lines(page: str) -> list[str]:
-    """The commands of the blocks after the marker, without their comments."""
-    blocks = re.findall(r"^```sh\n(.*?)^```", page.split(MARKER, 1)[1], re.MULTILINE | re.DOTALL)
+    """The commands of the blocks between the marker and that of another test, without their comments."""
+    section = page.split(MARKER, 1)[1].partition("<!-- typed by ")[0]
+    blocks = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     return [line for line in (re.sub(r" +# .*", "", each) for each in "".join(blocks).splitlines()) if line]
 
 

@@ -288,6 +288,17 @@ def test_images_follow_the_chart_and_its_registry(template: Template, usual: Pat
     assert found == ["m.example:5000/a/raftsafe/node:1", "c:2", "m.example:5000/a/raftsafe/sidecar:1"]
 
 
+def test_a_tag_or_an_image_overrides_a_released_digest(template: Template, tmp_path: Path) -> None:
+    node, control, sidecar = (f"r.example/team/{name}:{VERSION}@sha256:{64 * 'a'}" for name in NAMES)
+    write(chart := tmp_path / "chart", Options(image=node, control_image=control, sidecar_image=sidecar))
+    assert images(template(chart=chart)) == [node, control, sidecar]
+    values = {"image": {"tag": "fix"}, "images": {"control": "c:2"}}
+    expected = ["r.example/team/node:fix", "c:2", "r.example/team/sidecar:fix"]
+    assert images(template("raftsafe", values, chart=chart)) == expected
+    mirrored = [image.replace("r.example", "m.example/a") for image in (node, control, sidecar)]
+    assert images(template("raftsafe", {"image": {"registry": "m.example/a"}}, chart=chart)) == mirrored
+
+
 def test_values_reused_from_0_2_0_get_the_new_images(template: Template, tmp_path: Path) -> None:
     """`helm upgrade --reuse-values` puts the installed chart's values.yaml in the place of the new one's."""
     published = f"ghcr.io/o/raftsafe/node:{VERSION}@sha256:{64 * 'b'}"
