@@ -17,7 +17,7 @@ from statefulset.release.output import Output
 from ..lab import host
 from ..lab.lab import Lab
 from . import builds
-from .checks import CHECKS
+from .checks import CHECKS, clean_up
 from .site import TOOLS, Site
 
 PARTS: Final = {"build": "Two builds give the same digests."} | {name: check.__doc__ for name, check in CHECKS.items()}
@@ -52,6 +52,8 @@ def published(lab: Lab, output: Output) -> Site:
 
 
 def run_checks(names: list[str], output: Output) -> None:
+    """Run checks in one lab, also after one has failed. Raise LabError if any has."""
+    failed = []
     with Lab().started() as lab:
         site = published(lab, output)
         for name in names:
@@ -59,10 +61,13 @@ def run_checks(names: list[str], output: Output) -> None:
             try:
                 with site.directory() as directory:
                     CHECKS[name](site, directory, output)
-            except (host.LabError, AssertionError):
-                print(lab.kubectl("get", "pods,events", "--all-namespaces")[-6000:])
-                raise
-            print(f"ok {name} ({time.monotonic() - started:.0f} s): {PARTS[name]}", flush=True)
+                print(f"ok {name} ({time.monotonic() - started:.0f} s): {PARTS[name]}", flush=True)
+            except (host.LabError, AssertionError) as error:
+                failed.append(name)
+                print(f"FAILED {name}: {error}\n{lab.kubectl('get', 'pods', '--all-namespaces')}", flush=True)
+            clean_up(site, output)
+    if failed:
+        raise host.LabError(f"failed: {', '.join(failed)}")
 
 
 def keep(output: Output) -> None:

@@ -52,9 +52,11 @@ def verify(site: Site, directory: Path, output: Output) -> None:
     tag = f"{site.registry}/sidecar:{VERSION}"
     genuine = site.run("oras", "resolve", tag).strip()
     site.run("oras", "cp", "--from-oci-layout", f"{_tampered_sidecar(directory, output)}:tampered", tag)
-    _expect_failure("no signatures found", verification)
-    _expect_failure("already released with another digest", lambda: site.publish(output))
-    site.run("oras", "tag", f"{site.registry}/sidecar@{genuine}", VERSION)
+    try:
+        _expect_failure("no valid bundles", verification)
+        _expect_failure("already released with another digest", lambda: site.publish(output))
+    finally:
+        site.run("oras", "tag", f"{site.registry}/sidecar@{genuine}", VERSION)
 
     with (directory / "release/install.yaml").open("a") as manifests:
         manifests.write("# changed\n")
@@ -105,7 +107,6 @@ def manifests(site: Site, directory: Path, output: Output) -> None:
     _download(site, directory)
     type_commands(site, directory, block(OPERATING, "manifests"))
     _deliver_secret(site, output, site.registry)
-    _uninstall(site, output)
 
 
 def chart(site: Site, directory: Path, output: Output) -> None:
@@ -113,7 +114,6 @@ def chart(site: Site, directory: Path, output: Output) -> None:
     type_commands(site, directory, block(OPERATING, "chart"))
     _deliver_secret(site, output, site.registry)
     site.run("helm", "uninstall", "raftsafe", "--namespace", "raftsafe")
-    _uninstall(site, output)
 
 
 def wheel(site: Site, directory: Path, output: Output) -> None:
@@ -124,7 +124,6 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
     _check_images(site, output, site.registry, "example-nginx")
     assert run(directory / ".venv/bin/safe", "install") == (output.files / "install.yaml").read_text()
     print(run(directory / ".venv/bin/safe", "doctor", env=site.env).splitlines()[-1])
-    _uninstall(site, output)
 
 
 def mirror(site: Site, directory: Path, output: Output) -> None:
@@ -139,7 +138,6 @@ def mirror(site: Site, directory: Path, output: Output) -> None:
         _deliver_secret(site, output, site.mirror)
     finally:
         os.rename(away, site.lab.folder / "registry")
-    _uninstall(site, output)
 
 
 def _deliver_secret(site: Site, output: Output, registry: str) -> None:
@@ -170,7 +168,10 @@ def _check_images(site: Site, output: Output, registry: str, application: str) -
     assert [image for image in expected if f'Successfully pulled image "{image}"' not in messages] == [], messages
 
 
-def _uninstall(site: Site, output: Output) -> None:
+def clean_up(site: Site, output: Output) -> None:
+    """Remove what a check has installed, and the images that the machines pulled for it."""
+    if "raftsafe" not in site.lab.kubectl("get", "namespaces"):
+        return
     site.lab.kubectl("delete", "--ignore-not-found", "--wait=false", "namespace", "demo", "example-nginx")
     site.lab.kubectl("delete", "--ignore-not-found", "-f", str(output.files / "install.yaml"))
     site.lab.kubectl("delete", "--ignore-not-found", "namespace", "demo", "example-nginx")
