@@ -123,7 +123,9 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
     assert run(directory / ".venv/bin/safe", "install") == (output.files / "install.yaml").read_text()
-    print(run(directory / ".venv/bin/safe", "doctor", env=site.env).splitlines()[-1])
+    run(directory / ".venv/bin/safe", "doctor", env=site.env)
+    pods = site.lab.get("-n", "example-nginx", "pods")["items"]
+    assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0]
 
 
 def mirror(site: Site, directory: Path, output: Output) -> None:
