@@ -1,1 +1,1 @@
-"""The release script, `python -m statefulset.release`. It runs in a Git checkout, and is not part of the wheel."""
+"""The release script, `python -m statefulset.release`. It runs in a Git checkout."""
