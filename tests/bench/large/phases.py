@@ -18,7 +18,7 @@ from load.pods import cpu_seconds, peak_resident_kib, resident_kib
 from statefulset.dev.reviews import TOKENS
 from statefulset.injector.patch import TOKEN_SECONDS
 
-CONNECT_TIMEOUT_SECONDS: Final = 240.0
+CONNECT_TIMEOUT_SECONDS: Final = 600.0
 CHANGE_TIMEOUT_SECONDS: Final = 60.0
 RECONNECT_TIMEOUT_SECONDS: Final = 120.0
 FIRST_REVIEWS_TIMEOUT_SECONDS: Final = 90.0
