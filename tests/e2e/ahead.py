@@ -107,12 +107,21 @@ def ran(hands: Hands, pods: list[Document]) -> tuple[dict[str, str], list[str]]:
         hands.make(pod)
     told: dict[str, str] = {}
     deadline = time.monotonic() + SECONDS
-    while len(told) < len(pods) and time.monotonic() < deadline:
+
+    def may_still_print(pod: Document) -> bool:
+        return pod["metadata"]["name"] not in told and not _lacks_image(hands, pod)
+
+    while any(map(may_still_print, pods)) and time.monotonic() < deadline:
         for pod in pods:
             if pod["metadata"]["name"] not in told and (lines := hands.log(pod).splitlines()):
                 told[pod["metadata"]["name"]] = lines[-1] if lines[0].startswith("Traceback") else lines[0]
         time.sleep(0.5)
     return told, [_stuck(hands, pod) for pod in pods if pod["metadata"]["name"] not in told]
+
+
+def _lacks_image(hands: Hands, pod: Document) -> bool:
+    """Return whether the kubelet could not get the pod's image. Images are preloaded, so waiting would not help."""
+    return "ErrImage" in (pod_status.problem(hands.find(pod) or pod) or "")
 
 
 def _stuck(hands: Hands, pod: Document) -> str:

@@ -61,9 +61,8 @@ def test_everything_that_is_lacking_is_named_with_its_remedy(far: Any, begun: Ca
     assert execute.startswith("kubectl exec") and forward.startswith("kubectl port-forward")
 
 
-def test_an_image_that_was_not_loaded_is_named(far: Any, begun: Callable[[], Driver], monkeypatch: Any) -> None:
+def test_an_image_that_was_not_loaded_is_named(far: Any, begun: Callable[[], Driver]) -> None:
     _, machine = far
-    monkeypatch.setattr(ahead, "SECONDS", 5.0)
     machine.unknown.add(IMAGES["sidecar"])
     (problem,) = begun().begin()
     assert IMAGES["sidecar"] in problem and "ctr -n k8s.io images import" in problem

@@ -89,6 +89,8 @@ async def test_blank_disks_log_which_volumes_prevent_a_new_store(
     monkeypatch.setattr("node.raft.bootstrap.ADMISSION_WARNING_SECONDS", 0.5)
     await trio.start_all()
     await (await trio.leader()).propose(b"old", 5.0)
+    survivor = trio.nodes["safe-0"].core.log
+    await trio.eventually(lambda: survivor.last_index and survivor.durable_index == survivor.last_index)
     for name in trio.peers:
         await trio.nodes.pop(name).stop(0.2)
     for name in ("safe-1", "safe-2"):
