@@ -54,9 +54,11 @@ CONFIRMATION_WAIT_SECONDS: Final = 2.0
 MAX_REVIEWS_TO_WAIT_BEHIND: Final = 16
 """With more reviews in progress, a new stream does not wait for its own, which would not finish in time."""
 MAX_OPEN_REVIEWS: Final = 64
-"""The limit on reviews in progress. A review that is due but exceeds it starts when its token is next checked."""
+"""The limit on reviews in progress. A review that is due but exceeds it waits in the backlog."""
 MAX_OPEN_REVIEWS_PER_NAMESPACE: Final = 32
 """The limit for one namespace. It is enough to use the whole rate, and leaves room for other namespaces."""
+BACKLOG_IDLE_SECONDS: Final = 6.0
+"""A review leaves the backlog if no check has requested it for this long: its stream has ended, or is watched now."""
 MAX_TOKENS: Final = 32_768
 """Enough for the delivery listener's limit of 20,000 streams, including tokens that are being renewed."""
 
@@ -83,6 +85,8 @@ class _TokenState:
     """Until when the last acceptance admits new streams without another review, in monotonic seconds."""
     next_review_at: float = 0.0
     """When to review it again, in monotonic seconds."""
+    requested_at: float = 0.0
+    """When a check last found its review due and could not start it, in monotonic seconds."""
     review_task: asyncio.Task[None] | None = None
     """The review in progress."""
 
@@ -143,6 +147,10 @@ class Revocations:
         self._open_reviews_by_namespace: Counter[str] = Counter()
         self._tokens: OrderedDict[str, _TokenState] = OrderedDict()
         """The state of each token, least recently used first."""
+        self._backlog: OrderedDict[str, _TokenState] = OrderedDict()
+        """The tokens whose reviews wait for room, in the order in which they start. Streams are always checked in the
+        same order, so without this the first few thousand would take all the room, and the rest would never get any.
+        """
         self._signers: dict[tuple[str, str], _SignerState] = {}
         """The signers of the tokens that the API server has accepted."""
         self._bursts = _BurstDetector()
@@ -205,6 +213,7 @@ class Revocations:
         """
         entry = self._state_of(token, namespace, serviceaccount)
         if self._clock.now() >= entry.next_check_at:
+            self._start_backlog()
             self._update(token, entry)
         return entry.valid is False
 
@@ -273,23 +282,51 @@ class Revocations:
         if entry is None:
             entry = self._tokens[token] = _TokenState(namespace, serviceaccount)
             while len(self._tokens) > MAX_TOKENS:
-                self._tokens.popitem(last=False)
+                evicted, _ = self._tokens.popitem(last=False)
+                self._backlog.pop(evicted, None)
         else:
             self._tokens.move_to_end(token)
         return entry
 
     def _start_review_if_due(self, token: str, entry: _TokenState) -> None:
-        """Start a review in the background if one is due and the limits allow it."""
-        if entry.review_task is not None or self._clock.now() < entry.next_review_at:
+        """Start a review in the background if one is due. If the limits do not allow that, add it to the backlog."""
+        if not self._is_review_due(entry):
             return
-        if (
+        if self._has_room_for(entry):
+            self._start_review(token, entry)
+            return
+        entry.requested_at = self._clock.now()
+        self._backlog[token] = entry
+        if entry.doubted:  # its stream probably has to end, which must not take another round
+            self._backlog.move_to_end(token, last=False)
+
+    def _start_backlog(self) -> None:
+        """Start the reviews at the front of the backlog, as far as the limits allow."""
+        while self._backlog:
+            token, entry = next(iter(self._backlog.items()))
+            if not self._is_review_due(entry) or self._clock.now() - entry.requested_at > BACKLOG_IDLE_SECONDS:
+                del self._backlog[token]
+            elif self._has_room_for(entry):
+                self._start_review(token, entry)
+            else:
+                return
+
+    def _is_review_due(self, entry: _TokenState) -> bool:
+        return entry.review_task is None and self._clock.now() >= entry.next_review_at
+
+    def _has_room_for(self, entry: _TokenState) -> bool:
+        """Return whether the limits allow another review for the token's namespace."""
+        return (
             self._open_reviews < MAX_OPEN_REVIEWS
             and self._open_reviews_by_namespace[entry.namespace] < MAX_OPEN_REVIEWS_PER_NAMESPACE
             and self._queue.has_room
-        ):
-            self._open_reviews += 1
-            self._open_reviews_by_namespace[entry.namespace] += 1
-            entry.review_task = asyncio.get_running_loop().create_task(self._review(token, entry))
+        )
+
+    def _start_review(self, token: str, entry: _TokenState) -> None:
+        self._backlog.pop(token, None)
+        self._open_reviews += 1
+        self._open_reviews_by_namespace[entry.namespace] += 1
+        entry.review_task = asyncio.get_running_loop().create_task(self._review(token, entry))
 
     async def _review(self, token: str, entry: _TokenState) -> None:
         """Have the API server review a token, record the result, and schedule the next review."""

@@ -288,3 +288,46 @@ async def test_token_with_an_old_review_is_admitted_without_a_response(server, r
         server.away = True
     await reviews.admit("t", WEB)
     assert not revoked(reviews)
+
+
+async def check_in_order(reviews, clock, tokens: list[str], seconds: int) -> set[str]:
+    """Check the tokens in the same order every five seconds, as heartbeats do, and return those that were revoked."""
+    ended = set()
+    for _ in range(seconds // 5):
+        clock.seconds += 5
+        ended |= {token for token in tokens if token not in ended and revoked(reviews, token)}
+        await turn()
+    return ended
+
+
+@pytest.fixture
+def overloaded(monkeypatch) -> list[str]:
+    """The tokens of a node that needs 100 s to review them all, which is over twice the interval between reviews."""
+    monkeypatch.setattr("node.tokens.revocations.MAX_OPEN_REVIEWS", 2)
+    return [f"t{number}" for number in range(40)]
+
+
+async def test_overloaded_node_reviews_every_token_before_it_repeats_one(server, reviews, clock, overloaded):
+    await check_in_order(reviews, clock, overloaded, 100)
+    assert sorted(server.asked) == sorted(overloaded)
+
+
+@pytest.mark.parametrize("deleted", ["t0", "t20", "t39"])
+async def test_overloaded_node_revokes_any_token_within_one_round(server, reviews, clock, overloaded, deleted):
+    await check_in_order(reviews, clock, overloaded, 100)
+    server.dead.add(deleted)
+    assert await check_in_order(reviews, clock, overloaded, 115) == {deleted}  # three more checks confirm it
+
+
+async def test_new_stream_is_reviewed_before_the_backlog(server, reviews, clock, overloaded):
+    await check_in_order(reviews, clock, overloaded, 5)
+    server.dead.add("new")
+    with pytest.raises(Rejected):
+        await reviews.admit("new", WEB)
+
+
+async def test_backlog_skips_the_tokens_of_closed_streams(server, reviews, clock, overloaded):
+    await check_in_order(reviews, clock, overloaded, 5)
+    clock.seconds += 10
+    await check_in_order(reviews, clock, ["t39"], 5)
+    assert server.asked == ["t0", "t1", "t39"]
