@@ -3,6 +3,8 @@
 A watch that hangs looks like one without events, and the API server does not promise bookmarks. So each watch request
 lasts only a few seconds, and the next continues where it ended. A response that the server ends on time shows that its
 events have arrived. Without one, the objects no longer count as known.
+
+An API server that has lost etcd still ends watches on time. That shows when a token names an object that never arrives.
 """
 
 from __future__ import annotations
@@ -30,8 +32,12 @@ REQUEST_TIMEOUT_SECONDS: Final = 20.0
 OBJECTS_PER_PAGE: Final = 500
 MAX_PAGE_BYTES: Final = 32 << 20
 """The size limit of one page. A pod's metadata usually has 2 to 5 KiB."""
-DELETION_LEEWAY_SECONDS: Final = 70.0
-"""How long after its deletionTimestamp an object counts as deleted: the API server's 60 s, and 10 s for clock skew."""
+CLOCK_SKEW_SECONDS: Final = 10.0
+"""How far the clocks of this node and the API server may differ."""
+DELETION_LEEWAY_SECONDS: Final = 60.0 + CLOCK_SKEW_SECONDS
+"""How long after its deletionTimestamp an object counts as deleted. The API server accepts its tokens for 60 s."""
+MAX_LAG_SECONDS: Final = 5.0
+"""For how long a watch may deliver no change although one is known to have happened."""
 
 
 class Presence(enum.Enum):
@@ -73,6 +79,8 @@ class ResourceWatch:
         """When the list began or the last change arrived, in seconds since the epoch."""
         self._current_until = -math.inf
         """Until when the objects count as known, in monotonic seconds."""
+        self._change_due_at = math.inf
+        """By when a change must arrive, because an object was created after the last one, in monotonic seconds."""
 
     def __len__(self) -> int:
         return len(self._live) + len(self._terminating)
@@ -83,7 +91,10 @@ class ResourceWatch:
         return self._clock.now() < self._current_until
 
     def presence(self, uid: str, existed_at: float) -> Presence:
-        """Return what is known about an object that existed at the given time, in seconds since the epoch."""
+        """Return what is known about an object that existed at the given time, in seconds since the epoch.
+
+        If the object is newer than the last change, the watch fails unless it delivers a change soon.
+        """
         if not self.is_current:
             return Presence.UNKNOWN
         if uid in self._live:
@@ -91,13 +102,15 @@ class ResourceWatch:
         if uid in self._terminating:
             is_overdue = self._clock.wall_ms() / 1000 > self._terminating[uid] + DELETION_LEEWAY_SECONDS
             return Presence.DELETED if is_overdue else Presence.TERMINATING
-        # An API server that has lost etcd still ends watches on time. A deletion would have been a later change.
+        if existed_at > self._changed_at + CLOCK_SKEW_SECONDS:
+            self._change_due_at = min(self._change_due_at, self._clock.now() + MAX_LAG_SECONDS)
+        # A deletion would have been a later change.
         return Presence.ABSENT if existed_at <= self._changed_at else Presence.UNKNOWN
 
     def reset(self) -> None:
         """Forget all objects."""
         self._live, self._terminating = set(), {}
-        self._current_until = -math.inf
+        self._current_until, self._change_due_at = -math.inf, math.inf
 
     async def list(self, max_objects: int) -> None:
         """Read all objects, one page at a time. Raises ApiUnavailable or TooManyObjects.
@@ -124,6 +137,8 @@ class ResourceWatch:
         while True:
             due_at = self._clock.now() + WATCH_SECONDS
             await self._watch()
+            if self._clock.now() > self._change_due_at:
+                raise ApiUnavailable(f"its watch of {self._resource} is lagging: it lacks one that a token names")
             if self._clock.now() >= due_at - EARLY_SECONDS:
                 # This counts from when the response was due, because a late one may have been held up on its way.
                 self._current_until = due_at + WATCH_SECONDS + LATE_SECONDS
@@ -182,7 +197,7 @@ class ResourceWatch:
         self._version = changed.resource_version
         if event.type == "BOOKMARK":
             return
-        self._changed_at = self._clock.wall_ms() / 1000
+        self._changed_at, self._change_due_at = self._clock.wall_ms() / 1000, math.inf
         if event.type == "DELETED":
             self._live.discard(changed.uid)
             self._terminating.pop(changed.uid, None)

@@ -120,6 +120,33 @@ async def test_object_newer_than_the_last_change_is_not_absent(api, watch, follo
     assert watch.presence("new", NOW + 10) is Presence.ABSENT
 
 
+async def test_watch_that_ends_on_time_but_misses_a_new_object_fails(api, watch, follower, clock):
+    clock.wall += 60_000
+    for _ in range(3):
+        await api.end()
+        assert watch.presence("new", NOW + 50) is Presence.UNKNOWN
+    assert follower.done()
+    with pytest.raises(ApiUnavailable, match="lagging"):
+        await follower
+
+
+async def test_watch_continues_if_a_new_object_arrives_shortly_after_its_token(api, watch, follower, clock):
+    clock.wall += 60_000
+    await api.end()
+    assert watch.presence("new", NOW + 50) is Presence.UNKNOWN
+    await api.end(after=WATCH_SECONDS - 0.05)
+    await api.event("ADDED", uid="new")
+    await api.end(after=3 * WATCH_SECONDS)
+    assert not follower.done()
+
+
+async def test_watch_continues_if_clock_skew_explains_a_missing_object(api, watch, follower):
+    for _ in range(4):
+        await api.end()
+        assert watch.presence("deleted", NOW + 9) is Presence.UNKNOWN
+    assert not follower.done()
+
+
 async def test_response_that_ends_within_an_event_fails_the_watch(api, follower):
     await api.send(b'{"type": "DELETED", "obj')
     await api.end()
