@@ -40,7 +40,7 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
         return None
     settled, notes = settled_version(record), []
     if record.trying is not None:
-        pods = "leaves the secret deleted" if settled is None else f"gives pods version {settled.version}"
+        pods = "leaves the secret deleted" if settled is None else f"gives pods the value of version {settled.version}"
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")
     begin, end = (settled or record).attributes.window
     # A window without a start cannot end before it starts.
