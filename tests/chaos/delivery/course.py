@@ -211,7 +211,9 @@ class Course:
 
     def part_nodes(self) -> None:
         """The nodes lose each other and no sidecar loses its node: one that hears no leader is left all the same."""
-        for role in ("follower", "leader"):
+        # If the leader has all sidecars, it goes first, which gives a follower some to lose.
+        has_all = self._held().keys() == {self._cluster.leader()}
+        for role in ("leader", "follower") if has_all else ("follower", "leader"):
             victim, leader = self._fullest(role)
             others = [each for each in self._cluster.names if each != victim]
             links = [link for each in others for link in ((each, victim), (victim, each))]
