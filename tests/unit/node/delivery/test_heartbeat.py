@@ -38,13 +38,14 @@ async def test_pings_stay_on_schedule_when_the_loop_is_slow(start_site, monkeypa
     now = loop.time()
     with monkeypatch.context() as patch:
         patch.setattr(loop, "time", lambda: now)
-        for _ in range(round(8 / turn)):
+        for _ in range(round(9.5 / turn)):
             now += turn
             await asyncio.sleep(0)
             if isinstance(last := client.messages[-1], m.Ping):
                 pinged.setdefault(last.n, now)
-    gaps = [later - earlier for earlier, later in itertools.pairwise(pinged.values())]
-    assert len(gaps) >= 4 and max(gaps) < PING_AFTER_INTERVALS * 1.5 and min(gaps[1:]) > 1.5 / PING_AFTER_INTERVALS
+    # The first PING may have been sent before the loop became slow.
+    _, *gaps = (later - earlier for earlier, later in itertools.pairwise(pinged.values()))
+    assert len(gaps) >= 4 and max(gaps) < PING_AFTER_INTERVALS * 1.5 and min(gaps) > 1.5 / PING_AFTER_INTERVALS
 
 
 async def test_a_silent_sidecar_is_dropped(start_site, eventually):
