@@ -74,7 +74,18 @@ def test_an_error_does_not_repeat_the_path(path):
 
 
 PACKAGE = Path(reader.__file__).parent
-OWN_FILES = ("reader.py", "chaos/", "chart/", "controller/", "dev/", "identity/", "injector/", "manifests.py")
+OWN_FILES = (
+    "release/",
+    "released.py",
+    "reader.py",
+    "chaos/",
+    "chart/",
+    "controller/",
+    "dev/",
+    "identity/",
+    "injector/",
+    "manifests.py",
+)
 """These take no path to read from a user of `safe`: they read what the package ships, mounts or wrote itself."""
 READS = {"open", "fdopen", "read_text", "read_bytes", "readline", "readlines", "File", "input", "FileInput"}
 READS |= {"stdin.buffer", "stdin.read", "os.read", "load_verify_locations", "load_cert_chain", "cafile"}
