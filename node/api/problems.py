@@ -27,8 +27,6 @@ CLI_OPTIONS: Final[Mapping[str, str]] = {
 """The `safe` options for the JSON keys that messages mention."""
 _ONE_WITH_PLURAL: Final = re.compile(r"(?<= )(1 (?:secret|byte|grant))s\b")
 """Matches "1 secrets" and the like. The store's messages are replicated and cannot change, so they are fixed here."""
-_REWORDED_HINTS: Final[Mapping[str, str]] = {"read it again and decide anew": HINTS["conflict"]}
-"""The text that users get for a replicated hint, whose own text cannot change."""
 CONTENT_TYPE: Final = "application/problem+json"
 
 
@@ -111,7 +109,6 @@ def from_http(error: web.HTTPException) -> SafeError:
 def from_result(code: str, message: str, hint: str) -> SafeError:
     """Convert the result of a command that the store rejected to the matching exception."""
     message = _ONE_WITH_PLURAL.sub(r"\1", message)
-    hint = _REWORDED_HINTS.get(hint, hint)
     if STATUS.get(code) in (429, 503):
         return Retry(message, code=code, hint=hint)
     return Rejected(message, code=code, hint=hint)

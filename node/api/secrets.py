@@ -36,7 +36,6 @@ from node.store.records import Record, Version
 from node.store.rotation_transitions import attributes_for, restarted
 from node.store.rules import Action
 from node.store.store import Store
-from sidecar.wire.reasons import HINTS
 
 COUNT_DELIVERED_COST: Final = 100
 """The rate limit units (node.api.limits) for counting the sidecars on this node that have a secret."""
@@ -166,7 +165,7 @@ async def _require_update_unless_new(api: AdminApi, name: str, if_version: int |
         if not record.deleted:
             # Reject it here, not in the store: by then the secret may be deleted, and this put would restore it.
             message = f"{name} exists already with version {record.version}"
-            raise Rejected(message, code="conflict", hint=HINTS["conflict"])
+            raise Rejected(message, code="conflict", hint="read it again and decide anew")
     forbidden.hint += "; with if_version 0, the create permission alone is enough for a new secret"
     raise forbidden
 

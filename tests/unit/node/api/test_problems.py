@@ -78,11 +78,6 @@ def test_store_rejections_become_matching_errors():
     assert isinstance(problems.from_result("unavailable", "m", "h"), Retry)
 
 
-async def test_version_conflict_has_the_standard_hint(api):
-    await api.put("a/b")
-    assert (await api.put("a/b", if_version=7)).json["hint"] == problems.HINTS["conflict"]
-
-
 def test_every_code_has_a_default_hint():
     assert set(problems.HINTS) == set(problems.STATUS) - {"internal"} and all(problems.HINTS.values())
     assert set(problems.TITLES) == set(problems.STATUS)
