@@ -78,7 +78,8 @@ DAMAGES = {
     "truncated snapshot": lambda folder: os.truncate(newest(folder, "*.rss"), 100),
     "end mark": lambda folder: flip(folder / "end-mark", 5),
 }
-ALONE = {"election_min": 0.04, "election_max": 0.08, "heartbeat": 0.01}
+ALONE = {"election_min": 0.04, "election_max": 0.4, "heartbeat": 0.01}
+"""A candidate must sync its own vote within the timeout, which can take a busy disk far longer than the minimum."""
 
 
 @pytest.mark.slow
