@@ -33,7 +33,7 @@ def record_command(ctx: RequestContext, command: commands.Command) -> None:
 
     Handlers record grants themselves, because the line of a rejected request shows them too.
     """
-    for part in command.changes if isinstance(command, commands.Batch) else (command,):
+    for part in commands.parts_of(command):
         if isinstance(part, (commands.Put, commands.PatchMeta, commands.Rollback, commands.Undo)):
             ctx.changes.setdefault(part.name, {}).update(_describe_command(part))
 

@@ -13,7 +13,7 @@ def check(store: Store, command: commands.Command) -> None:
     Releases before 0.4.0 give `[^...]` and `base64:N` another meaning. The store's level shows whether such a member
     can exist.
     """
-    for change in command.changes if isinstance(command, commands.Batch) else (command,):
+    for change in commands.parts_of(command):
         if isinstance(change, (commands.Put, commands.PatchMeta)) and change.attributes.generate:
             record = store.get(change.name)
             stored = {} if record is None else record.attributes.patterns

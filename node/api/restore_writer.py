@@ -96,8 +96,7 @@ class RestoreWriter:
 
         `late` means that the command was applied after the request had ended.
         """
-        parts = command.changes if isinstance(command, commands.Batch) else (command,)
-        written_ms = {part.name: part.t for part in parts}
+        written_ms = {part.name: part.t for part in commands.parts_of(command)}
         is_batch = "changed" in result
         versions = {name: version for name, version, _ in result.get("changed", ())}
         has_effects = not result.keys().isdisjoint(EFFECTS)

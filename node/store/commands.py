@@ -11,7 +11,7 @@ makes another system accept each new version.
 from __future__ import annotations
 
 import re
-from typing import Annotated, ClassVar, Final, Literal, TypeAlias, TypedDict
+from typing import Annotated, ClassVar, Final, Literal, TypeAlias, TypedDict, TypeVar
 
 from msgspec import Meta
 from msgspec.structs import force_setattr
@@ -329,6 +329,13 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
 Single: TypeAlias = Part | Delete | Undelete | Rollback | Admit | Undo | NoteRotation | NoteApplier
 """A command that changes one record and keeps it."""
 Command: TypeAlias = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
+
+_Kind = TypeVar("_Kind", bound=Command)
+
+
+def parts_of(command: _Kind | Batch) -> tuple[_Kind | Part, ...]:
+    """Return the changes of a batch, or any other command by itself."""
+    return command.changes if isinstance(command, Batch) else (command,)
 
 
 def _sorted_fields(fields: tuple[tuple[str, int], ...]) -> tuple[tuple[str, int], ...]:

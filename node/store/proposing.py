@@ -35,7 +35,7 @@ def is_essential(store: Store, data: bytes) -> bool:
         command = decode(data)
     except Rejected:
         return False
-    parts = command.changes if isinstance(command, c.Batch) else (command,)
+    parts = c.parts_of(command)
     return all(isinstance(part, _REMOVALS + _UPKEEP) for part in parts) or store.answered(command.rid) is not None
 
 
@@ -83,7 +83,7 @@ def check_unmarked(get: Callable[[str], Record | None], command: c.Command) -> N
     The transitions of those levels cannot be corrected, because older nodes apply them too. Raises Rejected for what
     level MARKS also refuses, and Retry for what needs that level.
     """
-    for part in command.changes if isinstance(command, c.Batch) else (command,):
+    for part in c.parts_of(command):
         if isinstance(part, (c.Put, c.PatchMeta)) and (record := get(part.name)) and record.canary is not None:
             _check_change_during_canary(record, part)
 

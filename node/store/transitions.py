@@ -70,8 +70,7 @@ def predicted_effects(state: State, command: c.Command, limits: Limits) -> dict[
     """Predict the notes of effects.py, for a store below level CHANGE_RULES, whose results do not include them."""
     if not isinstance(command, c.Single | c.Purge | c.Batch):
         return {}
-    parts = command.changes if isinstance(command, c.Batch) else (command,)
-    if not any(_may_have_effects(state.get(part.name), part) for part in parts):
+    if not any(_may_have_effects(state.get(part.name), part) for part in c.parts_of(command)):
         return {}
     outcome = decide(state, command, state.index + 1, limits)
     if isinstance(command, c.Batch):
