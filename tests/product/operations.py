@@ -60,7 +60,7 @@ class Operations(Commands):
         self.own = sum(name.startswith(OWN) for name in self.world.listed())
 
     def backup(self, _name=""):
-        """Every backup that verifies restores completely into an empty store."""
+        """Every backup that verifies restores completely into an empty store, and each value keeps its age."""
         if KEY not in self.world.listed():  # a restore had no room for it
             return False
         file = self.world.folders.path / f"{len(self.backups)}.backup"
@@ -104,6 +104,9 @@ class Operations(Commands):
                 "backup",
                 f"the version of {name} on trial is lost",
             )
+        else:
+            before, after = self.world.written_ms(name), self.spare.written_ms(name)
+            require(after == before, "backup", f"{name} was written at {before}, and is restored as of {after}")
 
     def _restore(self, world, file, options):
         """Word -> names, after the dry run has said the same."""

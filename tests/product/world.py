@@ -89,6 +89,11 @@ class World(DevCluster):
     def listed(self):
         return {one["name"]: one for one in self.get("secrets")["secrets"]}
 
+    def written_ms(self, name):
+        """When the newest version was written."""
+        versions = self.get(f"secrets/{name}/history")["versions"]
+        return max(versions, key=lambda version: version["version"])["created_ms"]
+
     def fields(self, name, version):
         found = self.get(f"secrets/{name}/value", version=str(version))["fields"]
         return tuple(sorted((field, base64.b64decode(text).decode()) for field, text in found.items()))
