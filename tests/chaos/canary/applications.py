@@ -78,11 +78,13 @@ class UndoneFiles(PodFiles):
         self.ever: set[int] = set()
         self.now = 0
 
-    def look(self, secret: str, found: list[bytes | None], took: float, placed: float, at: float) -> None:
+    def record_read(self, secret: str, contents: list[bytes | None], took: float, placed: float, at: float) -> None:
         seen = self.seen[secret]
-        if self.now in self._bad and found == [payload.content(f"{secret}/{each}", seen[-2][0]) for each in DB.fields]:
+        if self.now in self._bad and contents == [
+            payload.content(f"{secret}/{each}", seen[-2][0]) for each in DB.fields
+        ]:
             seen.pop()
-        super().look(secret, found, took, placed, at)
+        super().record_read(secret, contents, took, placed, at)
         self.now = seen[-1][0] if seen else 0
         self.ever.add(self.now)
 
