@@ -38,6 +38,7 @@ def play_seeds(options, play):
         print(f"seed {seed}: {verdict} after {len(result.steps)} steps, {time.monotonic() - began:.0f} s", flush=True)
         if result.violation:
             failed.append(seed)
+            print(f"{result.violation}\nshrinking, for at most {options.shrink:.0f} s", flush=True)
             print(shrunk(result, options.shrink, play), flush=True)
     print(", ".join(f"{what} {count}" for what, count in sorted(seen.items())))
     print(f"{len(failed)} of {options.seeds} seeds failed", *failed)

@@ -165,6 +165,7 @@ def apply(secret, fields, grants, window, canary, **new):
     after = secret
     if grants is not None:
         after = grant(revoke(after, after.grants - grants), grants - after.grants)
+        after = replace(after, undecided=False)
     if any(new not in (KEEP, old) for old, new in zip(secret.window, window, strict=True)):
         after = patch(after, {}, window)
     return after, "unchanged" if after == secret else "changed"
