@@ -55,8 +55,11 @@ def _history(world, name, secret):
 def pods(world, state, before, withheld, former):
     """All pods come to have what is due, and nothing else on the way. `before`: their files before this step.
     `withheld`: values that were deleted, undone or only tried, and that nobody has named since. `former`: files from a
-    lost store, which stay until the new one replaces them or is restored; those that it replaces are taken out."""
+    lost store, which stay until the new one replaces or withdraws them, or is restored; they are then taken out."""
     for pod, kept in former.items():
+        for name in kept.keys() & state.keys():
+            if model.withdraws(state[name], pod, now()):
+                del kept[name]
         for name in kept.keys() & _due(state, pod).keys():
             world.wait_placed(pod, name)
             del kept[name]

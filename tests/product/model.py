@@ -91,6 +91,12 @@ def delivered(secret, pod, now):
     return (secret.released or due[0]) if due and reaches(secret.grants, pod) and is_open(due[1], now) else None
 
 
+def withdraws(secret, pod, now):
+    """Whether `pod` loses the file that it has kept from a lost store, now that the new store has this secret."""
+    settled = secret.settled()
+    return not settled or not is_open(settled[1], now) or not (secret.undecided or reaches(secret.grants, pod))
+
+
 def merged_window(window, change):
     begin, end = (old if new == KEEP else new for old, new in zip(window, change, strict=True))
     if begin is not None and end is not None and end <= begin:
