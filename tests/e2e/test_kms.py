@@ -129,7 +129,7 @@ def turn_on_and_rotate(driver: Driver, file: str) -> None:
     driver.install(manifests(driver, "--kms", file))
     driver.wait_ready(3, before)
     said(told := driver.safe("keys", "kms", "on", "--timeout", "60"))
-    steps = [each.split() for each in re.findall(r"^ +safe (keys \w+ \S+)$", told, re.M)]
+    steps = [each.split() for each in re.findall(r"^ +safe .*\b(keys \w+ \S+)$", told, re.M)]
     assert len(steps) == 9
     for step in steps:
         driver.until(" ".join(step), lambda step=step: driver._safe(*step)[0] == 0)
