@@ -145,7 +145,10 @@ def _not_found_error(target: str, proc: str) -> str:
 
 def _signal_all(name: str, target: str, pids: list[int], number: int, proc: str) -> str:
     """Send the signal `number` to each process. Return the first error, which quotes `name` and `target`, or ""."""
-    failures = [error for pid in pids if (error := _signal_process(pid, number, proc))]
+    results = [_signal_process(pid, number, proc) for pid in pids]
+    # An exec probe can have the application's name, and may have exited by now. That matters only if all have.
+    results = [result for result in results if result != os.strerror(errno.ESRCH)] or results
+    failures = [error for error in results if error]
     return f"{name} to {target}: {failures[0]}" if failures else ""
 
 

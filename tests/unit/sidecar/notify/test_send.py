@@ -107,6 +107,23 @@ def test_process_in_a_pid_file_is_signalled(tmp_path):
     assert "No such process" in said, said
 
 
+def test_process_that_exits_before_the_signal_is_no_error_while_another_gets_it(tmp_path):
+    """An exec probe such as `nginx -t` has the application's name, and runs for milliseconds."""
+    probe, server = subprocess.Popen(["true"]), subprocess.Popen(["sleep", "60"])
+    probe.wait()
+    for pid in (probe.pid, server.pid):
+        (tmp_path / str(pid)).mkdir()
+        (tmp_path / str(pid) / "stat").write_text(f"{pid} (nginx) S 0 0 0")
+        (tmp_path / str(pid) / "cmdline").write_bytes(b"nginx\0")
+    try:
+        assert send.check_signal("TERM", "nginx", str(tmp_path)) == send.Check(True)
+        assert send.send_signal("TERM", "nginx", str(tmp_path)) == ""
+        assert server.wait(30) == -signal.SIGTERM
+    finally:
+        server.kill()
+    assert "No such process" in send.send_signal("TERM", "nginx", str(tmp_path))
+
+
 async def test_refused_request_returns_an_error():
     begin = time.monotonic()
     said = await send.send(NotifyRule("http", "GET", "http://127.0.0.1:9/", timeout=1.0))
