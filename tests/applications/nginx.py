@@ -60,6 +60,16 @@ class Nginx(Example):
 
     def finish(self) -> None:
         self.require(not self.describe()["untried"], "no pod tried the last certificate")
+        self._try_misnamed_fields()
+
+    def _try_misnamed_fields(self) -> None:
+        """The store finds nothing wrong with these, and nginx keeps serving, although it could not start again."""
+        good, pair = self.pods.common(self.field), self._issue()
+        with self.pods.sightings("cert.pem", pair["tls.crt"].encode()) as last_seen:
+            self._put({"cert.pem": pair["tls.crt"], "privkey.pem": pair["tls.key"]})
+            self._wait_until_undone()
+            self.wait("all pods have the old value", lambda: self.is_steady() and self.pods.common(self.field) == good)
+        self.require(len(last_seen) == 1, f"{len(last_seen)} pods got the misnamed fields")
 
     def _served(self) -> set[bytes | None]:
         """Return the certificates that the pods present."""

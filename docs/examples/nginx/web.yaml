@@ -35,8 +35,15 @@ spec:
           securityContext: {runAsUser: 33, runAsGroup: 33}  # www-data
           resources:
             requests: {cpu: 50m}
-          readinessProbe:
+          startupProbe:
             httpGet: {scheme: HTTPS, port: 8443}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 30
+          # After a failed reload, nginx keeps serving the old certificate. Test the files, so that a canary notices.
+          readinessProbe:
+            exec:
+              command: [nginx, -t, -q, -e, stderr, -c, /config/nginx.conf]
             periodSeconds: 2
             timeoutSeconds: 5
           volumeMounts: [{name: config, mountPath: /config}]
