@@ -415,7 +415,7 @@ def canaries(facts: Facts) -> Iterator[Finding]:
         if canary.state == "undone" and facts.now_ms - canary.since_ms < DAY_MS
     ]
     for name, canary in undone[:MAX_NAMED]:
-        remedy = f"pods have the old value; try a corrected one: `safe put {name} --canary`, or its SafeSecret"
+        remedy = "pods have the old value; correct the new one, and repeat the command or update the SafeSecret"
         yield Finding("canaries", "warn", f"{name}: {describe_canary(canary)}", remedy)
     if more := [name for name, _ in undone[MAX_NAMED:]]:
         yield Finding("canaries", "warn", f"also undone: {few(more)}", "`safe get NAME` shows why")

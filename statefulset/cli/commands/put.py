@@ -93,9 +93,8 @@ def _note_removed_fields(name: str, versions: Sequence[Version]) -> None:
         return
     current, previous = ({field.name for field in version.fields} for version in versions[:2])
     if removed := sorted(previous - current):
-        output.note(
-            f"note: put replaces all fields, so {', '.join(removed)} was removed; to go back: safe rollback {name}"
-        )
+        what = f"{', '.join(removed)} {'was' if len(removed) == 1 else 'were'} removed"
+        output.note(f"note: put replaces all fields, so {what}; to go back: safe rollback {name}")
 
 
 def _note_canary(client: Client, name: str, answer: Written, history: History | None) -> None:

@@ -204,7 +204,7 @@ def test_patch_reports_a_new_field(safe, server):
 def test_put_reports_the_fields_that_it_removes(safe, server):
     safe("put", "a/b", "--from-json", "-", stdin=b'{"user": "me", "password": "old"}')
     result = safe("put", "a/b", "--field", "pasword", stdin=b"new")
-    assert result.code == 0 and "password, user was removed" in result.error
+    assert result.code == 0 and "password, user were removed" in result.error
     command = result.error.partition("to go back: safe ")[2]
     assert safe(*command.split()).code == 0
     assert server.node.value("a/b") == {"user": b"me", "password": b"old"}
