@@ -28,8 +28,6 @@ def reread(node: Any) -> None:
     wal, files = node.wal, node.files
 
     def read(name: str, offset: int, size: int) -> bytes:
-        if name not in files.cache:
-            raise FileNotFoundError(name)
         return bytes(files.cache[name][offset : offset + size])
 
     newest, written = max(wal.written.items())

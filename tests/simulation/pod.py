@@ -278,6 +278,8 @@ class SimNode:
         self._look_later(0.001 if trouble is not None else FILE_CHECK_SECONDS)
         self.core.disk_checked(trouble)
         if trouble is None:
+            missing = set(map(wal_reader.file_name, self.wal.written)) - set(self.files.names())
+            assert self.wal.needs_rewrite or not missing, f"{self.name} has not noticed that {min(missing)} is deleted"
             damage.delete_set_aside(self)
             if not self.wal.needs_rewrite and (self.damaged or self.world.rng.random() < 0.1):
                 damage.reread(self)
