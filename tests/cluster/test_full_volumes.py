@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import errno
 import json
 import os
 import subprocess
@@ -74,7 +75,22 @@ def way_out(store):
         client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA" * 100_000}})
         client.change("POST", "/v1/secrets/demo/small/purge")
         store.wait_applied()
+        store.until("erasing", [False] * 3)  # otherwise the log can outgrow the reserve before a snapshot removes it
     assert store.client(60.0, ["safe-1"]).read("/v1/status", patient=True).data["ready"]
+
+    # The store outgrows that reserve. The member reports that it cannot erase, and erases once it has space.
+    store.fill("safe-1")
+    for number in range(3):
+        assert not refused(f"extra{number}")
+    client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA"}})
+    client.change("POST", "/v1/secrets/demo/small/purge")
+    store.until("snapshot_error", ["", os.strerror(errno.ENOSPC), ""])
+    store.until("erasing", [False, True, False])
+    (store.folders.node_data("safe-1") / "foreign").unlink()
+    store.until("erasing", [False] * 3)
+    for number in range(3):
+        client.change("POST", f"/v1/secrets/demo/extra{number}/purge")
+    store.wait_applied()
 
     # And all of them, to the last byte.
     store.until("erasing", [False] * 3)
