@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Callable, Collection
 from typing import Final
 
+from node.errors import describe_unexpected
 from node.model import routes
 from node.model.answers_cluster import Status
 from statefulset.client.errors import ClientError
@@ -28,6 +30,8 @@ log = logging.getLogger("safe-control")
 INTERVAL_SECONDS: Final = 1.0
 STORE_TIMEOUT_SECONDS: Final = 2.0
 """Short, because a request may go to the failed member."""
+CA_REFRESH_SECONDS: Final = 10.0
+"""How often the store's CA is read. No error announces a rotation, because the connection for polling stays open."""
 
 
 def watch_members(
@@ -40,16 +44,18 @@ def watch_members(
 ) -> None:
     """Mark unreachable members until `stop` is set, and then close `store`. `authority` returns the store's CA."""
     with store:
-        failed = False
+        refresh_at = 0.0
         while not stop.wait(interval):
             try:
-                if failed:  # the mounted CA certificate may be missing or out of date
+                if time.monotonic() >= refresh_at:
                     store.trust(authority())
+                    refresh_at = time.monotonic() + CA_REFRESH_SECONDS
                 mark_not_ready(api, store, namespace, store.get(routes.STATUS))
-                failed = False
-            except (ClientError, UnavailableError) as error:
+            except (ClientError, UnavailableError, ForbiddenError) as error:
                 log.debug("cannot check for unreachable members: %s", error)  # the controller reports the same cause
-                failed = True
+                refresh_at = 0.0  # the CA may be missing or out of date
+            except Exception as error:  # nothing would restart this thread
+                log.error("cannot check for unreachable members: internal error: %s", describe_unexpected(error))
 
 
 def is_unreachable(name: str, statuses: Collection[Status]) -> bool:
@@ -63,7 +69,7 @@ def is_unreachable(name: str, statuses: Collection[Status]) -> bool:
 
 def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> None:
     """Mark the Ready pods of unreachable voters as not ready, starting from any node's `status`. Raises
-    UnavailableError or ClientError.
+    UnavailableError, ForbiddenError or ClientError.
     """
     suspects = set(status.voters) - {status.name, *status.connected}
     if not suspects:

@@ -11,6 +11,7 @@ import pytest
 from msgspec import structs
 
 from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.controller import unreachable
 from statefulset.controller.unreachable import mark_not_ready, watch_members
 from statefulset.installation import NODE_LABELS, pod_names
 from statefulset.kube import pod_status
@@ -46,29 +47,78 @@ def test_a_pod_is_marked_only_if_a_majority_cannot_reach_it(api: Any, third: Any
     assert api.cluster.denied == []
 
 
+class StoreWithoutFirst(contextlib.nullcontext):
+    """A store that has lost safe-0. `before_poll` gets the number of each poll, and the fifth poll ends the watch."""
+
+    def __init__(self, before_poll: Any) -> None:
+        super().__init__()
+        self.stop, self.ca, self.required_ca = threading.Event(), "old", "old"
+        self._before_poll, self._polls = before_poll, 0
+        self._statuses = {name: _status(name, {"connected": WITHOUT_FIRST}) for name in WITHOUT_FIRST}
+
+    def trust(self, authority: str) -> None:
+        self.ca = authority
+
+    def get(self, _: object) -> Any:
+        """Uses an open connection, which outlives a change of the CA."""
+        self._polls += 1
+        if self._polls == 5:
+            self.stop.set()
+        self._before_poll(self._polls)
+        return self._statuses["safe-1"]
+
+    def statuses(self, _: object) -> Any:
+        """Uses new connections. A node whose certificate is not accepted counts as not responding."""
+        return self._statuses if self.ca == self.required_ca else {}
+
+
 def test_watch_continues_after_an_error_with_the_current_ca(api: Any) -> None:
+    def before_poll(number: int) -> None:
+        if number == 1:
+            store.required_ca = "new"
+        if store.ca != "new":
+            raise ClientError("certificate not accepted", code="unavailable", exit_code=UNAVAILABLE)
+
+    store = StoreWithoutFirst(before_poll)
+
+    assert _watch_marks_first_pod(api, store)
+
+
+def test_watch_follows_a_rotated_ca_although_its_connection_stays_open(api: Any, monkeypatch: Any) -> None:
+    monkeypatch.setattr(unreachable, "CA_REFRESH_SECONDS", 0.0)
+
+    def before_poll(_: int) -> None:
+        store.required_ca = "new"
+
+    store = StoreWithoutFirst(before_poll)
+
+    assert _watch_marks_first_pod(api, store)
+
+
+def test_watch_continues_after_the_api_server_has_refused_it(api: Any) -> None:
+    """An API server that has just restarted refuses valid requests until it has loaded its caches."""
+    tokens = dict(api.tokens)
+
+    def before_poll(number: int) -> None:
+        api.tokens = {} if number < 3 else tokens
+
+    assert _watch_marks_first_pod(api, StoreWithoutFirst(before_poll))
+
+
+def test_watch_continues_after_an_internal_error(api: Any, caplog: Any) -> None:
+    def before_poll(number: int) -> None:
+        if number == 1:
+            raise KeyError("text from a response")
+
+    assert _watch_marks_first_pod(api, StoreWithoutFirst(before_poll))
+    assert "internal error" in caplog.text and "text from a response" not in caplog.text
+
+
+def _watch_marks_first_pod(api: Any, store: StoreWithoutFirst) -> bool:
     _create_ready_pods(api)
-    stop = threading.Event()
-    statuses = {name: _status(name, {"connected": WITHOUT_FIRST}) for name in WITHOUT_FIRST}
-
-    class NewStore(contextlib.nullcontext):
-        ca = "old"
-
-        def trust(self, authority: str) -> None:
-            self.ca = authority
-
-        def get(self, _: object) -> Any:
-            if self.ca != "new":
-                raise ClientError("certificate not accepted", code="unavailable", exit_code=UNAVAILABLE)
-            stop.set()
-            return statuses["safe-1"]
-
-        def statuses(self, _: object) -> Any:
-            return statuses
-
-    watch_members(Api(in_cluster(*api.found)), cast(Any, NewStore()), "raftsafe", lambda: "new", stop, interval=0)
-
-    assert not pod_status.ready(api.cluster.read("", "pods", "raftsafe", "safe-0"))
+    client = Api(in_cluster(*api.found))
+    watch_members(client, cast(Any, store), "raftsafe", lambda: store.required_ca, store.stop, interval=0)
+    return not pod_status.ready(api.cluster.read("", "pods", "raftsafe", "safe-0"))
 
 
 def _create_ready_pods(api: Any) -> None:
