@@ -88,6 +88,7 @@ class Store:
         out = [done.stdout + done.stderr for done in (self.safe("doctor"), self.safe("status"))]
         logs = ["-n", NAMESPACE, "logs", "--tail=400", "--request-timeout=10s"]
         asked = [["get", "nodes,pods,pvc", "-A", "-o", "wide"], ["-n", NAMESPACE, "events"]]
+        asked.append([*logs, "--prefix", "--selector", "app.kubernetes.io/component=control"])
         for each in (*asked, *([*logs, name, "-c", "node"] for name in NODES)):
             try:
                 lines = [line[:300] for line in self.lab.kubectl(*each).splitlines() if not line.startswith('{"event')]
