@@ -31,6 +31,7 @@ jobs:
           - upgrade
           - upgrade -- --from da1cc55
           - upgrade -- --from 4404b8ab
+          - upgrade -- --from 6b76f071
           - daytwo
           - attacks
           - fuzz -- --guided

@@ -1,5 +1,5 @@
 # The sidecar: its package, msgpack, uvloop, Jinja2 for pods with templates, and nothing else. In every pod with secrets.
-# From the top folder: buildah bud -f statefulset/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.4.0 .
+# From the top folder: buildah bud -f statefulset/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.5.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
 # Down to "AS build" the same in all three images: Debian and Python are one layer for all of them.
@@ -40,7 +40,7 @@ RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-iso
 COPY --from=launcher /launcher /opt/raftsafe
 
 FROM system
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="raftsafe sidecar" \
       org.opencontainers.image.description="Receives secrets from a raftsafe store and keeps them as files in memory" \
       org.opencontainers.image.licenses="Apache-2.0" \
