@@ -44,9 +44,9 @@ from node.keys.identity_keeper import IdentityKeeper
 from node.keys.kms_monitor import KmsMonitor
 from node.keys.kms_switch import KmsSwitch
 from node.keys.node_keys import FolderKeeper, NodeKeys
-from node.keys.rotator import KEY_ROTATION_LEVEL as ROTATES
 from node.keys.rotator import KeyRotator
 from node.leader_duties import LeaderDuties
+from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.raft.upkeep import Hooks
 from node.rotations.census import Census
@@ -59,6 +59,8 @@ from node.tokens.checks import TokenChecks
 from node.tokens.verify import own_machine
 
 log = logging.getLogger("node")
+
+ROTATES = Level.KEY_ROTATION  # the name in earlier releases
 RENEW_INTERVAL_SECONDS = certs.LEAF_LIFETIME.total_seconds() / 3
 """A third of a certificate's lifetime, which tolerates two failed renewals, or clocks that are wrong by hours."""
 RENEW_CHECK_INTERVAL_SECONDS = 60.0
@@ -135,14 +137,14 @@ class App:
         self._restored: asyncio.Future[None] | None = None
         """The task that reconnects all sidecars after the store's ID has changed. It is only kept referenced here."""
         # The store's level, and the log index at which it last erased a data key, as `_on_applied` last saw them.
-        self._level, self._key_erased = 1, 0
+        self._level, self._key_erased = Level.FIRST, 0
         self._renewed_ms = clock.wall_ms()
         """When this node's certificates were last issued."""
         self._tasks: list[asyncio.Task[None]] = []
 
     def _key_date(self) -> int:
         """Return the creation time to record in a new data key, or 0 if the store's level does not record one."""
-        return self.clock.wall_ms() if self.store.level >= ROTATES else 0
+        return self.clock.wall_ms() if self.store.level >= Level.KEY_ROTATION else 0
 
     def _create_key_management(self) -> tuple[KeyRotator, KmsSwitch | None]:
         """Create the key rotator, and the KMS switch if the identity is kept in a Kubernetes Secret."""

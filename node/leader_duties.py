@@ -15,10 +15,11 @@ from typing import Final
 from node.clock import Clock
 from node.committer import AuditEvent, Committer
 from node.errors import Retry
+from node.model.levels import Level
 from node.model.quota import INSTALLED, RESOURCES, Limit, Resource
 from node.raft.node import RaftNode
 from node.store import commands
-from node.store.levels import QUOTAS, RELEASES
+from node.store.levels import RELEASES
 from node.store.store import Store
 from node.ticks import next_tick
 
@@ -77,7 +78,7 @@ class LeaderDuties:
         if (level := self._raft.next_level(unwritten=keyless)) is not None:
             return commands.RaiseLevel(level=level, release=RELEASES[level], **self._origin())
         limits = tuple((INSTALLED, resource, self._quota.get(resource)) for resource in RESOURCES)
-        if self._store.level >= QUOTAS and any(
+        if self._store.level >= Level.QUOTAS and any(
             self._store.quotas.get((scope, resource)) != limit for scope, resource, limit in limits
         ):
             return commands.SetQuota(limits=limits, **self._origin())

@@ -14,6 +14,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from node.model.levels import Level
 from node.raft.scrub import read_uncached
 from node.store import levels
 
@@ -38,7 +39,7 @@ def verify(folder: Path, level: int, release: str) -> str:
     except OSError:
         stored = None
     # A store at level 1 needs no file, because every release can read it.
-    if stored == _content(level, release) or (stored is None and level == 1):
+    if stored == _content(level, release) or (stored is None and level == Level.FIRST):
         return ""
     write(folder, level, release)
     outdated = stored is None or stored in {_content(*known) for known in levels.RELEASES.items()}

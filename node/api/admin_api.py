@@ -29,7 +29,7 @@ from node.api.window import SLOT_BYTES
 from node.editor import Editor
 from node.errors import Rejected, Retry
 from node.model.answers_changes import EFFECTS, Written
-from node.model.basic import CHANGE_RULES
+from node.model.levels import Level
 from node.model.queries import ReadQuery
 from node.model.quota import OWN
 from node.model.routes import UPDATE_CLUSTER, Body, Query
@@ -38,7 +38,6 @@ from node.put_builder import PutBuilder
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.commands import RID_SIZE, Origin
-from node.store.levels import MARKS
 from node.store.proposing import check_unmarked, with_settled_attributes
 from node.store.records import Record
 from node.store.store import Rehearsal
@@ -269,7 +268,7 @@ class AdminApi:
         store = self.services.store
         data = self._encode(command)
         # Below this level, the store's result does not say what happened to a canary or rotation in progress.
-        predicted = store.predict_effects(command) if store.level < CHANGE_RULES else {}
+        predicted = store.predict_effects(command) if store.level < Level.CHANGE_RULES else {}
         if (
             # Concurrent large changes count towards pacing, unless there is no other namespace to delay.
             len(data) >= SLOT_BYTES
@@ -300,9 +299,9 @@ class AdminApi:
     def _encode(self, command: commands.Command) -> bytes:
         """Encode a command for the store's level, after any checks that an older level does not make itself."""
         store = self.services.store
-        if store.level < MARKS and store.answered(command.rid) is None:
+        if store.level < Level.MARKS and store.answered(command.rid) is None:
             check_unmarked(store.get, command)
-        if store.level < CHANGE_RULES:
+        if store.level < Level.CHANGE_RULES:
             pattern_level.check(store, command)
             command = with_settled_attributes(store.get, command)
         return encode(command, store.level)

@@ -30,13 +30,13 @@ from node.generated import fields as generated
 from node.model import durations, patterns, routes
 from node.model.answers_changes import Amount, Applied, AppliedSecret, NamespaceRoom
 from node.model.attributes import KEPT, WINDOW_KEPT
-from node.model.basic import APPLICATIONS, MAX_INT
+from node.model.basic import MAX_INT
+from node.model.levels import Level
 from node.model.queries import ApplyQuery
 from node.model.quota import RESOURCES
 from node.model.requests import Apply, Declared
 from node.store import commands
 from node.store.commands import Origin
-from node.store.levels import MARKS
 from node.store.quotas import NO_USAGE, limit_of
 from node.store.records import Record
 from node.store.rules import Action, Fate, Phase, state_of
@@ -316,7 +316,7 @@ def metadata_changes(declared: Declared, record: Record, origin: Origin, level: 
     changes: list[commands.Part] = []
     current, wanted = set(record.grants), set(record.grants if declared.grants is None else declared.grants)
     unwanted = current - wanted
-    if declared.grants is not None and record.open_grants and level >= APPLICATIONS:
+    if declared.grants is not None and record.open_grants and level >= Level.APPLICATIONS:
         # The grants are "open": nobody has set them yet, so pods may keep the secret's file from a lost store. Any
         # revocation closes them, which removes that file from the workloads that have no grant.
         unwanted = unwanted or {"*/*"} - wanted
@@ -341,7 +341,7 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
     raise_if_rejected(result)
     changed = {name: (version, outcome) for name, version, outcome in result["changed"]}
     ctx.index, ctx.secret_versions = result["index"], tuple((name, version) for name, (version, _) in changed.items())
-    results, is_below_level_5 = [], api.services.store.level < MARKS
+    results, lacks_marks = [], api.services.store.level < Level.MARKS
     for secret in declared:
         record = api.services.store.get(secret.name)
         # The result lists only the secrets that have changed.
@@ -350,7 +350,7 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
         # "untried" means that a version skipped its canary. A store below level 5 does not report that. It accepts no
         # canary on a deleted secret, so only a newly created secret can be untried.
         effects = effects_on_secret(result, secret.name)
-        effects["untried"] = "untried" in effects or (secret.canary and outcome == "created" and is_below_level_5)
+        effects["untried"] = "untried" in effects or (secret.canary and outcome == "created" and lacks_marks)
         if outcome in ("unchanged", "changed") and record is not None and state_of(record).phase is Phase.CANARY:
             # The declared values are those on trial.
             effects["in_progress"] = {**effects.get("in_progress", {}), "canary": Fate.JOINED.value}

@@ -20,7 +20,7 @@ from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
 from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, Secret, Standing
-from node.store.levels import MARKS
+from node.model.levels import Level
 from node.store.records import Record
 
 MAX_REVIEWED_NAMESPACES: Final = 32
@@ -102,7 +102,7 @@ async def filter_for(services: Services, records: Sequence[Record], pods: Iterab
     others = _other_namespaces(records, pods, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)
-    if services.raft.lowest_level() < MARKS:  # a node before 0.3.0 is connected
+    if services.raft.lowest_level() < Level.MARKS:  # a node before 0.3.0 is connected
         return PodFilter(services, shows_all=True)
     for need in (routes.LIST_SIDECARS, routes.LIST):
         if await auth.has_optional_permission(services, need):

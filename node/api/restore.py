@@ -43,10 +43,11 @@ from node.backup.reader import BackupReader, BackupVerifier, Decrypted
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected
 from node.model.answers_cluster import Contents, Note, Restored
+from node.model.levels import Level
 from node.model.queries import RestoreQuery
 from node.model.quota import INSTALLED
 from node.store import commands
-from node.store.levels import MARKS, NEWEST, QUOTAS, RESTORED_TIMES
+from node.store.levels import NEWEST
 from node.store.records import Record
 
 MAX_CONCURRENT_COMMANDS: Final = 64
@@ -94,7 +95,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     if not dry and not partial and (skipped := tally.steps["skipped"]):
         raise _incomplete_error(skipped[0], tally.counts["skipped"])
     # From this level, the store saves the grants and attributes that a restore replaces.
-    undoable = api.services.store.level >= MARKS
+    undoable = api.services.store.level >= Level.MARKS
     return Restored(
         **asdict(restorer.add_notes(contents)),
         **tally.view(),
@@ -244,7 +245,7 @@ class Restorer:
         saved, store = self._reader.quotas.items(), self._store
         # Each key is (scope, resource).
         limits = tuple((*key, limit) for key, limit in saved if key not in store.quotas and key[0] != INSTALLED)
-        if not limits or store.level < QUOTAS:
+        if not limits or store.level < Level.QUOTAS:
             return
         if not self._dry:
             raise_if_rejected(await self._writer.propose(commands.SetQuota(**new_origin(self._api), limits=limits)))
@@ -268,7 +269,7 @@ class Restorer:
             # Any other secret needs notes, or more than a put of its record.
             is_plain = entry.settled is saved and saved.rotation is None and saved.name != RECOVERY_KEY
             if is_plain and saved.weight <= MAX_GROUPED_BYTES and store.get(saved.name) is None:
-                shared_time = saved.written_ms if store.level < RESTORED_TIMES else None
+                shared_time = saved.written_ms if store.level < Level.RESTORED_TIMES else None
                 groups.setdefault(shared_time, []).append(saved)
         return [group for group in groups.values() if len(group) > 1]
 

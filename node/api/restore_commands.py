@@ -25,11 +25,11 @@ from node.errors import Rejected
 from node.generated import fields as generated
 from node.model import patterns
 from node.model.attributes import NONE
-from node.model.basic import CHANGE_RULES
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.commands import Origin
-from node.store.levels import MARKS, NEWEST, QUOTAS
+from node.store.levels import NEWEST
 from node.store.records import Access, Record
 
 Change = commands.Batch | commands.Delete
@@ -67,7 +67,7 @@ class RestoreCommands:
             origin["t"] = (saved.settled or saved.saved).written_ms  # the value keeps its age
         expect = ((step.name, 0 if existing is None else existing.index),)
         # An exempt batch is not subject to the namespace's quota.
-        batch = functools.partial(commands.Batch, **origin, expect=expect, exempt=self._store.level >= QUOTAS)
+        batch = functools.partial(commands.Batch, **origin, expect=expect, exempt=self._store.level >= Level.QUOTAS)
         if step.action == "regranted":
             return batch(changes=_regrant_commands(step, origin)), ()
         notes = rotation.describe_cancelled(existing)
@@ -76,7 +76,7 @@ class RestoreCommands:
             recreated = existing if step.generated_only else None
             put, rotation_notes = self._build_settled_put(origin, saved.settled, step.after, recreated)
             settled, notes = (put,), notes + rotation_notes
-        if saved.trial is not None and (self._store.level >= MARKS or not settled):
+        if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             held_back_put = self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants)
             # A put with `restore` saves the grants that it replaces, for an undo. Only the first put may do that: the
             # second would save the first one's empty grants.
@@ -121,7 +121,7 @@ class RestoreCommands:
 
         If the store's level allows, it keeps its rotation settings (its `recipe`), for a rollback to it.
         """
-        attributes = trial.recipe.over(NONE) if trial.rotation and self._store.level >= CHANGE_RULES else NONE
+        attributes = trial.recipe.over(NONE) if trial.rotation and self._store.level >= Level.CHANGE_RULES else NONE
         put = self._build_put(origin, trial.name, self._open(trial), Access(grants, attributes))
         if attributes is NONE:
             return replace(put, held_back=True)
@@ -151,8 +151,8 @@ class RestoreCommands:
         put = self._api.sealed_put(
             origin, name, fields, if_version=None, canary=False, grants=access.grants, attributes=access.attributes
         )
-        restored_ms = self._api.services.clock.wall_ms() if self._store.level >= CHANGE_RULES else None
-        return replace(put, restore=self._store.level >= MARKS, restored_ms=restored_ms)
+        restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
+        return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms)
 
 
 def _regrant_commands(step: RestoreStep, origin: Origin) -> tuple[commands.Part, ...]:

@@ -13,7 +13,7 @@ from node.backup.entry import BackupEntry
 from node.backup.reader import BackupReader
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected
-from node.store.levels import MARKS
+from node.model.levels import Level
 from node.store.records import Record, Version
 
 
@@ -43,7 +43,7 @@ class Comparison:
 
         A store below level MARKS does not record this, so an empty list counts there.
         """
-        return existing.open_grants if self._store.level >= MARKS else not existing.grants
+        return existing.open_grants if self._store.level >= Level.MARKS else not existing.grants
 
     def is_recreated(self, saved: BackupEntry, existing: Record) -> bool:
         """Return whether `existing` was created as a replacement for the backup's secret, rather than only sharing its

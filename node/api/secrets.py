@@ -27,11 +27,11 @@ from node.model import patterns, requests, routes
 from node.model.answers import Delivered, Expiry, History, Page, Secret
 from node.model.answers_changes import Granted, Written
 from node.model.attributes import KEPT, NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
+from node.model.levels import Level
 from node.model.queries import DeleteQuery, GetQuery, HistoryQuery, ListQuery
 from node.model.requests import Nothing
 from node.store import commands
 from node.store.commands import Origin
-from node.store.levels import MARKS
 from node.store.records import Record, Version
 from node.store.rotation_transitions import attributes_for, restarted
 from node.store.rules import Action
@@ -75,7 +75,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     # Drop the plaintext, so that it does not stay in memory while the cluster commits.
     del body
     call.forget_body()
-    if command.canary and api.services.store.level < MARKS:
+    if command.canary and api.services.store.level < Level.MARKS:
         return content_checks.with_warnings(await _commit_legacy_canary(api, command), findings)
     return content_checks.with_warnings(await api.commit(command), findings)
 

@@ -30,12 +30,11 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
 from node.model.answers import Standing
-from node.model.basic import APPLICATIONS
+from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.staleness import current_members
 from node.store import commands
 from node.store.commands import one_line
-from node.store.levels import MARKS
 from node.store.records import Record
 from node.store.store import Store
 from node.ticks import next_tick
@@ -150,7 +149,7 @@ class CanaryDriver:
         oldest_first = [by_age[key] for key in sorted(by_age)]
         # A node of 0.2.0 reports on the oldest only, and a canary without its report would be undone.
         return oldest_first[:MAX_ACTIVE_CANARIES] + (
-            _reserved_canaries(oldest_first) if self._store.level >= MARKS else []
+            _reserved_canaries(oldest_first) if self._store.level >= Level.MARKS else []
         )
 
     def _is_early(self, record: Record) -> bool:
@@ -225,7 +224,7 @@ class CanaryDriver:
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        return trial.decide(record, reports, pods, self._clock.now(), restarts=self._store.level >= APPLICATIONS)
+        return trial.decide(record, reports, pods, self._clock.now(), restarts=self._store.level >= Level.APPLICATIONS)
 
     async def _advance(self, record: Record, reports: dict[str, CanaryReport | None], defect: str) -> None:
         """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
@@ -257,7 +256,7 @@ def audited_command(
         wave=step.wave,
         pod=step.pod,
         bound=step.bound,
-        untried=step.untried and level >= MARKS,
+        untried=step.untried and level >= Level.MARKS,
         account=step.account,
         **origin,
     )

@@ -22,8 +22,8 @@ from node.keys.kms_monitor import KmsMonitor
 from node.keys.kms_plan import Objection
 from node.keys.node_keys import NodeKeys
 from node.model.answers_cluster import Kms
+from node.model.levels import Level
 from node.raft.node import RaftNode
-from node.store.levels import KMS
 from node.store.store import Store
 
 POLL_INTERVAL_SECONDS: Final = 0.05
@@ -99,9 +99,9 @@ class KmsSwitch:
         if self._monitor is None:
             hint = "add one with `safe install --kms FILE`, and wait for the rollout"
             raise _refusal(f"{self._raft.status().name} has no KMS plugin", hint)
-        if self._store.level < KMS:
+        if self._store.level < Level.KMS:
             hint = "`safe status` shows when the level rises, or what blocks it"
-            raise _refusal(f"it needs level {KMS}, and the store is at level {self._store.level}", hint)
+            raise _refusal(f"it needs level {Level.KMS}, and the store is at level {self._store.level}", hint)
         if self._clock.now() >= self._test_deadline:  # A repeated request continues the test, since a KMS may be slow.
             await self._monitor.test_plugin(new_probe=True)
             self._test_deadline = self._clock.now() + PLUGIN_TEST_SECONDS

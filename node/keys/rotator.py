@@ -37,6 +37,7 @@ from node.keys.kms_monitor import KmsMonitor
 from node.keys.node_keys import IdentityChange, Keeper, NodeKeys
 from node.keys.resealer import Resealer
 from node.model.answers_cluster import KeyRing
+from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.store import commands
 from node.store.store import Store
@@ -44,8 +45,7 @@ from node.tokens.kube_api import ApiUnavailable
 
 log = logging.getLogger("node.keys")
 
-KEY_ROTATION_LEVEL: Final = 3
-"""The storage level at which all nodes support key rotation."""
+KEY_ROTATION_LEVEL: Final = Level.KEY_ROTATION  # the name in earlier releases
 MAX_CHANGE_ATTEMPTS: Final = 5
 """How often a change of the identity is attempted when it conflicts with other changes."""
 CHANGE_RETRY_SECONDS: Final = 0.2
@@ -131,7 +131,7 @@ class KeyRotator:
 
         This announces the node's own progress, and wakes `run` if a member has newer keys or a KMS probe to test.
         """
-        if self._store.level < KEY_ROTATION_LEVEL:
+        if self._store.level < Level.KEY_ROTATION:
             return
         self._announce(force=False)
         revisions = (announced.get("keys") for announced in self._raft.announcements().values())
@@ -171,7 +171,7 @@ class KeyRotator:
             log.error("%s", problem)
         self._logged_problem = problem
         self._keys.save()
-        if self._store.level < KEY_ROTATION_LEVEL:
+        if self._store.level < Level.KEY_ROTATION:
             return
         await self._rewrap_files()
         await self._count_remaining()
@@ -354,9 +354,9 @@ class KeyRotator:
 
     def _require_level(self) -> None:
         """Raise an error unless the storage level shows that every node supports key rotation."""
-        if self._store.level < KEY_ROTATION_LEVEL:
+        if self._store.level < Level.KEY_ROTATION:
             raise level_too_low(
-                f"keys can be rotated when the store is at level {KEY_ROTATION_LEVEL}",
+                f"keys can be rotated when the store is at level {Level.KEY_ROTATION}",
                 hint="`safe status` shows when the level rises, or what blocks it",
             )
 

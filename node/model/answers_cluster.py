@@ -12,6 +12,7 @@ from msgspec import UNSET, UnsetType
 from node.model.answers import Answer, SecretName, Time, Workloads, doc, one_of
 from node.model.attributes import Attributes
 from node.model.basic import KeyKind, documented
+from node.model.levels import Level
 
 Action = Literal["restored", "replaced", "regranted", "removed", "skipped", "kept", "same"]
 """What a restore does with a secret."""
@@ -88,8 +89,8 @@ class Replica(Answer, frozen=True, kw_only=True):
     ready: bool
     disk_ok: bool
     disk: Disk = Disk()
-    level: int = 1
-    newest_level: int = 1
+    level: int = Level.FIRST
+    newest_level: int = Level.FIRST
     level_waits_for: Annotated[tuple[str, ...], doc("Why the store is not at `newest_level`, as a sentence.")] = ()
     emptied: Emptied = ()
 

@@ -14,7 +14,8 @@ from typing import Annotated, Any, Final
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from node.errors import Rejected
-from node.model.basic import APPLICATIONS, END, ROTATIONS, Duration, FieldName, Millis, Workload, milliseconds, since
+from node.model.basic import END, Duration, FieldName, Millis, Workload, milliseconds, since
+from node.model.levels import Level
 
 PREVIOUS_SUFFIX, NEXT_SUFFIX = ".previous", ".next"
 MAX_GENERATED: Final = 16
@@ -49,11 +50,11 @@ class Attributes(Struct, frozen=True, kw_only=True):
 
     not_before_ms: Millis | UnsetType | None = UNSET
     expires_ms: Millis | UnsetType | None = UNSET
-    generate: Annotated[Patterns | UnsetType | None, since(ROTATIONS)] = UNSET
-    rotate_every: Annotated[_RotateEvery | UnsetType | None, since(ROTATIONS)] = UNSET
-    overlap: Annotated[_Overlap | UnsetType | None, since(ROTATIONS)] = UNSET
-    rotate_canary: Annotated[_RotateCanary | UnsetType | None, since(ROTATIONS)] = UNSET
-    applier: Annotated[_Applier | UnsetType | None, since(APPLICATIONS)] = UNSET
+    generate: Annotated[Patterns | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
+    rotate_every: Annotated[_RotateEvery | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
+    overlap: Annotated[_Overlap | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
+    rotate_canary: Annotated[_RotateCanary | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
+    applier: Annotated[_Applier | UnsetType | None, since(Level.APPLICATIONS)] = UNSET
 
     def given(self) -> dict[str, Any]:
         """Return the attributes that are not UNSET, by name, without the fields of a subclass."""

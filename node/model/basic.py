@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
+from node.model.levels import Level
 from sidecar.settings import duration
 from sidecar.wire import names
 
@@ -56,12 +57,9 @@ Duration = Annotated[
     Meta(extra_json_schema={"x-documented": {"pattern": f"^{duration.POSITIVE}$", "maxLength": duration.MAX_LENGTH}}),
 ]
 """A duration as it is stored. Requests may use the documented forms, which node/model/durations.py converts."""
-ROTATIONS: Final = 8
-"""The storage level from which the store generates and rotates values (node/store/levels.py)."""
-CHANGE_RULES: Final = 9
-"""The storage level from which every command follows node/store/rules.py, and reports its effect."""
-APPLICATIONS: Final = 10
-"""The storage level from which secrets can have an applier, and canaries can restart a workload."""
+ROTATIONS: Final = Level.SECRET_ROTATION  # the name in earlier releases
+CHANGE_RULES: Final = Level.CHANGE_RULES  # the name in earlier releases
+APPLICATIONS: Final = Level.APPLICATIONS  # the name in earlier releases
 KeyKind = Literal["root", "data", "sealing", "peer-ca", "server-ca"]
 Mark = Literal["", "untried", "undone", "superseded", "deleted"]
 """What happened to a version; node/store/records.py explains each."""
@@ -88,5 +86,5 @@ def limits_of(name: str) -> Meta:
 
 
 def since(level: int) -> Meta:
-    """Mark a stored field with the storage level that introduced it (node/store/levels.py)."""
+    """Mark a stored field with the storage level that introduced it (a `Level`)."""
     return Meta(extra={"level": level})

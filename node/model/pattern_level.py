@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from node.errors import level_too_low
 from node.model import patterns
-from node.model.basic import CHANGE_RULES
+from node.model.levels import Level
 
 
 def check(name: str, wanted: Mapping[str, str], stored: Mapping[str, str], level: int) -> None:
@@ -19,10 +19,10 @@ def check(name: str, wanted: Mapping[str, str], stored: Mapping[str, str], level
 
     A pattern that the field already has is accepted, so that its secret can still be changed."""
     for field, pattern in wanted.items():
-        if level < CHANGE_RULES and pattern != stored.get(field) and patterns.is_misread_by_older_nodes(pattern):
+        if level < Level.CHANGE_RULES and pattern != stored.get(field) and patterns.is_misread_by_older_nodes(pattern):
             raise level_too_low(
-                f"the pattern of {field} in {name} requires store level {CHANGE_RULES}, because nodes before 0.4.0 "
-                f"misread base64:N and [^...]; the store is at level {level}",
+                f"the pattern of {field} in {name} requires store level {Level.CHANGE_RULES}, because nodes before "
+                f"0.4.0 misread base64:N and [^...]; the store is at level {level}",
                 hint="list the allowed characters, as in [A-Za-z0-9]{32}, or wait: `safe status` shows when the level "
                 "rises, or what blocks it",
             )

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from node.model.levels import Level
 from node.raft.interfaces import Message
 from node.raft.membership import name_of
 
@@ -28,7 +29,7 @@ class MemberLevels:
     def greeted(self, member: str, greeting: Message, now: float) -> None:
         """Record the level in a member's greeting. The first release reports none, and supports level 1."""
         reads = greeting.get("reads")
-        level = reads if type(reads) is int else 1
+        level = reads if type(reads) is int else Level.FIRST
         # Keep the time if the level is unchanged, so that a reconnect does not restart the wait.
         if self._supported.get(member, (0, 0.0))[0] != level:
             self._supported[member] = (level, now)
@@ -39,7 +40,10 @@ class MemberLevels:
 
     def shared(self, members: Collection[str], connected: Collection[str]) -> int:
         """Return the highest level that all members are known to support; 1 if any of them is disconnected."""
-        return min(self._supported.get(member, (1, 0.0))[0] if member in connected else 1 for member in members)
+        return min(
+            self._supported.get(member, (Level.FIRST, 0.0))[0] if member in connected else Level.FIRST
+            for member in members
+        )
 
     def waits_for(self, members: Collection[str], connected: Collection[str], level: int, now: float) -> list[str]:
         """Return messages that explain why the store stays at `level`.

@@ -15,6 +15,7 @@ import logging
 from collections.abc import Mapping
 
 from node.errors import Fatal
+from node.model.levels import Level
 from node.raft import membership_manager
 from node.raft.bootstrap import RECOVERY_SEPARATOR, FirstStart
 from node.raft.core import Core
@@ -217,7 +218,7 @@ class Peers:
     # -- levels --------------------------------------------------------------------------------------------------
     def _level_mismatch(self, name: str, greeting: Message) -> Refused | None:
         """Return a refusal if one of the two nodes does not support the other's storage level."""
-        machine, reads, level = self._machine, greeting.get("reads", 1), greeting.get("level", 1)
+        machine, reads, level = self._machine, greeting.get("reads", Level.FIRST), greeting.get("level", Level.FIRST)
         if type(reads) is int and reads < machine.level:
             needed = f"run {machine.release} or newer on that node"
             return Refused(f"{name} cannot read this store, which is at level {machine.level}: {needed}")

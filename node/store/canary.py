@@ -15,7 +15,8 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta
 
 from node.model.attributes import Attributes
-from node.model.basic import APPLICATIONS, CHANGE_RULES, ROTATIONS, Count, Millis, Name, Positive, since
+from node.model.basic import Count, Millis, Name, Positive, since
+from node.model.levels import Level
 from node.store.columns import Stored
 from node.store.rotation import Rotation
 
@@ -71,12 +72,12 @@ class Canary(Stored, frozen=True):
     """All pods have returned to the settled content. Users see this until the value changes again."""
     why: str = ""
     """The reason for the undo."""
-    rotation: Annotated[Rotation | None, since(ROTATIONS)] = None
+    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
     """The rotation of the settled version."""
-    contents: Annotated[Contents, since(CHANGE_RULES)] = ""
-    seed: Annotated[Count, since(CHANGE_RULES)] = 0
+    contents: Annotated[Contents, since(Level.CHANGE_RULES)] = ""
+    seed: Annotated[Count, since(Level.CHANGE_RULES)] = 0
     """The first `before` of this canary, if that was replaced since. It keeps the pods' numbers stable."""
-    accounts: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_ACCOUNTS), since(APPLICATIONS)] = ()
+    accounts: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_ACCOUNTS), since(Level.APPLICATIONS)] = ()
     """The service accounts (namespace/name) admitted to try `version` at startup, each with the log index of that."""
 
     @property

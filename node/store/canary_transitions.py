@@ -17,10 +17,9 @@ from msgspec.structs import replace
 
 from node.errors import Rejected
 from node.model.attributes import RECIPE, Attributes, merge
-from node.model.basic import CHANGE_RULES
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Wave
-from node.store.levels import MARKS
 from node.store.outcomes import refusal
 from node.store.records import DELETED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
 from node.store.rotation import Rotation, failed_in_canary, fit_rotation
@@ -33,13 +32,13 @@ def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int)
     Taking over is unsafe in three cases. In the last wave, the new version would reach all pods untried. If it is not
     valid yet, the pods would lose the secret. Pods that started with the running version cannot try another.
     """
-    if level < MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
+    if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
     if old.trying.accounts:
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
     starts_later = (attributes.window[0] or 0) > put.t
-    return in_last_wave(old) or (level >= CHANGE_RULES and has_pods and starts_later)
+    return in_last_wave(old) or (level >= Level.CHANGE_RULES and has_pods and starts_later)
 
 
 def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
@@ -55,10 +54,10 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
         return None
     version = old.version + 1
     # The canary of a deleted secret is not taken over. The new one starts from the settled version.
-    if old.trying is not None and old.deleted and level >= MARKS:
+    if old.trying is not None and old.deleted and level >= Level.MARKS:
         old = old.former()
     running = old.trying
-    contents = _contents(running, put.purpose) if level >= CHANGE_RULES else ""
+    contents = _contents(running, put.purpose) if level >= Level.CHANGE_RULES else ""
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
         return replace(running, version=version, index=index, since_ms=put.t, contents=contents, accounts=())
@@ -139,7 +138,7 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
         index=index,
         mark=UNTRIED if command.untried else record.mark,
         # This marks the change as progress, and keeps the log index of the last edit.
-        waves=(index, record.edited) if level >= MARKS else None,
+        waves=(index, record.edited) if level >= Level.MARKS else None,
     )
 
 
@@ -165,7 +164,7 @@ def undo(record: Record, why: str, t: int, index: int, limits: Limits, level: in
     # A canary that began below level CHANGE_RULES does not record its contents, so compare the rotations.
     had_step = canary.has_step if canary.contents else _is_step(rotation, record.rotation)
     if rotation is not None and had_step:
-        rotation = failed_in_canary(rotation, canary.attributes, t, cleans_up=level >= CHANGE_RULES)
+        rotation = failed_in_canary(rotation, canary.attributes, t, cleans_up=level >= Level.CHANGE_RULES)
     return replace(
         record.reverted_to(settled_version, t, index, history),
         # If the secret was deleted before the canary began, it is deleted again.
@@ -191,9 +190,9 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
     canary = record.trying
     if canary is None:
         return record.canary
-    if level < MARKS:
+    if level < Level.MARKS:
         return replace(canary, attributes=command.attributes.over(canary.attributes))
-    if level < CHANGE_RULES:
+    if level < Level.CHANGE_RULES:
         return replace(canary, attributes=_merge_into_settled(record, canary, command.attributes))
     settled = record.former()
     attributes = _merge_into_settled(record, canary, _change_for_settled(settled, command.attributes))

@@ -21,6 +21,7 @@ from msgspec import UNSET, Meta, Struct
 
 from node.model.attributes import NAMES, NONE, RECIPE, WINDOW_KEPT, Attributes
 from node.model.basic import Count, FieldName
+from node.model.levels import Level
 from sidecar.wire import names
 
 KEEP: Final = "keep"
@@ -76,7 +77,9 @@ def columns(kind: type[Struct]) -> tuple[Column, ...]:
         elif field.name not in _DERIVED:
             # `since(LEVEL)` stores the level in the metadata of the field's annotation.
             levels = [meta.extra["level"] for meta in getattr(field.type, "__metadata__", ()) if meta.extra]
-            result.append(Column(field.name, operator.attrgetter(field.name), field.default, max(levels, default=1)))
+            result.append(
+                Column(field.name, operator.attrgetter(field.name), field.default, max(levels, default=Level.FIRST))
+            )
     return tuple(result)
 
 

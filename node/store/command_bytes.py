@@ -20,10 +20,11 @@ from msgspec import UNSET, Meta, Struct
 
 from node.errors import Rejected, level_too_low
 from node.model.attributes import KEPT, NONE
-from node.model.basic import CHANGE_RULES, MAX_BATCH, MAX_GRANTS, Millis
+from node.model.basic import MAX_BATCH, MAX_GRANTS, Millis
+from node.model.levels import Level
 from node.store.columns import KEEP, RETIRED_KEY_BYTES, Stored, columns, invalid_field, nest_attributes, validate
 from node.store.commands import AddKey, Batch, Command, Origin, Part, PatchMeta, Put
-from node.store.levels import NEWEST, RESTORED_TIMES
+from node.store.levels import NEWEST
 from node.store.rotation import CLEANUP
 from sidecar.wire import names
 
@@ -66,7 +67,7 @@ _FlatBatch: Final[Any] = msgspec.defstruct(
 _FLAT_DECODER: Final = msgspec.msgpack.Decoder(Put | _FlatBatch)
 
 
-def encode(command: Command, level: int = 1) -> bytes:
+def encode(command: Command, level: int = Level.FIRST) -> bytes:
     """Encode a command for a store at storage level `level`.
 
     Raises Retry if the command or one of its fields needs a higher level, because a member that does not know it would
@@ -159,12 +160,12 @@ def _flatten(command: Command, level: int) -> dict[str, Any]:
     if isinstance(command, AddKey) and (
         len(command.wrapped) > MAX_EARLY_WRAPPED_BYTES or len(command.wrapped) == RETIRED_KEY_BYTES
     ):
-        required_level = 3  # it carries a date, or is retired already
+        required_level = Level.KEY_ROTATION  # it carries a date, or is retired already
     # The column is older than this value of it, which needs a later level.
     if isinstance(command, Put) and command.rotation is not None and command.rotation.step == CLEANUP:
-        required_level = CHANGE_RULES
+        required_level = Level.CHANGE_RULES
     _require_level(required_level, level)
-    if level < 2 and isinstance(command, Put):
+    if level < Level.NAMES and isinstance(command, Put):
         _check_level_1_fields(command)
     return body
 
@@ -173,7 +174,7 @@ def _flatten_change(change: Part, batch: Batch, level: int) -> dict[str, Any]:
     """Return the map of a change, without what it shares with its batch. Raises Retry if it needs a higher level."""
     body = {key: value for key, value in _flatten(change, level).items() if key not in _ORIGIN_KEYS}
     if (own_time := _own_time(change, batch)) is not None:
-        _require_level(RESTORED_TIMES, level)
+        _require_level(Level.RESTORED_TIMES, level)
         body["t"] = own_time
     return body
 
@@ -190,8 +191,8 @@ def _check_level_1_fields(command: Put) -> None:
     for name, _ in command.fields:
         if names.is_field(name) and not names.is_first_field(name):
             raise level_too_low(
-                f"the store cannot hold the field {name} below level 2: its name does not start with a letter or "
-                "digit, or contains '..'",
+                f"the store cannot hold the field {name} below level {Level.NAMES}: its name does not start with a "
+                "letter or digit, or contains '..'",
                 hint="rename it, or try again later: `safe status` shows when the level rises, or what blocks it",
             )
 

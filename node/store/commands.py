@@ -20,13 +20,10 @@ from node.clock import Clock
 from node.errors import Rejected
 from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from node.model.basic import (
-    APPLICATIONS,
-    CHANGE_RULES,
     LINE,
     MAX_BATCH,
     MAX_GRANTS,
     MAX_WHY,
-    ROTATIONS,
     Count,
     Grants,
     Millis,
@@ -35,6 +32,7 @@ from node.model.basic import (
     Why,
     since,
 )
+from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
 from node.store.applier import Cause
 from node.store.canary import OVER, POD_NUMBERS, Wave
@@ -84,7 +82,7 @@ def one_line(text: str) -> str:
 class _Base(Stored, frozen=True, kw_only=True, tag_field="op"):
     """The base of all commands; see Origin. Constructors sort collections, so that equal commands are equal bytes."""
 
-    since: ClassVar[int] = 1
+    since: ClassVar[int] = Level.FIRST
     """The storage level that introduced the command."""
     rid: Annotated[bytes, Meta(min_length=RID_SIZE, max_length=RID_SIZE)]
     t: Millis
@@ -114,20 +112,20 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     if_version: Count | None = None
     """The version that must be current, or None for any. 0 requires that the secret is absent or deleted."""
     attributes: Attributes = NONE
-    canary: Annotated[bool, since(4)] = False
+    canary: Annotated[bool, since(Level.CANARIES)] = False
     """One pod gets the version first, and the others keep the previous version."""
-    restore: Annotated[bool, since(5)] = False
+    restore: Annotated[bool, since(Level.MARKS)] = False
     """The version comes from a backup, so the grants and attributes that it replaces are saved."""
-    held_back: Annotated[bool, since(5)] = False
+    held_back: Annotated[bool, since(Level.MARKS)] = False
     """The version was on trial in that backup. No pod gets it, and the secret counts as deleted until the next put."""
-    rotation: Annotated[Rotation | None, since(ROTATIONS)] = None
+    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
     """The state of the rotation as of this version, if the secret has generated fields."""
-    purpose: Annotated[Purpose, since(CHANGE_RULES)] = ""
-    restored_ms: Annotated[Millis | None, since(CHANGE_RULES)] = None
+    purpose: Annotated[Purpose, since(Level.CHANGE_RULES)] = ""
+    restored_ms: Annotated[Millis | None, since(Level.CHANGE_RULES)] = None
     """When pods get the version, if it comes from a backup. `t` is then the time at which it was first written."""
-    removes_applier: Annotated[bool, since(APPLICATIONS)] = False
+    removes_applier: Annotated[bool, since(Level.APPLICATIONS)] = False
     """Without this or `restore`, a put whose attributes have no applier keeps the current one."""
-    defect: Annotated[Why, since(APPLICATIONS)] = ""
+    defect: Annotated[Why, since(Level.APPLICATIONS)] = ""
     """Why no pod can use the value. With `canary`, the version is stored and undone at once."""
 
     def __post_init__(self) -> None:
@@ -186,14 +184,14 @@ class Rollback(_Guarded, frozen=True, kw_only=True, tag="rollback"):
 
     to: Positive
     """The number of the older version."""
-    with_grants: Annotated[bool, since(5)] = False
+    with_grants: Annotated[bool, since(Level.MARKS)] = False
     """Also bring back the grants and attributes that the version had when a restore replaced it."""
 
 
 class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """Admits more pods to a canary, or ends it successfully."""
 
-    since: ClassVar[int] = 4
+    since: ClassVar[int] = Level.CANARIES
     index: Positive
     """The log index of the secret's last change when this was decided. Any other is a conflict."""
     wave: Annotated[int, Meta(ge=1, le=OVER)]
@@ -202,9 +200,9 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """The pod of wave 1, as namespace/name."""
     bound: Annotated[int, Meta(ge=0, le=POD_NUMBERS)] = 0
     """In wave 2, pods with a lower number (canary.pod_number) are admitted."""
-    untried: Annotated[bool, since(5)] = False
+    untried: Annotated[bool, since(Level.MARKS)] = False
     """The canary ends although no pod has tried the version."""
-    account: Annotated[str, since(APPLICATIONS)] = ""
+    account: Annotated[str, since(Level.APPLICATIONS)] = ""
     """namespace/serviceaccount whose new pods start with the version. The wave stays as it is."""
 
     def __post_init__(self) -> None:
@@ -225,7 +223,7 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
 class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
     """Ends a canary by returning all pods to the version before it."""
 
-    since: ClassVar[int] = 4
+    since: ClassVar[int] = Level.CANARIES
     why: Why = ""
     """The reason, which is shown to users."""
 
@@ -233,7 +231,7 @@ class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
 class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
     """Records progress that changes no value: what a step waits for, that all pods have it, or that it was refused."""
 
-    since: ClassVar[int] = ROTATIONS
+    since: ClassVar[int] = Level.SECRET_ROTATION
     index: Positive
     """The log index of the secret's last change when this was decided. Any other is a conflict."""
     rotation: Rotation
@@ -242,7 +240,7 @@ class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
 class NoteApplier(_Named, frozen=True, kw_only=True, tag="note_applier"):
     """Records how far the applier is with `version` (node/store/applier.py)."""
 
-    since: ClassVar[int] = APPLICATIONS
+    since: ClassVar[int] = Level.APPLICATIONS
     index: Positive
     """The log index of the secret's last change when this was decided. Any other is a conflict."""
     version: Positive
@@ -260,7 +258,7 @@ class AddKey(_Base, frozen=True, kw_only=True, tag="add_key"):
 class ReplaceKey(_Base, frozen=True, kw_only=True, tag="replace_key"):
     """Replaces a wrapped data key, either to wrap it with another root key or to retire it once no value uses it."""
 
-    since: ClassVar[int] = 3
+    since: ClassVar[int] = Level.KEY_ROTATION
     generation: Generation
     was: Wrapped
     """The current wrapped key. Any other is a conflict."""
@@ -271,7 +269,7 @@ class ReplaceKey(_Base, frozen=True, kw_only=True, tag="replace_key"):
 class Reseal(_Base, frozen=True, kw_only=True, tag="reseal"):
     """Replaces ciphertexts with the same values encrypted with the data key of `generation`."""
 
-    since: ClassVar[int] = 3
+    since: ClassVar[int] = Level.KEY_ROTATION
     generation: Generation
     values: Annotated[
         tuple[tuple[Name, Positive, WriteId, WriteId, Sealed], ...], Meta(min_length=1, max_length=MAX_BATCH)
@@ -292,7 +290,7 @@ class RaiseLevel(_Base, frozen=True, kw_only=True, tag="raise_level"):
 class SetQuota(_Base, frozen=True, kw_only=True, tag="set_quota"):
     """Sets the limits of namespaces, or the default limits."""
 
-    since: ClassVar[int] = 6
+    since: ClassVar[int] = Level.QUOTAS
     limits: Annotated[tuple[tuple[Scope, Resource, Limit | None], ...], Meta(min_length=1, max_length=MAX_LIMITS)]
     """(scope, resource, limit). A limit of None removes it."""
 
@@ -309,7 +307,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
     """
     changes: Annotated[tuple[Part, ...], Meta(min_length=1, max_length=4 * MAX_BATCH)]
     """They have the batch's origin, except that a restored put keeps the time at which it was first written."""
-    exempt: Annotated[bool, since(6)] = False
+    exempt: Annotated[bool, since(Level.QUOTAS)] = False
     """The batch restores one secret from a backup, and the limits of namespaces do not apply."""
 
     def __post_init__(self) -> None:

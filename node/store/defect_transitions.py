@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from node.model.basic import APPLICATIONS
+from node.model.levels import Level
 from node.store import applier_transitions as appliers
 from node.store import canary_transitions as canaries
 from node.store import commands as c
@@ -28,7 +28,7 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
 
     If there is no earlier version to return to, the secret is stored as deleted, so that no pod gets the value.
     """
-    if not (isinstance(command, c.Put) and command.defect and command.canary) or level < APPLICATIONS:
+    if not (isinstance(command, c.Put) and command.defect and command.canary) or level < Level.APPLICATIONS:
         return record
     if record.trying is None:  # a new or deleted secret, whose value would go to all pods without a canary
         canary = Canary(record.version, 0, record.attributes, record.index, command.t, contents="write")

@@ -3,8 +3,8 @@
 **What goes into the log or a snapshot depends on the store's level, never on the version of the code.** Nodes of two
 releases hold the same state only if they write, answer and refuse alike. docs/upgrading.md explains how a level rises.
 
-To change a stored form, add an entry to RELEASES, and write the new form only once `State.level` has reached it. The
-old form stays readable forever; tests/vectors holds a store of each level.
+To change a stored form, add a `Level` and its entry in RELEASES, and write the new form only once `State.level` has
+reached it. The old form stays readable forever; tests/vectors holds a store of each level.
 """
 
 from __future__ import annotations
@@ -13,26 +13,32 @@ from collections.abc import Mapping
 from typing import Final
 
 from node.errors import Fatal
-from node.model.basic import APPLICATIONS, CHANGE_RULES, ROTATIONS
+from node.model.levels import Level
 
-RESTORED_TIMES: Final = 11
-"""The level from which each restored put in a batch can have its own time, so that they can share a log entry."""
 RELEASES: Final[Mapping[int, str]] = {
-    1: "0.1.0", 2: "0.2.0", 3: "0.2.0", 4: "0.2.0", 5: "0.3.0", 6: "0.3.0", 7: "0.3.0", ROTATIONS: "0.3.0",
-    CHANGE_RULES: "0.4.0", APPLICATIONS: "0.4.0", RESTORED_TIMES: "0.4.0",
-}  # fmt: skip
-"""Level -> the first release that reads it. 2: snapshots name their columns; fields are named as Kubernetes allows.
-3: keys are rotated. 4: a new version may be tried by few pods first. 5: see MARKS. 6: see QUOTAS.
-7: see KMS. ROTATIONS: the store generates and rotates values. CHANGE_RULES: one table decides what a command does to
-a change in progress, and versions keep their rotation settings. APPLICATIONS: appliers, and canaries in
-applications that read a secret only at startup."""
-MARKS: Final = 5
-"""The level from which a record remembers which versions were deleted or only tried, and what a restore replaced."""
-QUOTAS: Final = 6
-"""The level from which namespaces can have limits."""
-KMS: Final = 7
-"""The level from which a KMS can encrypt the identity. An older node would write the plaintext Secret back."""
+    Level.FIRST: "0.1.0",
+    Level.NAMES: "0.2.0",
+    Level.KEY_ROTATION: "0.2.0",
+    Level.CANARIES: "0.2.0",
+    Level.MARKS: "0.3.0",
+    Level.QUOTAS: "0.3.0",
+    Level.KMS: "0.3.0",
+    Level.SECRET_ROTATION: "0.3.0",
+    Level.CHANGE_RULES: "0.4.0",
+    Level.APPLICATIONS: "0.4.0",
+    Level.RESTORED_TIMES: "0.4.0",
+}
+"""The first release that reads each level."""
 NEWEST: Final = max(RELEASES)
+
+# The names of earlier releases. New code uses `Level`.
+MARKS: Final = Level.MARKS
+QUOTAS: Final = Level.QUOTAS
+KMS: Final = Level.KMS
+ROTATIONS: Final = Level.SECRET_ROTATION
+CHANGE_RULES: Final = Level.CHANGE_RULES
+APPLICATIONS: Final = Level.APPLICATIONS
+RESTORED_TIMES: Final = Level.RESTORED_TIMES
 
 
 def check(level: int, release: str) -> None:

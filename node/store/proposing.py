@@ -13,11 +13,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.errors import Rejected, Retry, level_too_low
+from node.model.levels import Level
 from node.store import canary_transitions as canaries
 from node.store import commands as c
 from node.store.canary import Wave
 from node.store.command_bytes import decode
-from node.store.levels import MARKS
 from node.store.records import Record
 from node.store.store import Store
 
@@ -52,7 +52,7 @@ def promotion(record: Record, origin: c.Origin, if_version: int | None, level: i
         message = f"version {version} of {name} is outside its validity window, so all pods would lose the secret"
         raise Rejected(message, code="conflict", hint="change the window with `safe patch`, or undo the canary")
     # The version is marked as untried if no pod or service account has been admitted to its canary.
-    untried = level >= MARKS and canary.wave == Wave.ONE_POD and not canary.pods and not canary.accounts
+    untried = level >= Level.MARKS and canary.wave == Wave.ONE_POD and not canary.pods and not canary.accounts
     return c.Admit(**origin, name=name, index=record.index, wave=Wave.OVER, untried=untried)
 
 
@@ -92,10 +92,11 @@ def _check_change_during_canary(record: Record, command: c.Put | c.PatchMeta) ->
     """Do `check_unmarked` for one change. A patch is tried with the rules of level MARKS, only to see if it raises."""
     if isinstance(command, c.PatchMeta):
         if not record.deleted:
-            canaries.patch(record, command, MARKS)
+            canaries.patch(record, command, Level.MARKS)
     elif command.canary and record.deleted:
         raise level_too_low(
-            f"{record.name} was deleted before its last canary passed; another canary requires store level 5",
+            f"{record.name} was deleted before its last canary passed; "
+            f"another canary requires store level {Level.MARKS}",
             hint="undelete it first, put it without a canary, or wait: `safe status` shows when the level rises",
         )
     elif command.canary and canaries.in_last_wave(record):

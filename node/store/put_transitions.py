@@ -13,12 +13,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from node.model.attributes import NONE, Attributes, merge
-from node.model.basic import CHANGE_RULES, Mark
+from node.model.basic import Mark
+from node.model.levels import Level
 from node.store import canary_transitions as canaries
 from node.store import commands as c
 from node.store import rotation_transitions as rotations
 from node.store.canary import Canary
-from node.store.levels import MARKS
 from node.store.outcomes import refusal
 from node.store.records import SUPERSEDED, UNTRIED, Limits, Record, Version, history_after, trim_history
 from node.store.rotation import Rotation, fit_rotation
@@ -68,7 +68,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         canary=canary,
         mark=_mark(command, canary, level),
         # Grants are open, so that a restore may add to them, as long as no put has named any.
-        open_grants=level >= MARKS and keeps_grants and (old is None or old.open_grants),
+        open_grants=level >= Level.MARKS and keeps_grants and (old is None or old.open_grants),
         rotation=rotation,
         revoked=old.revoked if old is not None and keeps_grants else (),
     )
@@ -104,14 +104,14 @@ def _mark(command: c.Put, canary: Canary | None, level: int) -> Mark:
     """
     if command.held_back:
         return SUPERSEDED
-    if command.canary and canary is None and level >= MARKS:
+    if command.canary and canary is None and level >= Level.MARKS:
         return UNTRIED
     return ""
 
 
 def _settings(old: Record | None, command: c.Put, level: int) -> tuple[Attributes, Rotation | None]:
     """Return the attributes and the rotation of a new version. Raises Rejected."""
-    if old is None or level < CHANGE_RULES:
+    if old is None or level < Level.CHANGE_RULES:
         attributes = merge(NONE if old is None else old.attributes, command.attributes, command.name)
         return attributes, fit_rotation(command.rotation, attributes, command.t)
     # What a put leaves unchanged comes from the version on trial only if the put is on trial too.

@@ -16,11 +16,11 @@ from typing import Annotated, Final
 from msgspec.structs import force_setattr, replace
 
 from node.model.attributes import Attributes
-from node.model.basic import APPLICATIONS, CHANGE_RULES, ROTATIONS, Count, Grant, Mark, Millis, Name, Positive, since
+from node.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
+from node.model.levels import Level
 from node.store.applier import Applying
 from node.store.canary import Canary
 from node.store.columns import Sealed, Sizes, Stored, WriteId
-from node.store.levels import MARKS
 from node.store.rotation import NO_RECIPE, Recipe, Rotation, fit_rotation
 
 STRING_OVERHEAD_BYTES: Final = 64
@@ -97,12 +97,12 @@ class Version(Stored, frozen=True):
     generation: Count
     write_id: WriteId
     sealed: Sealed
-    mark: Annotated[Mark, since(5)] = ""
-    access: Annotated[Access | None, since(5)] = None
+    mark: Annotated[Mark, since(Level.MARKS)] = ""
+    access: Annotated[Access | None, since(Level.MARKS)] = None
     """The grants and attributes that it had when a restore replaced it, so that the restore can be undone."""
-    recipe: Annotated[Recipe | None, since(CHANGE_RULES)] = None
+    recipe: Annotated[Recipe | None, since(Level.CHANGE_RULES)] = None
     """None if it is unknown, because the version was replaced below CHANGE_RULES."""
-    continued_in: Annotated[Count, since(CHANGE_RULES)] = 0
+    continued_in: Annotated[Count, since(Level.CHANGE_RULES)] = 0
     """The version in which its canary continued, or 0."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`. Always computed, never stored."""
@@ -144,19 +144,19 @@ class Record(Stored, frozen=True):
     deleted: bool
     history: tuple[Version, ...]
     """Older versions, oldest first."""
-    canary: Annotated[Canary | None, since(4)] = None
+    canary: Annotated[Canary | None, since(Level.CANARIES)] = None
     """The canary of the current version, or the last canary if it was undone."""
-    mark: Annotated[Mark, since(5)] = ""
+    mark: Annotated[Mark, since(Level.MARKS)] = ""
     """The mark of the current version."""
-    open_grants: Annotated[bool, since(5)] = False
+    open_grants: Annotated[bool, since(Level.MARKS)] = False
     """It was created without naming grants, and none were set or revoked since. A restore may add grants."""
-    waves: Annotated[tuple[Count, Count] | None, since(5)] = None
+    waves: Annotated[tuple[Count, Count] | None, since(Level.MARKS)] = None
     """The log index of the last progress of a canary, rotation or applier, and of the last other change before it."""
-    rotation: Annotated[Rotation | None, since(ROTATIONS)] = None
+    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
     """None unless it has generated fields."""
-    applying: Annotated[Applying | None, since(APPLICATIONS)] = None
+    applying: Annotated[Applying | None, since(Level.APPLICATIONS)] = None
     """None unless the applier has yet to confirm the newest version."""
-    revoked: Annotated[tuple[Grant, ...], since(APPLICATIONS)] = ()
+    revoked: Annotated[tuple[Grant, ...], since(Level.APPLICATIONS)] = ()
     """While `open_grants`: the workloads that were revoked although they had no grant here. They lose a file that they
     have kept from a lost store, and a restore does not grant them the secret."""
     weight: int = 0
@@ -326,8 +326,8 @@ def history_after(
     From storage level MARKS, the versions get their marks; a version on trial gets the mark `trial`. If a `restore`
     replaces the secret, the current grants and attributes are saved with the versions.
     """
-    history = (*record.history, record.content(record.recipe if level >= CHANGE_RULES else None))
-    if level < MARKS or (record.canary is None and not record.deleted and not restore):
+    history = (*record.history, record.content(record.recipe if level >= Level.CHANGE_RULES else None))
+    if level < Level.MARKS or (record.canary is None and not record.deleted and not restore):
         return history
     settled = record.settled()
     marks: dict[int, Mark] = {}

@@ -29,6 +29,7 @@ from msgspec import Struct
 from node.errors import NEW_VOLUME, NEWER, Fatal
 from node.model.attributes import NAMES, NONE
 from node.model.basic import Count, Name, Positive
+from node.model.levels import Level
 from node.model.quota import Limit, Resource, Scope
 from node.store import levels
 from node.store.canary import Canary
@@ -66,8 +67,8 @@ class _FormatHeader(Struct):
     """The part of the header that every format has. It is read first, so that a newer format is never called damage."""
 
     format: int
-    level: Positive = 1
-    release: str = RELEASES[1]
+    level: Positive = Level.FIRST
+    release: str = RELEASES[Level.FIRST]
 
 
 class _Header(Struct):
@@ -131,10 +132,10 @@ def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[b
     header: dict[str, Any] = {"format": 1, **msgspec.structs.asdict(sizes)}
     # Format 1 has neither key. They are added below for the levels that have them.
     del header["columns"], header["quotas"]
-    if level > 1:
+    if level >= Level.NAMES:
         column_names = _column_names(Record, level), _column_names(Version, level)
         header |= {"format": 2, "level": level, "release": state.release, "columns": column_names}
-    if level >= levels.QUOTAS:
+    if level >= Level.QUOTAS:
         header["quotas"] = [(*key, limit) for key, limit in state.quotas.items()]
 
     def rows() -> Iterator[tuple[Any, ...]]:
@@ -252,7 +253,7 @@ def _damage_error(what: str) -> Fatal:
 
 def _check_columns(kind: type[Stored], written: tuple[str, ...]) -> None:
     """Raise Fatal if a column of level 1 is missing, or if a column is repeated or unknown."""
-    if not set(written) >= set(_column_names(kind, 1)) or len(set(written)) < len(written):
+    if not set(written) >= set(_column_names(kind, Level.FIRST)) or len(set(written)) < len(written):
         raise _damage_error("a column is missing")
     if not set(written) <= {column.name for column in columns(kind)}:
         raise Fatal("the snapshot has a column that this version does not support", hint=NEWER)
@@ -331,7 +332,9 @@ class _Loader:
             )
         header = validate(chunk, _Header)
         written_columns = (
-            header.columns if format_header.format > 1 else (_column_names(Record, 1), _column_names(Version, 1))
+            header.columns
+            if format_header.format > 1
+            else (_column_names(Record, Level.FIRST), _column_names(Version, Level.FIRST))
         )
         if written_columns is None:
             raise _damage_error("it names no columns")

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import TypeAlias
 
+from node.model.levels import Level
 from node.store.levels import RELEASES
 from node.store.quotas import NO_USAGE, Quotas, Usage, namespace_of
 from node.store.records import Record
@@ -83,9 +84,9 @@ class State:
     def __init__(self) -> None:
         self.index = 0
         """The last applied log index."""
-        self.level = 1
+        self.level: int = Level.FIRST
         """The storage level (levels.py)."""
-        self.release = RELEASES[1]
+        self.release = RELEASES[Level.FIRST]
         """The first release that reads `level`."""
         self.records: dict[str, Record] = {}
         """The secrets by name, including deleted ones."""

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from node.errors import Rejected
 from node.model.attributes import NONE, merge
-from node.model.basic import APPLICATIONS, CHANGE_RULES, ROTATIONS
+from node.model.levels import Level
 from node.store import applier_transitions as appliers
 from node.store import canary_transitions as canaries
 from node.store import commands as c
@@ -59,7 +59,7 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
         if isinstance(command, c.Purge):
             record = _existing_record(state, command.name)
             _check_version(command, record)
-            notes = effects.of_change(record, None, command) if state.level >= CHANGE_RULES else {}
+            notes = effects.of_change(record, None, command) if state.level >= Level.CHANGE_RULES else {}
             return Outcome(encode_success(record.name, record.version, index, **notes), purged=record.name)
         return _decide_single(state, command, index, limits)
     except Rejected as error:
@@ -128,7 +128,7 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
         if record is not unpruned:
             notes["pruned"] = True
     _note_side_effects(notes, _replaced_version(old, record, state.level), record, command)
-    if state.level >= CHANGE_RULES:
+    if state.level >= Level.CHANGE_RULES:
         notes |= effects.of_change(old, record, command)
     return Outcome(
         encode_success(record.name, defects.written_version(record, command), index, **notes), records=(record,)
@@ -137,7 +137,7 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
 
 def _replaced_version(old: Record | None, record: Record, level: int) -> Record | None:
     """Return the version that `record` replaces, for comparison. A version for all pods replaces the settled one."""
-    return old.settled() if old is not None and record.trying is None and level >= CHANGE_RULES else old
+    return old.settled() if old is not None and record.trying is None and level >= Level.CHANGE_RULES else old
 
 
 def _note_side_effects(notes: dict[str, Any], old: Record | None, record: Record, command: c.Single) -> None:
@@ -188,7 +188,7 @@ def _decide_batch(state: View, batch: c.Batch, index: int, limits: Limits) -> Ou
         for key, names in {"untried": untried, "pruned": pruned, "rotation_ended": rotation_ended}.items()
         if names
     }
-    if state.level >= CHANGE_RULES:
+    if state.level >= Level.CHANGE_RULES:
         notes |= effects.of_batch(state.get, records, batch)
     return Outcome(encode_success("", 0, index, changed=changed, **notes), records=records)
 
@@ -206,7 +206,7 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
     """Apply the changes of a batch, in order, to a draft of the state. Raises Rejected."""
     # A restore (`exempt`) may put two versions of its secret, and the second can push a large one out of the history.
     # Its size is therefore checked once at the end, instead of after each change.
-    draft, checks_net_weight = Draft(state), batch.exempt and state.level >= ROTATIONS
+    draft, checks_net_weight = Draft(state), batch.exempt and state.level >= Level.SECRET_ROTATION
     last_change = {change.name: change for change in batch.changes}
     for change in batch.changes:
         if isinstance(change, c.Put):
@@ -261,7 +261,7 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
     # An undelete and a revoke are the only commands from here on that apply to a deleted secret.
     if isinstance(command, c.Undelete) or _releases_withheld_version(command, record):
         undeleted = _undelete(record, command, index)
-        return rotations.resumed(undeleted, command.t) if level >= CHANGE_RULES else undeleted
+        return rotations.resumed(undeleted, command.t) if level >= Level.CHANGE_RULES else undeleted
     if isinstance(command, c.Revoke):
         return _revoke(record, command, index, level)
     if record.deleted:
@@ -272,7 +272,7 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
         return _set_grants(record, grants, command, index)
     if isinstance(command, c.Admit):
         admitted = canaries.admit(record, command, index, level)
-        return rotations.after_wave(record, admitted, command.t) if level >= CHANGE_RULES else admitted
+        return rotations.after_wave(record, admitted, command.t) if level >= Level.CHANGE_RULES else admitted
     if isinstance(command, c.NoteRotation):
         return _note_rotation(record, command, index)
     if isinstance(command, c.NoteApplier):
@@ -362,7 +362,7 @@ def _revoke(record: Record, command: c.Revoke, index: int, level: int) -> Record
     in `Record.revoked`. If that list would be too long or match every workload, the grants are closed instead.
     """
     changed = _set_grants(record, set(record.grants) - set(command.grants), command, index)
-    if not changed.open_grants or level < APPLICATIONS:
+    if not changed.open_grants or level < Level.APPLICATIONS:
         return changed
     revoked = tuple(sorted({*record.revoked, *command.grants}))
     if revoked == record.revoked:
@@ -379,7 +379,7 @@ def _patch(record: Record, command: c.PatchMeta, index: int, level: int) -> Reco
     if (attributes, canary) == (record.attributes, record.canary):
         return record
     rotation = fit_rotation(record.rotation, attributes, record.written_ms)
-    if level >= CHANGE_RULES:
+    if level >= Level.CHANGE_RULES:
         rotation = rotations.rescheduled(rotation, record, attributes, command.t)
     return replace(record, attributes=attributes, canary=canary, rotation=rotation, updated_ms=command.t, index=index)
 
@@ -409,9 +409,9 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
             message = f"the grants of version {command.to} of {record.name} were not saved: no restore replaced it"
             raise refusal("conflict", message, "roll back without grants, then use `safe grant` and `safe revoke`")
         reverted = _close_grants(replace(reverted, grants=old.access.grants, attributes=old.access.attributes))
-    elif level >= CHANGE_RULES:
+    elif level >= Level.CHANGE_RULES:
         reverted = replace(reverted, attributes=rotations.attributes_for(old, record.settled().attributes))
-    if level >= CHANGE_RULES:
+    if level >= Level.CHANGE_RULES:
         return replace(reverted, rotation=rotations.restarted(old, reverted.attributes, command.t))
     # A rollback cancels a rotation and restarts the schedule, so that the older value is not rotated away at once.
     return replace(reverted, rotation=fit_rotation(None, reverted.attributes, command.t))

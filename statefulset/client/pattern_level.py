@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from node.errors import LEVEL_TOO_LOW, Retry
 from node.model import pattern_level, patterns, routes
-from node.model.basic import CHANGE_RULES
+from node.model.levels import Level
 from node.model.requests import Declared
 from statefulset.client.errors import UNAVAILABLE, ClientError
 
@@ -29,7 +29,7 @@ def check(client: Client, name: str, wanted: Mapping[str, str]) -> None:
         return
     try:
         level = client.get(routes.STATUS).data.level
-        if level < CHANGE_RULES:
+        if level < Level.CHANGE_RULES:
             pattern_level.check(name, wanted, _stored_patterns(client, name), level)
     except Retry as error:
         raise ClientError(

@@ -18,6 +18,7 @@ from typing import Any, Final
 from node.errors import LEVEL_TOO_LOW
 from node.model import requests, routes
 from node.model.answers import Secret, Version
+from node.model.levels import Level
 from sidecar.wire.reasons import VOLUME_FULL
 from statefulset.client import census
 from statefulset.client.canaries import describe_untried
@@ -51,8 +52,7 @@ from statefulset.kube.objects import write_event
 log = logging.getLogger("safe-control")
 
 SAFE_SECRETS_PATH: Final = f"/apis/{GROUP}/{VERSION}/{PLURAL}"
-MARKS_LEVEL: Final = 5
-"""The storage level from which the store marks versions (node/store/levels.py)."""
+MARKS_LEVEL: Final = Level.MARKS  # the name in earlier releases
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
 POLL_SECONDS: Final = 5.0
@@ -163,7 +163,7 @@ class SecretReconciler:
             # Below that level, a version without a mark has not necessarily passed its canary.
             if (
                 not reconcile.needs_marks(resource, secret.version)
-                or self._store.get(routes.STATUS).level < MARKS_LEVEL
+                or self._store.get(routes.STATUS).level < Level.MARKS
             ):
                 return secret, ()
             return secret, self._store.get(routes.HISTORY, name).versions

@@ -12,7 +12,7 @@ from world import World
 
 from node.generated import steps
 from node.model.attributes import NONE
-from node.model.basic import ROTATIONS
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.records import Record
@@ -54,7 +54,7 @@ class Overlapper:
                 node.core is not None
                 and node.core.state.leading
                 and not node.paused
-                and node.machine.level >= ROTATIONS
+                and node.machine.level >= Level.SECRET_ROTATION
             ):
                 node.core.propose(encode(self._command(node.machine.get(NAME)), node.machine.level), lambda *_: None)
                 node.step()

@@ -23,6 +23,7 @@ import click
 from node.model import durations, routes
 from node.model.answers_changes import AppliedSecret
 from node.model.attributes import NONE, RECIPE, WINDOW_KEPT, Attributes
+from node.model.levels import Level
 from node.model.requests import Declared, Nothing
 from sidecar.wire import names
 from statefulset import output
@@ -292,8 +293,8 @@ def _show_preview(
     rows = [(entry.name, entry.result, _describe_preview(entry)) for entry in entries]
     printing.table(("NAME", "WOULD BE", "FIELDS"), rows)
     new_fields = {field for entry in entries for field, change in entry.fields.items() if change == FieldChange.NEW}
-    if predicted is None and (need_level_2 := sorted(field for field in new_fields if not names.is_first_field(field))):
-        output.note(f"note: {', '.join(need_level_2)} requires store level 2; `safe status` shows the level")
+    if predicted is None and (newer_names := sorted(field for field in new_fields if not names.is_first_field(field))):
+        output.note(f"note: {', '.join(newer_names)} requires store level {Level.NAMES}; `safe status` shows the level")
     if any(
         entry.result == PERHAPS_UPDATED or FieldChange.PERHAPS_CHANGED in entry.fields.values() for entry in entries
     ):

@@ -21,6 +21,7 @@ from node.model import routes
 from node.model.answers_cluster import Contents, RestoreChange, Restored
 from node.model.attributes import NONE
 from node.model.basic import MAX_INT
+from node.model.levels import Level
 from node.model.queries import RestoreQuery
 from statefulset import output
 from statefulset.cli import arguments, backup_file, options, parsing
@@ -264,7 +265,9 @@ def _describe_undo(result: Restored) -> list[str]:
     """
     if result.dry_run:
         if result.replaced and not result.undoable:
-            return ["this store is below level 5 and does not save the grants and windows that it replaces"]
+            return [
+                f"this store is below level {Level.MARKS} and does not save the grants and windows that it replaces"
+            ]
         return []
     lines = []
     if result.replaced and result.undoable:

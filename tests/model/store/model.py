@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import UNSET
 
 from node.model.attributes import RECIPE
-from node.model.basic import ROTATIONS
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.canary import MAX_PODS, Canary
 from node.store.columns import columns
@@ -17,7 +17,7 @@ from node.store.rotation import Rotation
 from node.store.store import Store
 
 LIMITS = Limits(secrets=3, stored_bytes=1200, history=2, grants=2, tombstones=2, keys=2, sessions=12)
-CANARY_COLUMNS = [column for column in columns(Canary) if column.level <= ROTATIONS]
+CANARY_COLUMNS = [column for column in columns(Canary) if column.level <= Level.SECRET_ROTATION]
 
 
 def weigh(content: dict[str, Any]) -> int:

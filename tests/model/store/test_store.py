@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from msgspec import UNSET
 
 from node.model.attributes import KEPT, RECIPE
-from node.model.basic import ROTATIONS as ROTATIONS_LEVEL
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
@@ -45,7 +45,7 @@ def filled(machine: StoreMachine) -> bool:
 class StoreMachine(RuleBasedStateMachine):
     """Compares the store with the model of the rules of 0.3.0, by which every later version replays its logs."""
 
-    level = ROTATIONS_LEVEL
+    level = Level.SECRET_ROTATION
 
     def __init__(self) -> None:
         super().__init__()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.model.attributes import NONE, Attributes
-from node.model.basic import CHANGE_RULES, ROTATIONS
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 
@@ -24,7 +24,9 @@ async def propose(api, command):
 @pytest.fixture
 async def older(api):
     """A store at the level of 0.3.0, with a secret whose value that release generated from NEGATED."""
-    await propose(api, commands.RaiseLevel(level=ROTATIONS, release="0.3.0", rid=b"1" * 16, t=0, actor="test"))
+    await propose(
+        api, commands.RaiseLevel(level=Level.SECRET_ROTATION, release="0.3.0", rid=b"1" * 16, t=0, actor="test")
+    )
     await api.put(NAME, OLD_VALUE)
     attributes = Attributes(generate={"value": NEGATED}).over(NONE)
     await propose(api, commands.PatchMeta(rid=b"2" * 16, t=1, actor="test", name=NAME, attributes=attributes))
@@ -48,7 +50,7 @@ async def test_new_pattern_is_refused_until_the_level_rises(older, pattern):
     ]
     for request in requests:
         refusal = (await older.call(*request)).json
-        assert refusal["subcode"] == "level_too_low" and f"level {CHANGE_RULES}" in refusal["detail"]
+        assert refusal["subcode"] == "level_too_low" and f"level {Level.CHANGE_RULES}" in refusal["detail"]
     await older.node.raft.raise_level()
     assert [(await older.call(*request)).status for request in requests] == [200] * len(requests)
 

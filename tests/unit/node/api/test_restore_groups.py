@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST, RESTORED_TIMES
+from node.store.levels import NEWEST
 from node.store.records import Limits
 
 from .test_backup import filled, restored, transfer
@@ -33,7 +34,7 @@ def batches(api):
     ("level", "groups"),
     [
         (NEWEST, [NAMES]),
-        (RESTORED_TIMES - 1, [["pay/s0", "pay/s2", "pay/s4"], ["pay/s1", "pay/s3"], ["pay/s5"]]),
+        (Level.RESTORED_TIMES - 1, [["pay/s0", "pay/s2", "pay/s4"], ["pay/s1", "pay/s3"], ["pay/s5"]]),
     ],
 )
 async def test_new_secrets_share_a_command_and_keep_their_own_data(backup, other, audited, level, groups):

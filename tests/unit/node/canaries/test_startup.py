@@ -15,7 +15,7 @@ from node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Adm
 from node.canaries.report import build_report
 from node.canaries.startup import STALLED_SECONDS
 from node.canaries.trial import Trial
-from node.model.basic import APPLICATIONS
+from node.model.levels import Level
 from node.rotations.census import Census
 from node.store.canary import OVER
 from node.store.records import Record
@@ -98,7 +98,7 @@ def test_crash_of_an_old_pod_undoes_nothing() -> None:
 
 @pytest.mark.parametrize("obstacle", ["permission", "older sidecar", "no workload", "Job", "level"])
 def test_value_is_untried_if_no_pod_can_be_restarted_with_it(obstacle: str) -> None:
-    cluster = Cluster(APPLICATIONS - 1) if obstacle == "level" else Cluster()
+    cluster = Cluster(Level.APPLICATIONS - 1) if obstacle == "level" else Cluster()
     cluster.restarts_allowed = obstacle != "permission"
     kind = {"no workload": "", "Job": "Job"}.get(obstacle, "ReplicaSet")
     cluster.create("web-0", kind=kind).start(tries=obstacle != "older sidecar")

@@ -19,7 +19,7 @@ from node.keys.identity_secret import NAME, files_of
 from node.keys.kms import KmsError
 from node.keys.kms_monitor import CHECK_INTERVAL_SECONDS, KmsMonitor
 from node.keys.kms_switch import KmsSwitch
-from node.store.levels import KMS
+from node.model.levels import Level
 
 from ....fakes.apiserver import parse_path
 from ....fakes.cluster import Cluster, Refusal
@@ -131,7 +131,7 @@ def new_identity(folder: Path) -> rings.Rings:
 class Rig:
     """Also the nodes' clock and store. `nodes`: those that run. `crash_in`: steps until the node at work crashes."""
 
-    level, members = KMS, ("safe-0", "safe-1", "safe-2")
+    level, members = Level.KMS, ("safe-0", "safe-1", "safe-2")
 
     def __init__(self, first: rings.Rings) -> None:
         self.cluster, self.kms, self.time, self.audit = Cluster(), MemoryKms(), 0.0, []

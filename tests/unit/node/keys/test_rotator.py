@@ -19,7 +19,8 @@ from node.crypto.keyring import Keyring
 from node.crypto.rings import PEER_CA
 from node.crypto.rootkey import RootKey
 from node.errors import Rejected, Retry
-from node.keys.rotator import KEY_ROTATION_LEVEL, KeyRotator
+from node.keys.rotator import KeyRotator
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
@@ -30,7 +31,7 @@ def rotated(folder: Path, clock: Any) -> KeyRotator:
     """Of a store whose peer CA came into use at the time 0."""
     create_identity(folder / "identity", "test")
     rings = load(folder / "identity").with_next_key(PEER_CA, 0).with_next_key_current(PEER_CA, 0)
-    raft, store = SimpleNamespace(announcements=dict), SimpleNamespace(level=KEY_ROTATION_LEVEL)
+    raft, store = SimpleNamespace(announcements=dict), SimpleNamespace(level=Level.KEY_ROTATION)
     keeper: Any = SimpleNamespace(load_newer=lambda: asyncio.sleep(0))
     keys: Any = SimpleNamespace(rings=rings)
     others: Any = raft, store, None, SimpleNamespace(live=dict), clock

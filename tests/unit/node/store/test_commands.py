@@ -12,11 +12,12 @@ from msgspec import UNSET
 
 from node.errors import Rejected, Retry
 from node.model.basic import MAX_BATCH
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.columns import MAX_SEALED_BYTES
 from node.store.command_bytes import MAX_COMMAND_BYTES, decode, encode
 from node.store.commands import MAX_ACTOR_CHARACTERS
-from node.store.levels import MARKS, NEWEST, RESTORED_TIMES
+from node.store.levels import NEWEST
 
 from ....fakes.records import built
 
@@ -69,7 +70,9 @@ def test_encoded_command_decodes_to_an_equal_command(command: c.Command) -> None
 
 @pytest.mark.parametrize("more", [{}, {"grants": ()}, {"if_version": 0}, {"canary": True}, {"restore": True}])
 def test_a_put_is_the_same_map_at_every_level_that_knows_it(more: dict[str, Any]) -> None:
-    newest, older = (msgpack.unpackb(encode(put(**more), level), object_pairs_hook=list) for level in (NEWEST, MARKS))
+    newest, older = (
+        msgpack.unpackb(encode(put(**more), level), object_pairs_hook=list) for level in (NEWEST, Level.MARKS)
+    )
     assert newest == older
 
 
@@ -88,9 +91,9 @@ def test_batch_of_puts_is_the_same_map_at_every_level_that_knows_it(more: dict[s
 def test_restored_put_keeps_its_time_in_a_batch_from_its_level_on(more: dict[str, Any], own_time: int) -> None:
     changes = (put(restore=True), put(name="a/c", restore=True, t=own_time, **more))
     command = batch(expect=(("a/b", 0), ("a/c", 0)), changes=changes)
-    assert decode(encode(command, RESTORED_TIMES)) == command
-    with pytest.raises(Retry, match=f"waits for level {RESTORED_TIMES}"):
-        encode(command, RESTORED_TIMES - 1)
+    assert decode(encode(command, Level.RESTORED_TIMES)) == command
+    with pytest.raises(Retry, match=f"waits for level {Level.RESTORED_TIMES}"):
+        encode(command, Level.RESTORED_TIMES - 1)
 
 
 def test_other_put_with_its_own_time_in_a_batch_is_not_decoded() -> None:

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 from node.api import views
 from node.errors import Fatal, Rejected, Retry
 from node.model.attributes import NONE
-from node.model.basic import APPLICATIONS
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.canary import OVER, WAVES
 from node.store.command_bytes import decode, encode
-from node.store.levels import MARKS, RELEASES
+from node.store.levels import RELEASES
 from node.store.proposing import check_unmarked
 from node.store.records import Access
 from node.store.store import Store
@@ -29,7 +29,7 @@ def begin(log, level):
 
 @pytest.fixture
 def tried(log):
-    return begin(log, MARKS)
+    return begin(log, Level.MARKS)
 
 
 def record(log):
@@ -110,14 +110,14 @@ def test_grants_are_open_until_somebody_sets_or_revokes_them(tried, kind, more, 
     assert tried.store.get("a/new").open_grants == stays_open
 
 
-@pytest.mark.parametrize("level", [4, MARKS])
+@pytest.mark.parametrize("level", [4, Level.MARKS])
 def test_snapshot_preserves_all_state_from_the_log(make_log, level):
     log = begin(make_log(), level)
     admit(log, 1, pod="a/web-0")
     log.do(log.put("a/open", canary=True))
     log.do(log.put("a/again"))
     log.do(log.make(c.Delete, "a/again"))
-    log.do(log.put("a/again", grants=("a/x",), restore=level == MARKS))
+    log.do(log.put("a/again", grants=("a/x",), restore=level == Level.MARKS))
     other = Store()
     other.adopt(Store.load(log.store.capture()))
     assert other.list() == log.store.list() and other.stored_bytes == log.store.stored_bytes
@@ -150,7 +150,7 @@ def test_store_below_level_5_refuses_the_fields_of_level_5(log):
     ):
         with pytest.raises(Retry):
             encode(command, 4)
-        assert decode(encode(command, MARKS)) == command
+        assert decode(encode(command, Level.MARKS)) == command
 
 
 def test_change_that_level_4_applies_incorrectly_is_not_proposed(log):
@@ -181,7 +181,7 @@ def test_a_version_that_a_restore_held_back_is_delivered_only_by_its_number(trie
     assert tried.version(tried.make(c.Rollback, "a/held", to=1)) == 1 and not tried.store.get("a/held").deleted
 
 
-@pytest.mark.parametrize(("level", "revoked"), [(APPLICATIONS - 1, ()), (APPLICATIONS, ("a/x",))])
+@pytest.mark.parametrize(("level", "revoked"), [(Level.APPLICATIONS - 1, ()), (Level.APPLICATIONS, ("a/x",))])
 def test_revoke_of_a_missing_grant_is_recorded_only_from_level_10(make_log, level, revoked):
     log = begin(make_log(), level)
     created = log.do(log.put("a/new"))["index"]

@@ -10,15 +10,16 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from node.errors import Retry
+from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, parse_limit, parse_quota
 from node.store import commands as c
 from node.store.command_bytes import encode
-from node.store.levels import NEWEST, QUOTAS, RELEASES
+from node.store.levels import NEWEST, RELEASES
 from node.store.store import Store
 
 
 def limited(log, *limits):
-    log.do(c.RaiseLevel(level=QUOTAS, release=RELEASES[QUOTAS], **log.common()))
+    log.do(c.RaiseLevel(level=Level.QUOTAS, release=RELEASES[Level.QUOTAS], **log.common()))
     return log.do(c.SetQuota(limits=limits, **log.common()))
 
 
@@ -112,7 +113,7 @@ def test_a_restore_into_a_full_store_is_judged_by_its_net_effect(log):
 
 def test_limits_need_their_level_and_are_bounded(log):
     with pytest.raises(Retry):
-        encode(c.SetQuota(limits=(("*", "bytes", 1),), **log.common()), QUOTAS - 1)
+        encode(c.SetQuota(limits=(("*", "bytes", 1),), **log.common()), Level.QUOTAS - 1)
     assert limited(log, *((f"n{number}", "bytes", 1) for number in range(MAX_LIMITS)))["ok"]
     assert limited(log, ("*", "bytes", 1))["code"] == "too_large"
     assert sum(map(len, log.store.capture())) <= log.store.snapshot_bytes()

@@ -1,0 +1,38 @@
+"""Names the storage levels: the versions of what is stored and replicated.
+
+node/store/levels.py lists the release that introduced each level, and explains how to add one.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+
+class Level:
+    """Each level, named after what it adds.
+
+    These are plain integers and not an enum, because a volume or a member can report a level of a later release.
+    """
+
+    FIRST: Final = 1
+    """Every release reads it. A store or a member that reports no level is at this one."""
+    NAMES: Final = 2
+    """Snapshots name their columns, and a field can have any name that a Kubernetes Secret allows."""
+    KEY_ROTATION: Final = 3
+    """Keys are rotated, and data keys record when they were created."""
+    CANARIES: Final = 4
+    """A new version can go to a few pods first."""
+    MARKS: Final = 5
+    """A record remembers which versions were deleted or only tried, and what a restore replaced."""
+    QUOTAS: Final = 6
+    """Namespaces can have limits."""
+    KMS: Final = 7
+    """A KMS can encrypt the identity. An older node would write the plaintext Secret back."""
+    SECRET_ROTATION: Final = 8
+    """The store generates and rotates values."""
+    CHANGE_RULES: Final = 9
+    """Every command follows node/store/rules.py and reports its effect, and versions keep their rotation settings."""
+    APPLICATIONS: Final = 10
+    """Secrets can have an applier, and canaries can restart a workload."""
+    RESTORED_TIMES: Final = 11
+    """Each restored put in a batch can have its own time, so that they can share a log entry."""
