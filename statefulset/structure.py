@@ -22,7 +22,7 @@ MAX_ENTRIES: Final = 100_000
 MAX_LINES: Final = 2_000_000
 _CHARS_PER_NODE: Final = 64
 """A long text that an alias repeats counts as several nodes."""
-_JSON_TOKEN: Final = re.compile(r'(?:[^"\[{,]++|"(?:[^"\\]++|\\.?)*+"?)*+([\[{,])?', re.S)
+_JSON_TOKEN: Final = re.compile(r'(?>[^"\[{,]++|"(?>[^"\\]++|\\.?)*+"?)*+([\[{,])?', re.S)
 """Up to the next comma or opening bracket outside a string."""
 
 

@@ -35,7 +35,7 @@ _CAUSES: Final = {
 }
 """A pattern for the `problem` of a YAML error -> the cause. {start}: the line where the construct starts."""
 _CONTROL_CHARACTER: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]")
-_JSON_TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+")(\s*+:)?|[{}]', re.S)
+_JSON_TOKEN: Final = re.compile(r'("(?>[^"\\]++|\\.)*+")(\s*+:)?|[{}]', re.S)
 """Matches a brace, or a string (group 1) with the colon that follows it if it is a key (group 2)."""
 
 

@@ -26,7 +26,7 @@ _ESCAPES: Final = (
     *((escape, b"+") for escape in (rb"\u002b", rb"\u002B")),
     *((escape, b"=") for escape in (rb"\u003d", rb"\u003D")),
 )
-_HEADERS: Final = re.compile(rb"(?:\s*+[A-Za-z-]++: [^\n]*+\n)*+\s*+")
+_HEADERS: Final = re.compile(rb"(?>\s*+[A-Za-z-]++: [^\n]*+\n)*+\s*+")
 """The lines of the form "Name: value" that can follow a BEGIN line, as in an encrypted key."""
 _DATA_START: Final = re.compile(rb"[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]*+\s*+\Z")
 """What follows a BEGIN line in a real block, as opposed to prose or source code that mentions the line."""

@@ -37,14 +37,14 @@ _VALUE_START: Final = re.compile(
     r"""
     \{ (?P<object> \s*+ (?:"|\Z) )
     # a cell with a JSON object in it, whose quotes are doubled
-    | " (?<![^,;|\t\n]") (?P<cell> (?: [^"{]++ | "" | \{ (?! \s*+ (?:\\*+""[\w@]|\Z) ) )*+ \{ )
+    | " (?<![^,;|\t\n]") (?P<cell> (?> [^"{]++ | "" | \{ (?! \s*+ (?:\\*+""[\w@]|\Z) ) )*+ \{ )
     # a string with an escaped quote in it
-    | " (?<!\\") (?P<string> (?: [^"\\]++ | \\(?!"|u0022). )*+ \\ )
+    | " (?<!\\") (?P<string> (?> [^"\\]++ | \\(?!"|u0022). )*+ \\ )
     """,
     re.VERBOSE,
 )
-_CELL: Final = re.compile(r'"((?:[^"]++|"")*+)"(?![^,;|\t\n])')
-_STRING: Final = re.compile(r'"(?:[^"\\\n]++|\\.)*+"')
+_CELL: Final = re.compile(r'"((?>[^"]++|"")*+)"(?![^,;|\t\n])')
+_STRING: Final = re.compile(r'"(?>[^"\\\n]++|\\.)*+"')
 _decode_json: Final = json.JSONDecoder(strict=False).raw_decode
 
 

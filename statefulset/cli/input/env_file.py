@@ -18,14 +18,14 @@ from statefulset.client.errors import ClientError, usage
 
 MAX_ASSIGNMENTS: Final = 10_000
 _NAME: Final = r"(?:export[^\S\n]+)?(?P<name>[A-Za-z0-9._-]++)="
-_QUOTED: Final = r"""'[^']*+'|"(?:[^"\\]++|\\.)*+\""""
-_BLANK: Final = re.compile(r"(?:[ \t\r\n]++|#[^\n]*+)*+")
+_QUOTED: Final = r"""'[^']*+'|"(?>[^"\\]++|\\.)*+\""""
+_BLANK: Final = re.compile(r"(?>[ \t\r\n]++|#[^\n]*+)*+")
 _ASSIGNMENT: Final = re.compile(
     rf"{_NAME}(?P<value>{_QUOTED}|(?!['\"])[^ \t\r\n]*+)(?P<comment>[ \t]++#[^\r\n]*+)?[ \t\r]*+(?:\n|\Z)", re.S
 )
 _EXPANDED: Final = r"\$[A-Za-z0-9_{(@*#?$!-]"
 """Matches a `$` that a shell would expand. Any other `$` is literal."""
-_UNESCAPED: Final = r"(?<!\\)(?:\\\\)*+"
+_UNESCAPED: Final = r"(?<!\\)(?>\\\\)*+"
 """Matches before a character that no backslash escapes."""
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
 _DIFFERENCES: Final = {
@@ -58,7 +58,7 @@ _DIFFERENCES: Final = {
 _TOLERATED: Final = {
     "": re.compile(r"""[^\s'"\\$#`]*+"""),
     "'": re.compile(r"[^\n]*+"),
-    '"': re.compile(r'(?:[^\\$`\n]++|\\[nrt"\\$])*+'),
+    '"': re.compile(r'(?>[^\\$`\n]++|\\[nrt"\\$])*+'),
 }
 """For each kind of quote: values that are accepted although the parsers differ, if no comment follows."""
 _CHARACTER_NAMES: Final = {" ": "a space", "\t": "a tab", "'": "a quote", '"': "a quote", "\\": "a backslash"}
