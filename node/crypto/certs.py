@@ -2,20 +2,18 @@
 
 Store nodes connect to each other under the peer CA. Sidecars and admins connect to nodes under the server CA. So a
 server certificate is never accepted on the peer port, whatever names it has. Leaf certificates are issued at startup
-and renewed in memory. Their private keys never reach a disk: `ssl` only loads files, so it gets an in-memory file.
+and renewed in memory. Their private keys never reach a disk (node/tls_key.py).
 """
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import datetime
 import ipaddress
 import json
-import os
 import ssl
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +23,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from node import tls_key
 from node.errors import Fatal, Rejected
 
 # A CA outlives its cluster, so that rotating it is a planned operation and never an emergency.
@@ -211,26 +210,11 @@ def _general_name(name: str) -> x509.GeneralName:
         return x509.DNSName(name)
 
 
-@contextlib.contextmanager
-def _anonymous_file(data: bytes) -> Iterator[str]:
-    """Yield the path of an in-memory file with `data`, which disappears afterwards (memfd_create(2)).
-
-    This needs no writable file system, and also works in a process that is not dumpable.
-    """
-    handle = os.memfd_create("leaf", os.MFD_CLOEXEC)
-    try:
-        os.write(handle, data)
-        yield f"/proc/self/fd/{handle}"
-    finally:
-        os.close(handle)
-
-
 def renew(context: ssl.SSLContext, leaf: Leaf) -> None:
     """Load a leaf certificate into a context that may be in use. New handshakes use it, and open connections
     continue.
     """
-    with _anonymous_file(leaf.key_pem + leaf.cert_pem) as path:
-        context.load_cert_chain(path)
+    tls_key.load(context, leaf.key_pem + leaf.cert_pem)
 
 
 def server_context(leaf: Leaf, client_ca: bytes | None = None) -> ssl.SSLContext:

@@ -155,17 +155,11 @@ def _signal_all(name: str, target: str, pids: list[int], number: int, proc: str)
 def _signal_process(pid: int, number: int, proc: str) -> str:
     """Send a signal to one process. Return the error, or ""."""
     try:
-        descriptor = os.pidfd_open(pid)
-    except OSError as error:
-        return str(error.strerror)
-    try:
-        signal.pidfd_send_signal(descriptor, number)
+        os.kill(pid, number)
     except PermissionError as error:
         return f"{error.strerror}{_explain_other_user(pid, proc)}"
     except OSError as error:
         return str(error.strerror)
-    finally:
-        os.close(descriptor)
     return ""
 
 

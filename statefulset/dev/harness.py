@@ -96,13 +96,11 @@ def kill_marked(pid: int, marker: bytes, sessions: Collection[int] = ()) -> bool
     """Kill the process if its environment has the entry `marker`, or its session is in `sessions`. Return whether it
     did.
 
-    The pidfd is opened before the check, so that the signal cannot reach another process that reuses the PID.
+    Linux assigns PIDs in a cycle, so this one is not reused in the moment between the check and the signal.
     """
-    with contextlib.suppress(OSError), contextlib.ExitStack() as stack:  # gone, or another user's
-        descriptor = os.pidfd_open(pid)
-        stack.callback(os.close, descriptor)
+    with contextlib.suppress(OSError):  # gone, or another user's
         if session_of(pid) in sessions or marker in _environment(pid):
-            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+            os.kill(pid, signal.SIGKILL)
             return True
     return False
 

@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
 
+from node import tls_key
 from statefulset.dev.errors import DevError
 from statefulset.dev.ports import HOST
 from statefulset.dev.reviews import ACCESS, AUDIENCE, NODE, PODS, TOKENS, ReviewApi
@@ -98,12 +99,9 @@ class Issuer:
         authority = trustme.CA(organization_name="raftsafe dev issuer")
         authority.cert_pem.write_to_path(str(self.ca_file))
         leaf = authority.issue_cert(HOST, "localhost")
-        pem = self._folder / "server.pem"
-        pem.touch(0o600)
-        leaf.private_key_and_cert_chain_pem.write_to_path(str(pem))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.load_cert_chain(pem)
+        tls_key.load(context, leaf.private_key_and_cert_chain_pem.bytes())
         keys = json.dumps({"keys": [self.key.public()]}).encode()
         try:
             self._server = _Server((HOST, self._port), keys, self.api, context)

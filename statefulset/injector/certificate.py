@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import base64
 import json
-import os
 import ssl
 import subprocess
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node import tls_key
 from statefulset.kube.api import Api
 from statefulset.kube.errors import UnavailableError
 
@@ -72,7 +72,7 @@ class Certificate:
         if stored_ca["certificate"] == self._issuer and now < self._renew_at:
             return False
         issued = issue(self._names, stored_ca)
-        _load(self.context, issued["key"] + issued["certificate"])
+        tls_key.load(self.context, (issued["key"] + issued["certificate"]).encode())
         self.authority = issued["authority"]["certificate"]
         self._issuer, self._renew_at = stored_ca["certificate"], now + RENEW_AFTER_SECONDS
         return True
@@ -86,7 +86,7 @@ class Certificate:
         """
         if not self.authority and not self._has_placeholder:
             issued = issue(self._names, None)
-            _load(self.context, issued["key"] + issued["certificate"])
+            tls_key.load(self.context, (issued["key"] + issued["certificate"]).encode())
             self._has_placeholder = True
 
     def _load_or_create_ca(self) -> dict[str, str]:
@@ -100,13 +100,3 @@ class Certificate:
             secret = self._api.get(f"{path}/{SECRET}")  # another replica's, if it was first
         data = (secret or {}).get("data") or {}
         return {part: base64.b64decode(data.get(key, "")).decode() for part, key in KEYS.items()}
-
-
-def _load(context: ssl.SSLContext, pem: str) -> None:
-    """Load a key and certificate into `context`. `ssl` reads only files, so use one in memory (memfd_create(2))."""
-    handle = os.memfd_create("leaf", os.MFD_CLOEXEC)
-    try:
-        os.write(handle, pem.encode())
-        context.load_cert_chain(f"/proc/self/fd/{handle}")
-    finally:
-        os.close(handle)

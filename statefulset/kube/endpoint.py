@@ -23,7 +23,8 @@ from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 
-from statefulset import output, reader, signals
+from node import tls_key
+from statefulset import output, reader
 from statefulset.kube.errors import ForbiddenError
 
 ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -269,25 +270,11 @@ def bearer(token: str, source: str) -> str:
 
 
 def load_chain(context: ssl.SSLContext, pem: bytes) -> None:
-    """Loads a certificate and its key. ssl reads only files, so this uses one in memory (memfd_create(2)), or else a
-    temporary file. Raises ForbiddenError."""
-    with signals.as_interrupt():
-        if hasattr(os, "memfd_create"):
-            handle = os.memfd_create("client", os.MFD_CLOEXEC)
-            path, temporary = f"/proc/self/fd/{handle}", False
-        else:
-            import tempfile
-
-            (handle, path), temporary = tempfile.mkstemp(), True
-        try:
-            os.write(handle, pem)
-            context.load_cert_chain(path)
-        except (OSError, ValueError):
-            raise ForbiddenError("the client certificate and its key are invalid or do not match") from None
-        finally:
-            os.close(handle)
-            if temporary:
-                os.unlink(path)
+    """Load a certificate and its key. Raises ForbiddenError."""
+    try:
+        tls_key.load(context, pem)
+    except (OSError, ValueError):
+        raise ForbiddenError("the client certificate and its key are invalid or do not match") from None
 
 
 def _read(path: Path) -> str:

@@ -108,4 +108,4 @@ def test_port_in_use_is_reported(issuer: Issuer, tmp_path: Path) -> None:
 def test_private_keys_are_for_the_owner_alone(issuer: Issuer) -> None:
     folder = issuer.ca_file.parent
     assert folder.stat().st_mode & 0o777 == 0o700
-    assert (folder / "server.pem").stat().st_mode & 0o777 == 0o600
+    assert not [path for path in folder.iterdir() if b"PRIVATE KEY" in path.read_bytes()]
