@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
 from .forked import forking
+
+IN_SHELL = shlex.join([sys.executable, "-m", "statefulset.cli"])
+"""The command for `safe`, quoted for a shell."""
 
 
 @dataclasses.dataclass
@@ -50,9 +54,8 @@ class Safe:
 
 def shell(safe: Safe, line: str) -> subprocess.CompletedProcess[bytes]:
     """A line as somebody types it; `safe` stands for this program."""
-    program = f"{sys.executable} -m statefulset.cli"
     return subprocess.run(
-        ["/bin/sh", "-c", line.replace("safe", program)], env=safe.env, capture_output=True, timeout=60, check=False
+        ["/bin/sh", "-c", line.replace("safe", IN_SHELL)], env=safe.env, capture_output=True, timeout=60, check=False
     )
 
 

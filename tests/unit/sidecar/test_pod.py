@@ -21,7 +21,7 @@ from sidecar.wire import messages as m
 
 from ...fakes.namespaces import unshare
 
-SIDECAR = str(Path(sys.executable).parent / "safe-sidecar")
+SIDECAR = shlex.quote(str(Path(sys.executable).parent / "safe-sidecar"))
 
 
 async def start(rig, prelude, command, **changes):

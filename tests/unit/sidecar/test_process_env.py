@@ -21,7 +21,7 @@ SIDECAR = "import sys; sys.prefix = {!r}; from sidecar.__main__ import main; mai
 """As in the image, which has the launcher below its prefix."""
 CONTAINER = """
 root=$1 files=$2 place=$3; shift 3
-mount -t tmpfs none "$root$place" && cp -a "$files/." "$root$place" && mount -o remount,ro "$root$place"
+mount -t tmpfs none "$root$place" && cp -a "$files/." "$root$place" && mount -o remount,bind,ro "$root$place"
 exec chroot "$root" "$@"
 """
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 
 import pytest
+
+from ....fakes.safe_command import IN_SHELL
 
 LEVELS = [f"a{n}: &a{n} [{','.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 12)]
 BOMB = "\n".join(["a0: &a0 [x]", *LEVELS, "current-context: *a11"])
@@ -18,7 +19,7 @@ def bash(safe, tmp_path):
     """A line in bash, with 500 MB of memory."""
 
     def run(line: str) -> subprocess.CompletedProcess[str]:
-        script = f'safe() {{ {sys.executable} -m statefulset.cli "$@"; }}; ulimit -v 500000; {line}'
+        script = f'safe() {{ {IN_SHELL} "$@"; }}; ulimit -v 500000; {line}'
         return subprocess.run(["bash", "-c", script], env=safe.env, cwd=tmp_path, capture_output=True, text=True)
 
     return run

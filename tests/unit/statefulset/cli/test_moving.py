@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+
+from ....fakes.safe_command import IN_SHELL
 
 PAGE = Path(__file__).parents[4] / "docs" / "moving.md"
 SECRET = "{apiVersion: v1, kind: Secret, metadata: {name: db, namespace: shop}, data: {password: aHVudGVyMg==}}"
@@ -34,7 +35,7 @@ def test_documented_command_imports_the_value(safe, server, tmp_path, line):
         (tmp_path / f"answer{number}").write_text(text)
         with (tools / typed.split()[0]).open("a") as tool:
             tool.write(f'[ "$*" = "{typed.partition(" ")[2]}" ] && exec cat {tmp_path}/answer{number}\n')
-    (tools / "safe").write_text(f'exec {sys.executable} -m statefulset.cli "$@"\n')
+    (tools / "safe").write_text(f'exec {IN_SHELL} "$@"\n')
     for tool in tools.iterdir():
         tool.write_text(f"#!/bin/sh\n{tool.read_text()}\nexit 9\n")
         tool.chmod(0o755)

@@ -7,11 +7,10 @@ import pty
 import resource
 import signal
 import subprocess
-import sys
 
 import pytest
 
-from ....fakes.safe_command import INSTALLED, shell
+from ....fakes.safe_command import IN_SHELL, INSTALLED, shell
 
 
 def at_a_terminal(safe, args: list[str], typed: list[tuple[bytes, bytes]]) -> tuple[int, bytes]:
@@ -119,7 +118,7 @@ def test_a_quit_at_the_prompt_leaves_no_core_file(safe, tmp_path):
 
 def test_closed_pipe_ends_the_command_cleanly(safe, server):
     safe("put", "a/b", stdin=b"1")
-    command = f"{sys.executable} -m statefulset.cli list | true"
+    command = f"{IN_SHELL} list | true"
     done = subprocess.run(["bash", "-c", command], env=safe.env, capture_output=True, timeout=60, check=False)
     assert b"Traceback" not in done.stderr and b"Exception" not in done.stderr
 

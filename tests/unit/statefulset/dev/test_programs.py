@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 from pathlib import Path
 
@@ -37,7 +38,11 @@ def test_the_command_is_shown_as_it_can_be_typed(tmp_path: Path, monkeypatch: py
     assert programs.invocation(str(other)) == "./safe"
     assert programs.invocation("../bin/safe") == "./safe"
     assert programs.invocation("../a b/safe") == "'../a b/safe'"
-    assert programs.invocation("/x/statefulset/cli/__main__.py") == f"{sys.executable} -m statefulset.cli"
+    assert shlex.split(programs.invocation("/x/statefulset/cli/__main__.py")) == [
+        sys.executable,
+        "-m",
+        "statefulset.cli",
+    ]
 
 
 def test_settings_of_the_persons_own_shell_are_not_passed_on() -> None:
