@@ -28,6 +28,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="run only fast tests that start no process")
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Append the skipped tests to the file that RAFTSAFE_SKIPPED names, so that CI can run them as root."""
+    if path := os.environ.get("RAFTSAFE_SKIPPED"):
+        with open(path, "a", encoding="utf-8") as file:
+            file.writelines(f"{report.nodeid}\n" for report in terminalreporter.stats.get("skipped", ()))
+
+
 @pytest.fixture(scope="session")
 def real_time() -> None:
     """Marks a test as `extended`. Request it in a fixture whose tests wait for real servers or timers."""

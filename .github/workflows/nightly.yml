@@ -1,4 +1,5 @@
-# The long runs, each on a runner of its own. A run that cannot start fails here; only .ci/run skips it.
+# The tests on each Python, and the long runs, each on a runner of its own.
+# A run that cannot start fails here; only .ci/run skips it.
 name: nightly
 on:
   schedule:
@@ -12,6 +13,35 @@ concurrency:
   cancel-in-progress: false
 
 jobs:
+  python:
+    name: ${{ matrix.environment }} on Python ${{ matrix.python }}, as ${{ matrix.user }}
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
+        user: [runner, root]
+        environment: [all]
+        include:
+          - { python: "3.11", user: runner, environment: lowest }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    permissions:
+      contents: read
+    env:
+      PYTHON: ${{ matrix.python }}
+      TEST_USER: ${{ matrix.user }}
+      ENVIRONMENT: ${{ matrix.environment }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .github/prepare
+      # conda-forge's builds lack os.memfd_create and os.pidfd_open.
+      - run: micromamba create -q -y -p "$RUNNER_TEMP/python" --override-channels -c conda-forge "python=$PYTHON"
+      - run: |
+          "$RUNNER_TEMP/python/bin/python" -m venv .venv && .venv/bin/pip install -q 'tox>=4'
+          sudo --user "$TEST_USER" --preserve-env=CI .venv/bin/tox run -e "$ENVIRONMENT"
+
   long:
     name: ${{ matrix.run }}
     strategy:

@@ -16,10 +16,10 @@ env:
   TAG: ${{ github.ref_name }}
 
 jobs:
-  test:
-    name: tests of every change
+  version:
+    name: version
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
     permissions:
       contents: read
     steps:
@@ -28,8 +28,13 @@ jobs:
           persist-credentials: false
       - name: The tag is the version
         run: grep -qxF "version = \"${TAG#v}\"" pyproject.toml
-      - run: .github/prepare
-      - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4' && .venv/bin/tox run
+
+  test:
+    name: tests
+    needs: version
+    permissions:
+      contents: read
+    uses: ./.github/workflows/test.yml
 
   images:
     name: images for ${{ matrix.architecture }}

@@ -1,9 +1,10 @@
-# Every push and pull request: the README's test command and the short forms of the long runs.
+# Every push, pull request and release: the README's test command and the short forms of the long runs.
 name: test
 on:
   push:
     branches: ["**"]
   pull_request:
+  workflow_call: # from the release workflow
 
 permissions: {}
 
