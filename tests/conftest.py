@@ -28,6 +28,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="run only fast tests that start no process")
 
 
+def pytest_make_parametrize_id(val: object) -> str | None:
+    """Name a large parameter by its length. Its content may be random, or too long for PYTEST_CURRENT_TEST."""
+    return f"length-{len(val)}" if isinstance(val, bytes | str) and len(val) > 1000 else None
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Append the skipped tests to the file that RAFTSAFE_SKIPPED names, so that CI can run them as root."""
     if path := os.environ.get("RAFTSAFE_SKIPPED"):

@@ -34,7 +34,7 @@ jobs:
     needs: version
     permissions:
       contents: read
-    uses: ./.github/workflows/test.yml
+    uses: ./.github/workflows/test.yml # zizmor: ignore[self-repository] a called workflow is always of this commit
 
   images:
     name: images for ${{ matrix.architecture }}

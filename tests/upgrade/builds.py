@@ -16,7 +16,7 @@ FIRST: Final = "c4a5339"
 FIRST_CHART: Final = "da1cc55"
 """0.2.0, the first release with a Helm chart."""
 PLACES: Final = frozenset({"site-packages", "dist-packages"})
-SCRIPT: Final = "#!{python}\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
+SCRIPT: Final = "import sys\nfrom {module} import {function}\nsys.exit({function}())\n"
 
 
 class Missing(Exception):
@@ -80,6 +80,5 @@ def _git(*arguments: str) -> bytes:
 
 def _script(path: Path, python: Path, entry: str) -> tuple[str, ...]:
     module, _, function = entry.partition(":")
-    path.write_text(SCRIPT.format(python=python, module=module, function=function), "utf-8")
-    path.chmod(0o755)
-    return (str(path),)
+    path.write_text(SCRIPT.format(module=module, function=function), "utf-8")
+    return str(python), str(path)
