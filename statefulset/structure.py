@@ -24,6 +24,8 @@ _CHARS_PER_NODE: Final = 64
 """A long text that an alias repeats counts as several nodes."""
 _JSON_TOKEN: Final = re.compile(r'(?>[^"\[{,]++|"(?>[^"\\]++|\\.?)*+"?)*+([\[{,])?', re.S)
 """Up to the next comma or opening bracket outside a string."""
+_JSON_BRACKET: Final = re.compile(r'(?>[^"\[\]{}]++|"(?>[^"\\]++|\\.?)*+"?)*+([\[\]{}])?', re.S)
+"""Up to the next bracket outside a string."""
 
 
 class TooComplexError(Exception):
@@ -52,13 +54,23 @@ def line_of(text: str, number: int) -> str:
 
 
 def check_json(text: str, nodes: int) -> None:
-    """Raises TooComplexError if a JSON parser would build more than about this many values."""
+    """Raises TooComplexError if a JSON parser would build more than about this many values.
+
+    Raises RecursionError beyond MAX_DEPTH, as the parser does at a depth that varies with the version of Python.
+    """
     # Each comma or opening bracket adds about one value. The quick count includes those inside strings, so only if it
     # exceeds the limit are they counted again without the strings.
     if sum(map(text.count, ",[{")) > nodes:
         first_over_limit = next(itertools.islice(_JSON_TOKEN.finditer(text), nodes, None), None)
         if first_over_limit is not None and first_over_limit[1]:
             raise TooComplexError(f"it has more than {nodes} values")
+    depth = 0
+    for token in _JSON_BRACKET.finditer(text):
+        depth += 1 if token[1] in ("[", "{") else -1
+        if depth > MAX_DEPTH:
+            raise RecursionError
+        if depth <= 0:  # the parser stops here too
+            return
 
 
 def yaml_events(text: str, nodes: int) -> Iterator[Any]:

@@ -103,8 +103,8 @@ def unknown_keys(mapping: Mapping[str, Any], known: Collection[str]) -> Iterator
 
 def _parse_json(text: str) -> Any:
     """Parse the text as JSON. Return None if it is not JSON, because YAML may start with a brace too."""
-    structure.check_json(text, MAX_NODES)
     try:
+        structure.check_json(text, MAX_NODES)
         # Numbers stay text, as in our YAML, and a line break inside a string is kept.
         keep_as_text: dict[str, Any] = dict.fromkeys(("parse_int", "parse_float", "parse_constant"), str)
         return _literals_as_text(json.loads(text, object_pairs_hook=_build_object, strict=False, **keep_as_text))

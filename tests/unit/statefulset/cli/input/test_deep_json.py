@@ -1,0 +1,25 @@
+"""Deeply nested JSON is refused alike by every version of Python, although their parsers' limits differ."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from statefulset import structure
+
+
+@pytest.mark.parametrize("depth", [600, 9000])
+@pytest.mark.parametrize("command", ["apply -f -", "put a/b --from-json -"])
+def test_deep_nesting_is_named(safe, command, depth) -> None:
+    text = '{"apiVersion": "v1", "kind": "Secret", "metadata": ' + '{"a": ' * depth + "1" + "}" * (depth + 1)
+    result = safe(*command.split(), stdin=text.encode())
+    assert result.code == 2 and "it is nested" in result.error
+
+
+def test_only_open_brackets_outside_strings_count() -> None:
+    wide = json.dumps([{"a": '"[{' * 200}] * 200)
+    deepest = "[" * (structure.MAX_DEPTH - 2) + wide + "]" * (structure.MAX_DEPTH - 2)
+    structure.check_json(deepest, 10_000)
+    with pytest.raises(RecursionError):
+        structure.check_json(f"[{deepest}]", 10_000)
