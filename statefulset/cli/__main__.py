@@ -48,7 +48,8 @@ def main() -> None:
         from statefulset.cli.run import run
     except ModuleNotFoundError as missing:
         # Without the cli extra, only the two dependencies of the sidecar are installed.
-        sys.exit(f"safe: the {missing.name} package is missing; install raftsafe[cli]{_package_conflict_advice()}")
+        extra = "dev" if sys.argv[1:2] == ["dev"] or sys.argv[1:3] == ["chaos", "local"] else "cli"
+        sys.exit(f"safe: the {missing.name} package is missing; install raftsafe[{extra}]{_package_conflict_advice()}")
     code = run(sys.argv[1:])
     gc.freeze()  # otherwise Python scans all objects several times at exit
     sys.exit(code)

@@ -148,10 +148,11 @@ def disk_errors(what: str = "written") -> Iterator[None]:
 def is_stdout(file: Path) -> bool:
     """Return whether the path is `-`, or a name of standard output such as /dev/stdout.
 
-    Such a name is a symbolic link under /dev or /proc that leads to the same file as descriptor 1.
+    Such a name is a symbolic link under /dev or /proc that leads to the same file as descriptor 1. On macOS, the
+    entries of /dev/fd are not links.
     """
     with contextlib.suppress(OSError, ValueError):
-        if file.parts[1:2] in (("dev",), ("proc",)) and file.is_symlink():
+        if file.parent == Path("/dev/fd") or (file.parts[1:2] in (("dev",), ("proc",)) and file.is_symlink()):
             return os.path.samestat(file.stat(), os.fstat(1))
     return str(file) == "-"
 

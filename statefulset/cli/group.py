@@ -154,7 +154,11 @@ def _unavailable_command(name: str, package: str) -> click.Command:
     """Return a stand-in for a command that cannot be imported. Running it tells the user what to install."""
 
     def run() -> None:
-        install_command = f"pip install 'raftsafe[{extra_of(package)}]'"
+        if name == "dev":
+            from statefulset.dev.errors import require_linux
+
+            require_linux(name)  # elsewhere, no package would help
+        install_command = f"pip install 'raftsafe[{'dev' if name == 'dev' else extra_of(package)}]'"
         raise click.UsageError(f"`safe {name}` needs {package}, which is not installed. {install_command}")
 
     # Accept any arguments, so that the user sees this error and not one about an unknown option.

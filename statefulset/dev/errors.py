@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from statefulset.client.errors import REFUSED, ClientError
+import sys
+
+from statefulset.client.errors import REFUSED, ClientError, usage
 
 
 class DevError(ClientError):
@@ -12,3 +14,9 @@ class DevError(ClientError):
         super().__init__(message, code=code, exit_code=REFUSED)
         self.details = details
         """Related log lines, which are printed before the message."""
+
+
+def require_linux(command: str) -> None:
+    """Raise ClientError (usage) on a system that cannot run a development cluster."""
+    if sys.platform != "linux":
+        raise usage(f"`safe {command}` requires Linux: tmpfs, and processes that exit with their parent")

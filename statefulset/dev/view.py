@@ -189,10 +189,14 @@ def render(snapshot: Snapshot, safe: str = "safe") -> RenderableType:
 
 
 def changes(before: Snapshot | None, after: Snapshot) -> list[str]:
-    """Return a line for each change of the leader or of a sidecar. The supervisor reports exits and restarts."""
+    """Return a line for each change of the leader or of a sidecar. The first call also lists the processes;
+    the supervisor reports their exits and restarts.
+    """
     lines = []
     if before is None or headline(before) != headline(after):
         lines.append(headline(after))
+    if before is None:
+        lines += [f"{name}: {process}" for name, process in after.processes.items()]
     for name, report in after.sidecars.items():
         old = before.sidecars.get(name) if before else None
         if before is None or _comparable(old) != _comparable(report):

@@ -20,6 +20,7 @@ from sidecar.settings.duration import SECOND, nanoseconds
 from statefulset import output
 from statefulset.cli import global_options, options, parsing, spellings
 from statefulset.client.errors import DONE, REFUSED, usage
+from statefulset.dev.errors import require_linux
 
 if TYPE_CHECKING:
     from statefulset.chaos.plan import Order, RunSettings
@@ -158,6 +159,7 @@ def local(
       safe chaos local --percentage 100 --interval 20s      all nodes at once
       safe chaos local --partition                          drop packets instead of killing nodes
     """
+    require_linux("chaos local")
     global_options.note_ignored()
     from statefulset import signals
     from statefulset.chaos.local import PARTITION_SECONDS, run

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from statefulset import signals
 from statefulset.cli import arguments, global_options, parsing
 from statefulset.client.errors import usage
 from statefulset.dev import programs
+from statefulset.dev.errors import require_linux
 
 
 @parsing.command()
@@ -70,8 +70,7 @@ def dev(
     This shell's SAFE_* variables are not passed to the nodes, because they belong to another store; use --set instead.
     Ctrl-C stops it and removes everything. It is not reachable from other machines.
     """
-    if sys.platform != "linux":
-        raise usage("`safe dev` requires Linux: tmpfs, and processes that exit with their parent")
+    require_linux("dev")
     if as_json and not check:
         raise usage("--json requires --check")
     if check and nodes < 3:

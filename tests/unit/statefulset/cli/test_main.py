@@ -106,11 +106,15 @@ def test_list_without_a_store_is_quick_compared_to_importing_everything(safe):
     assert best("-m", "statefulset.cli", "list", "--help") < everything
 
 
-def test_a_missing_package_is_one_line(safe):
+@pytest.mark.parametrize(
+    ("line", "extra"), [("", "cli"), ("list -n dev", "cli"), ("dev", "dev"), ("chaos local", "dev")]
+)
+def test_a_missing_package_is_one_line(safe, line, extra):
     script = "import sys; sys.modules['click'] = None; from statefulset.cli.__main__ import main; main()"
-    done = subprocess.run([sys.executable, "-c", script], env=safe.env, capture_output=True, timeout=60, check=False)
+    command = [sys.executable, "-c", script, *line.split()]
+    done = subprocess.run(command, env=safe.env, capture_output=True, timeout=60, check=False)
     assert done.returncode == 1
-    assert done.stderr.decode() == "safe: the click package is missing; install raftsafe[cli]\n"
+    assert done.stderr.decode() == f"safe: the click package is missing; install raftsafe[{extra}]\n"
 
 
 def test_settings_of_a_real_store_never_fall_back_to_a_dev_one(safe, server):

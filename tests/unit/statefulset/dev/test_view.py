@@ -130,7 +130,7 @@ def test_markup_and_control_characters_are_shown_as_text() -> None:
 
 def test_only_changes_produce_lines() -> None:
     first = view.changes(None, SNAPSHOT)
-    assert first[0] == "safe-0 leads in term 3"
+    assert first[:3] == ["safe-0 leads in term 3", "safe-0: process 1", "safe-1: process 2"]
     assert "web holds demo/api@1, demo/db@7 from safe-1" in first
     assert "web-2 is not connected; its files are unchanged" in first
     later = dataclasses.replace(SNAPSHOT, nodes={**SNAPSHOT.nodes, "safe-1": node("safe-1", commit_index=99)})
