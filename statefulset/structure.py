@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import itertools
 import re
+import sys
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -56,7 +57,8 @@ def line_of(text: str, number: int) -> str:
 def check_json(text: str, nodes: int) -> None:
     """Raises TooComplexError if a JSON parser would build more than about this many values.
 
-    Raises RecursionError beyond MAX_DEPTH, as the parser does at a depth that varies with the version of Python.
+    Raises RecursionError beyond the recursion limit, as Python 3.11's parser does. Later ones go deeper than code can
+    follow.
     """
     # Each comma or opening bracket adds about one value. The quick count includes those inside strings, so only if it
     # exceeds the limit are they counted again without the strings.
@@ -67,7 +69,7 @@ def check_json(text: str, nodes: int) -> None:
     depth = 0
     for token in _JSON_BRACKET.finditer(text):
         depth += 1 if token[1] in ("[", "{") else -1
-        if depth > MAX_DEPTH:
+        if depth > sys.getrecursionlimit():
             raise RecursionError
         if depth <= 0:  # the parser stops here too
             return
