@@ -35,6 +35,7 @@ from node.crypto.envelope import FileKeys
 from node.crypto.keyring import Keyring
 from node.crypto.rings import ROOT
 from node.crypto.rootkey import RootKey
+from node.model.levels import Level
 from node.raft.files import Folder
 from node.raft.membership import Config
 from node.raft.snapshot import SnapshotFolder
@@ -360,7 +361,8 @@ def short_header(packed: bytes) -> bytes:
     ("level", "story"),
     [
         (level, story)
-        for level in (1, 3, 4, 5, 6, 8, 9, 10, 11)
+        for level in RELEASES
+        if level not in (Level.NAMES, Level.KMS)  # these have no stories of their own
         for story in vector(f"answers_v{level}.json")["stories"]
     ],
 )

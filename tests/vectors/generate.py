@@ -1,0 +1,110 @@
+"""Writes the vectors of the newest storage level, with a real node of this checkout.
+
+    python -m tests.vectors.generate COMMIT tests/vectors
+
+Run it as root, because the user is part of each stored request ID. For a new level, rewrite `command_stories` and
+`use_newest_level` so that they use everything that the level adds. The rest is the same for every level.
+"""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import time
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from node.model.attributes import NONE
+from node.store import commands
+from node.store.levels import NEWEST
+from statefulset.dev.harness import DevCluster, Options
+
+from .recorders import CLUSTER, CommandRecorder, NodeRecorder, write_json
+
+YEAR_2100_MS = 4_102_444_800_000
+
+
+def command_stories() -> dict[str, CommandRecorder]:
+    """Apply the level's new commands and fields, including each rejection. Each story has its own store."""
+
+    def restored(name: str, **more: Any) -> dict[str, Any]:
+        return put_fields(name, restore=True, restored_ms=1_700_000_000_000, **more)
+
+    log = CommandRecorder()
+    puts = [restored("one"), restored("two", t=1000)]
+    for _ in range(2):  # the second batch is rejected
+        log.apply(commands.Batch, expect=(("demo/one", 0), ("demo/two", 0)), changes=puts)
+    expiring = restored("three", t=0, attributes=replace(NONE, expires_ms=YEAR_2100_MS))
+    log.apply(commands.Batch, expect=(("demo/three", 0),), changes=[expiring])
+    return {"restores": log}
+
+
+def use_newest_level(node: NodeRecorder, prefix: str) -> None:
+    """Store what the level adds. This runs before and after the snapshot, each time with another prefix for names."""
+    names = [f"demo/{prefix}-{number}" for number in range(3)]
+    for name in names:
+        node.put(name, b"test, restored", grants=["demo/web"])
+        time.sleep(0.01)  # so that each secret has its own time
+    node.purge_and_restore(*names)
+
+
+def put_fields(name: str, **more: Any) -> dict[str, Any]:
+    """Return the fields of a put command for demo/NAME, with a made-up ciphertext."""
+    sealed = {"generation": 1, "write_id": name.encode(), "sealed": name.encode() * 4}
+    return {"name": f"demo/{name}", "fields": (("value", 8),), **sealed, **more}
+
+
+def use_first_level(node: NodeRecorder) -> None:
+    """Store what every level has: older versions, a deleted secret, an expiry and a rejection."""
+    for number in range(1, 4):
+        node.put("demo/history", b"made-up test value %d" % number, grants=["demo/web"])
+    node.put("demo/deleted", b"test, deleted and kept")
+    node.request("DELETE", "/v1/secrets/demo/deleted")
+    node.put("demo/window", b"test", expires_ms=YEAR_2100_MS)
+    node.put("demo/history", b"never stored", if_version=1, key="refused at first", status=409)
+
+
+def record_stores(folder: Path) -> dict[str, Any]:
+    """Archive one node twice: killed with only a log, and stopped with a snapshot. Return what each archive holds."""
+    options = Options(nodes=1, port=0, private=True, restart=False, settings={"SAFE_SNAPSHOT_BYTES": "65536"})
+    with DevCluster(options) as cluster:
+        cluster.end_workload("web")
+        node = NodeRecorder(cluster)
+        use_first_level(node)
+        log_only = node.stop_and_archive(signal.SIGKILL, folder / "log-only.tar.gz")
+        node.start()
+        use_newest_level(node, "early")
+        # This fills the log, which triggers a snapshot. It is rejected, so the snapshot stays small.
+        node.put("demo/history", bytes(70_000), if_version=99, status=409)
+        node.wait_for_snapshot()
+        node.stop(signal.SIGTERM)
+        node.start()
+        use_newest_level(node, "late")
+        with_snapshot = node.stop_and_archive(signal.SIGTERM, folder / "with-snapshot.tar.gz")
+    return {"log-only": log_only, "with-snapshot": with_snapshot}
+
+
+def main(arguments: list[str] | None = None) -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("commit", help="the commit of this checkout, which the vectors name")
+    parser.add_argument("folder", type=Path, help="where to write the vectors")
+    options = parser.parse_args(arguments)
+    stores, answers = options.folder / f"store_v{NEWEST}", options.folder / f"answers_v{NEWEST}.json"
+    if stores.exists() or answers.exists():
+        parser.error(f"level {NEWEST} has vectors; if it is not released yet, remove {stores} and {answers} first")
+    stores.mkdir(parents=True)
+    why = f"Commands and answers of level {NEWEST} as {options.commit} packs them: [command, answer, description]."
+    write_json(answers, {"why": why, "stories": {name: log.story() for name, log in command_stories().items()}})
+    expected = {
+        "why": f"What {options.commit} answered (served, requests) and what it read from its own disk (the rest).",
+        "keys": "The root key and the CAs in the archives are made up for this test and guard nothing.",
+        "cluster": CLUSTER,
+        "stores": record_stores(stores),
+    }
+    write_json(stores / "expected.json", expected)
+
+
+if __name__ == "__main__":
+    main()

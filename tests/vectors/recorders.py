@@ -1,0 +1,171 @@
+"""Records commands, responses and volumes in the formats that tests/unit/node/test_stored.py reads."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import gzip
+import io
+import json
+import re
+import shutil
+import tarfile
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+import httpx
+import msgpack
+
+from node.backup.header import RECOVERY_KEY
+from node.store import commands
+from node.store.command_bytes import encode
+from node.store.levels import NEWEST, RELEASES
+from node.store.store import Store
+from statefulset.dev.harness import DevCluster
+
+from ..unit.node.test_stored import SESSION, Opened, digest, rows
+
+CLUSTER, NODE = "raftsafe-dev", "safe-0"
+WAIT_SECONDS = 60
+
+
+class CommandRecorder:
+    """A store at the newest level, with one data key. It records the bytes of each command and of its answer."""
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self._steps: list[list[str]] = []
+        self.apply(commands.RaiseLevel, level=NEWEST, release=RELEASES[NEWEST])
+        self.apply(commands.AddKey, generation=1, wrapped=b"\1" * 64)
+
+    def apply(self, kind: Any, **fields: Any) -> None:
+        """Apply a command. For a batch, `changes` lists the fields of each put."""
+        index = len(self._steps) + 1
+        origin = {"rid": index.to_bytes(16, "big"), "t": 1_700_000_000_000 + index, "actor": f"node {NODE}"}
+        if kind is commands.Batch:
+            fields["changes"] = tuple(commands.Put(**origin | put) for put in fields["changes"])
+        command = encode(kind(**origin | fields), NEWEST)
+        packed = self.store.apply(index, command)
+        answer = msgpack.unpackb(packed)
+        text = str(answer) if answer["ok"] else f"{answer['code']}: {answer['message']}; {answer['hint']}"
+        self._steps.append([command.hex(), packed.hex(), f"{kind.__struct_config__.tag}: {text}"])
+
+    def story(self) -> dict[str, Any]:
+        return {"limits": {}, "steps": self._steps, "sha256": digest(self.store)}
+
+
+class NodeRecorder:
+    """Sends requests to the only node of a cluster, and archives its volume."""
+
+    def __init__(self, cluster: DevCluster) -> None:
+        self._cluster = cluster
+        self._data = cluster.folders.node_data(NODE)
+        self._requests: list[dict[str, Any]] = []
+
+    def request(self, method: str, path: str, body: Any = None, key: str = "", status: int = 200) -> Any:
+        """Return the JSON response. A request with an idempotency `key` is recorded, and the tests retry it."""
+        content = "" if body is None else json.dumps(body)
+        headers = {"Content-Type": "application/json"} if content else {}
+        if key:
+            headers["Idempotency-Key"] = key
+        answer = self._send(method, path, status, content=content, headers=headers).json()
+        if key:
+            stable = dict(answer) if status == 200 else {name: answer[name] for name in ("code", "detail", "hint")}
+            stable.pop("grants", None)  # a retry returns the current grants
+            self._requests.append(
+                {"key": key, "method": method, "path": path, "body": content, "status": status, "answer": stable}
+            )
+        return answer
+
+    def put(self, name: str, value: bytes, key: str = "", status: int = 200, **more: Any) -> None:
+        fields = {"value": base64.b64encode(value).decode()}
+        self.request("PUT", f"/v1/secrets/{name}", {"fields": fields, **more}, key, status)
+
+    def purge_and_restore(self, *names: str) -> None:
+        """Take a backup, purge these secrets, and restore them."""
+        self.put(RECOVERY_KEY, base64.b64encode(bytes(range(32))))
+        backup = self._send("GET", "/v1/backup").content
+        for name in names:
+            self.request("POST", f"/v1/secrets/{name}/purge")
+        headers = {"Content-Type": "application/vnd.raftsafe.backup"}
+        response = self._send("POST", "/v1/backup/restore", content=backup, headers=headers)
+        assert response.json()["restored"] == len(names), response.text
+
+    def wait_for_snapshot(self) -> None:
+        deadline = time.monotonic() + WAIT_SECONDS
+        while not any(self._data.glob("snapshot-*.rss")):
+            assert time.monotonic() < deadline, "the node wrote no snapshot"
+            time.sleep(0.05)
+
+    def start(self) -> None:
+        self._cluster.restart(NODE)
+        self._cluster.wait_ready([NODE])
+
+    def stop(self, signal_number: int) -> None:
+        self._cluster.supervisor.end(NODE, signal_number)
+
+    def stop_and_archive(self, signal_number: int, archive: Path) -> dict[str, Any]:
+        """Stop the node and archive its folders. Return what it served, and what they hold."""
+        served = self._served()
+        self.stop(signal_number)
+        folders = {"identity": self._cluster.folders.identity, "data": self._data}
+        _pack(archive, folders)
+        return {**_read(folders), "served": served, "requests": list(self._requests)}
+
+    def _send(self, method: str, path: str, status: int = 200, **more: Any) -> httpx.Response:
+        transport = httpx.HTTPTransport(uds=str(self._cluster.sockets()[0]))
+        deadline = time.monotonic() + WAIT_SECONDS
+        with httpx.Client(transport=transport, base_url="http://node", timeout=WAIT_SECONDS) as client:
+            while (response := client.request(method, path, **more)).status_code == 503 and time.monotonic() < deadline:
+                time.sleep(0.1)
+        assert response.status_code == status, (method, path, response.text)
+        return response
+
+    def _served(self) -> dict[str, Any]:
+        """Return the node's responses by path, including the value of every version."""
+        served = {path: self.request("GET", path) for path in ("/v1/secrets", "/v1/quotas")}
+        for secret in served["/v1/secrets"]["secrets"]:
+            path = f"/v1/secrets/{secret['name']}"
+            history = served[f"{path}/history"] = self.request("GET", f"{path}/history")
+            for version in [] if secret["deleted"] else history["versions"]:
+                value_path = f"{path}/value?version={version['version']}"
+                served[value_path] = self.request("GET", value_path)
+        return served
+
+
+def _read(folders: dict[str, Path]) -> dict[str, Any]:
+    """Return what a stopped node's folders hold. This opens a copy, because opening a log can modify it."""
+    with tempfile.TemporaryDirectory() as copy:
+        for name, folder in folders.items():
+            shutil.copytree(folder, Path(copy, name))
+        with contextlib.closing(Opened(Path(copy), CLUSTER)) as opened:
+            return {
+                "raft": opened.raft(),
+                "log_holds": opened.log_holds(),
+                "state": opened.state(),
+                "secrets": opened.secrets(),
+                "answers": [[index, rid.hex(), answer.hex()] for index, rid, answer in rows(opened.store, SESSION)],
+            }
+
+
+def _pack(target: Path, folders: dict[str, Path]) -> None:
+    """Write an archive without times or owners, so that the same files give the same bytes."""
+    raw = io.BytesIO()
+    with tarfile.open(fileobj=raw, mode="w", format=tarfile.USTAR_FORMAT) as archive:
+        for name, folder in folders.items():
+            for path in sorted(each for each in folder.iterdir() if each.is_file()):
+                info = tarfile.TarInfo(f"{name}/{path.name}")
+                info.size, info.mode = path.stat().st_size, 0o600
+                archive.addfile(info, io.BytesIO(path.read_bytes()))
+    target.write_bytes(gzip.compress(raw.getvalue(), 9, mtime=0))
+
+
+def write_json(path: Path, value: Any) -> None:
+    text = json.dumps(value, ensure_ascii=False, indent=1)
+    # Lists of plain items on one line.
+    text = re.sub(
+        r"\[[^\[\]{}]*\]", lambda found: re.sub(r"\n\s*", " ", found[0]).replace("[ ", "[").replace(" ]", "]"), text
+    )
+    path.write_text(text + "\n", "utf-8")
