@@ -312,7 +312,7 @@ async def test_only_tls_is_answered_and_the_handshake_does_not_block_others(site
     client = await site.join()
     await client.until(lambda: client.full)
     plain[0][1].write(b"hello?\r\n" * 100)
-    assert await plain[0][0].read() == b"" or True
+    assert await plain[0][0].read() == b""
     await eventually(lambda: site.server.stats()["handshakes_failed"] >= 1)
     for _, writer in plain:
         writer.close()

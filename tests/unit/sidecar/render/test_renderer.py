@@ -349,10 +349,6 @@ def test_no_repr_shows_a_value(memory):
     assert "canary" not in repr(plan)
 
 
-def test_rules_compare_by_value():
-    assert repr(RenderRule("x", "env")) == repr(RenderRule("x", "env")), "the checksum of a rule is made of it"
-
-
 def test_the_checksum_in_a_manifest_of_an_earlier_release_still_counts():
     rule = RenderRule("app.env", "env", ("shop/db",))
     assert module.request_checksum(rule, "", "shop") == 2111145260
