@@ -56,7 +56,6 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
         patched.setattr(stall_detector, "STALL_SECONDS", 3600.0)
         server = Server(tls).start()
         served = Served(server.url, str(ca), server.node)
-        server.call(server.node.raft.raise_level())  # below it some names of fields are refused for now
         served.fill()
         yield served
         server.stop()

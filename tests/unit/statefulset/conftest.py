@@ -37,19 +37,19 @@ def tls() -> Any:
 
 
 @pytest.fixture
-def server(tls: Any, real_time: None) -> Iterator[Server]:
-    server = Server(tls).start()
+def server(tls: Any, store_level: int, real_time: None) -> Iterator[Server]:
+    server = Server(tls, level=store_level).start()
     yield server
     server.stop()
 
 
 @pytest.fixture
-def make_server(tls: Any, real_time: None) -> Iterator[Any]:
+def make_server(tls: Any, store_level: int, real_time: None) -> Iterator[Any]:
     """Starts another server; all are stopped at the end."""
     with contextlib.ExitStack() as stack:
 
-        def make(**settings: Any) -> Server:
-            server = Server(tls, **settings).start()
+        def make(level: int = store_level, **settings: Any) -> Server:
+            server = Server(tls, level=level, **settings).start()
             stack.callback(server.stop)
             return server
 

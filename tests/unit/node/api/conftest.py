@@ -44,6 +44,8 @@ from node.store.levels import NEWEST, RELEASES
 from node.store.store import Store
 from node.tokens.reviews import Right, User
 
+from ....fakes.stores import new_store
+
 ADMIN = "system:serviceaccount:ops:admin"
 TOKEN = "good-token"
 
@@ -94,7 +96,7 @@ class OneMember:
         return self.store.apply(self.index, command)
 
     async def raise_level(self) -> None:
-        """To the newest, at which every field and command is taken."""
+        """Raise an older store to the newest level, as the leader does after an upgrade."""
         release = RELEASES[NEWEST]
         command = commands.RaiseLevel(level=NEWEST, release=release, rid=b"raise the level.", t=0, actor="test")
         await self.propose(encode(command), 1.0)
@@ -273,10 +275,15 @@ class Node:
     """Everything behind one admin API, to be looked at and broken by a test."""
 
     def __init__(
-        self, deadline: float = 60.0, with_key: bool = True, root: bytes = bytes(range(32)), **settings: Any
+        self,
+        deadline: float = 60.0,
+        with_key: bool = True,
+        root: bytes = bytes(range(32)),
+        level: int = NEWEST,
+        **settings: Any,
     ) -> None:  # a loaded machine is no refusal
         self.clock = SystemClock()
-        self.store = Store()
+        self.store = new_store(level)
         self.raft = OneMember(self.store)
         self.keyring = Keyring(RootKey(root), "test")
         self.sealing = SealKey(bytes(range(32)))
@@ -413,8 +420,8 @@ def tls() -> Tls:
 
 
 @pytest.fixture
-def node() -> Node:
-    return Node()
+def node(store_level: int) -> Node:
+    return Node(level=store_level)
 
 
 @pytest.fixture
@@ -424,9 +431,9 @@ async def api(node: Node, tls: Tls, real_time: None) -> AsyncIterator[Api]:
 
 
 @pytest.fixture
-def make_api(tls: Tls, real_time: None):
+def make_api(tls: Tls, store_level: int, real_time: None):
     """serving(Node(...)) for tests that need a node of another kind."""
-    return lambda **settings: serving(Node(**settings), tls)
+    return lambda level=store_level, **settings: serving(Node(level=level, **settings), tls)
 
 
 @pytest.fixture

@@ -14,10 +14,18 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from node.backup.header import BINDING, MAGIC, RECOVERY_KEY
 from node.crypto.sealing import SUITE
+from node.model.levels import Level
+from node.store.levels import NEWEST
 from node.store.records import Limits
 from statefulset.cli import recovery
 
 PRIVATE = X25519PrivateKey.from_private_bytes(bytes(range(32)))
+
+
+@pytest.fixture(params=[Level.FIRST, NEWEST])
+def store_level(request: pytest.FixtureRequest) -> int:
+    """These tests also run at the first level, where a store stays during an upgrade from 0.1.0."""
+    return request.param
 
 
 def encoded(value: bytes) -> dict[str, Any]:
@@ -186,8 +194,8 @@ async def test_restore_adds_missing_secrets_and_keeps_existing_ones(api: Any, ot
     assert (again["restored"], again["same"], again["kept"]) == (0, 21, 1)
 
 
+@pytest.mark.parametrize("store_level", [NEWEST])
 async def test_restore_does_not_deliver_a_canary_version(api: Any, other: Any) -> None:
-    await api.node.raft.raise_level()
     await api.call("PUT", "/v1/secrets/shop/db", encoded(b"everybody has it"))
     await api.call("PUT", "/v1/secrets/shop/db", {**encoded(b"tried"), "canary": True})
     data = await filled(api)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 
@@ -16,7 +17,6 @@ PATH = "/v1/secrets/payments/db"
 @pytest.fixture
 async def tried(api: Any) -> Any:
     """An API whose secret has version 2 in a canary."""
-    await api.node.raft.raise_level()
     await api.put("payments/db", b"one", grants=["payments/api"])
     assert (await api.put("payments/db", b"two", canary=True)).json["version"] == 2
     return api
@@ -138,6 +138,7 @@ async def test_apply_starts_a_canary_per_secret(tried: Any) -> None:
     assert {one["result"] for one in again} == {"unchanged"}, "who declares it again does not begin anew"
 
 
+@pytest.mark.level(Level.FIRST)
 async def test_store_at_an_older_level_says_when_canaries_work(api: Any) -> None:
     await api.put("payments/db")
     refused = await api.put("payments/db", canary=True)

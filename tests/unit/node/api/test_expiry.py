@@ -74,7 +74,6 @@ async def test_permission_to_list_a_namespace_shows_its_expiries_and_no_others(a
 
 
 async def test_renewal_ends_the_warning_once_its_canary_has_passed(api):
-    await api.node.raft.raise_level()
     await api.put("shop/tls", ENDING.crt)
     await api.put("shop/tls", FRESH.crt, canary=True)
     assert len(await expiring(api)) == 1

@@ -19,12 +19,6 @@ WRITE_ONLY = {(verb, "safesecrets", "pay", "*") for verb in ("create", "update")
 
 
 @pytest.fixture
-async def api(api):
-    await api.node.raft.raise_level()
-    return api
-
-
-@pytest.fixture
 def restore_own_backup(api, make_api):
     """Return a function that restores, with RESTORE_ONLY, the backup of an unrelated store with another root key."""
 

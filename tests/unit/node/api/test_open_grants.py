@@ -30,7 +30,6 @@ def keeping(api):
 @pytest.fixture
 async def recreated(make_api):
     async with make_api() as api:
-        await api.node.raft.raise_level()
         await apply(api)
         assert keeping(api) == list(ACCOUNTS)
         yield api
@@ -70,11 +69,9 @@ async def test_apply_of_the_same_value_with_grants_withdraws_the_file_from_all_o
 @pytest.mark.extended
 @pytest.mark.parametrize(("grant", "granted"), [("pay/web", ("ci/job", "pay/api")), ("pay/*", ("ci/job",))])
 async def test_restore_does_not_bring_back_a_revoked_grant(api, make_api, grant, granted):
-    await api.node.raft.raise_level()
     await api.put(NAME, b"old", grants=["pay/web", "pay/api", "ci/job"])
     data = await filled(api)
     async with make_api() as other:
-        await other.node.raft.raise_level()
         await apply(other)
         await revoke(other, grant)
         await restored(other, data)

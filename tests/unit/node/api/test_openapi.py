@@ -61,7 +61,6 @@ async def test_responses_have_the_documented_keys(api):
     put = await api.put("a/b")
     assert set(put.json) == set(schemas["Written"]["required"])
     assert set((await api.put("a/b", expires_ms=4_000_000_000_000)).json) == set(schemas["Written"]["required"])
-    await api.node.raft.raise_level()
     untried = await api.put("a/new", canary=True)
     conditional = {"deleted", "pruned", "in_progress", "brought_back", "warnings", "undone"}
     conditional |= {"rotation_ended", "rotation_restored", "rotation_due_ms"}

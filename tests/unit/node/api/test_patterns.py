@@ -22,15 +22,13 @@ async def propose(api, command):
 
 
 @pytest.fixture
-async def older(api):
+async def older(make_api):
     """A store at the level of 0.3.0, with a secret whose value that release generated from NEGATED."""
-    await propose(
-        api, commands.RaiseLevel(level=Level.SECRET_ROTATION, release="0.3.0", rid=b"1" * 16, t=0, actor="test")
-    )
-    await api.put(NAME, OLD_VALUE)
-    attributes = Attributes(generate={"value": NEGATED}).over(NONE)
-    await propose(api, commands.PatchMeta(rid=b"2" * 16, t=1, actor="test", name=NAME, attributes=attributes))
-    return api
+    async with make_api(level=Level.SECRET_ROTATION) as api:
+        await api.put(NAME, OLD_VALUE)
+        attributes = Attributes(generate={"value": NEGATED}).over(NONE)
+        await propose(api, commands.PatchMeta(rid=b"2" * 16, t=1, actor="test", name=NAME, attributes=attributes))
+        yield api
 
 
 async def listed(api):

@@ -27,7 +27,6 @@ FOREIGN = re.compile(rb"bank|vault|teller|ledger")
 async def shared(api, monkeypatch):
     """A canary that a pod of the namespace bank tried first and failed."""
     node = api.node
-    await node.raft.raise_level()
     await api.put("payments/db", b"one", grants=["*/*"])
     await api.put("payments/db", b"two", canary=True)
     await admit(api, 1, pod="bank/vault-0")

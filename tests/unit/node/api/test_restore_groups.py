@@ -10,9 +10,9 @@ from node.store.levels import NEWEST
 from node.store.records import Limits
 
 from .test_backup import filled, restored, transfer
-from .test_restore import api, other, stored
+from .test_restore import other, stored
 
-__all__ = ["api", "other"]
+__all__ = ["other"]
 NAMES = [f"pay/s{number}" for number in range(6)]
 TIMES = [1000, 2000, 1000, 2000, 1000, 3000]
 
@@ -92,6 +92,6 @@ async def test_verify_only_refuses_a_backup_that_needs_a_higher_level(api, make_
     await api.put("pay/db")
     stored(api, "pay/db", attributes=replace(api.node.store.get("pay/db").attributes, applier="pay/applier"))
     backup = await filled(api)
-    async with make_api() as old:
+    async with make_api(level=Level.FIRST) as old:
         status, answer = await transfer(old, "POST", "/v1/backup/restore?verify_only=true", backup)
         assert (status, len(old.node.store)) == (503, 0) and b"waits for level" in answer

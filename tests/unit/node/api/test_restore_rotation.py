@@ -29,15 +29,8 @@ ROTATION_STATES = {
 
 
 @pytest.fixture
-async def api(api):
-    await api.node.raft.raise_level()
-    return api
-
-
-@pytest.fixture
 async def other(make_api):
     async with make_api() as other:
-        await other.node.raft.raise_level()
         yield other
 
 

@@ -7,6 +7,7 @@ import base64
 import pytest
 from msgspec.structs import replace
 
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 
@@ -19,7 +20,6 @@ OTHER = {"user": base64.b64encode(b"other").decode()}
 
 @pytest.fixture
 async def made(api):
-    await api.node.raft.raise_level()
     assert (await api.call("PUT", PATH, {"fields": USER, "grants": ["shop/web"], **RECIPE})).status == 200
     return api
 
@@ -55,12 +55,12 @@ async def propose(api, kind, **more):
 
 
 async def test_a_secret_without_generated_fields_is_shown_and_audited_as_before(api, audited):
-    await api.node.raft.raise_level()
     await api.put(NAME)
     assert not {"rotation", *RECIPE} & {*(await api.call("GET", PATH)).json, *audited[0]}
     assert (await rotate(api)).code == "conflict"
 
 
+@pytest.mark.level(Level.FIRST)
 async def test_an_older_store_refuses_until_its_level_has_risen(api):
     assert (await api.call("PUT", PATH, RECIPE)).code == "unavailable"
     assert (await api.put(NAME, keep_window=True)).status == 200
@@ -125,7 +125,6 @@ async def test_patch_and_apply_keep_the_values_and_the_step(made):
 
 
 async def test_an_existing_value_is_kept_until_its_first_rotation(api):
-    await api.node.raft.raise_level()
     await api.call("PUT", PATH, {"fields": {"key": USER["user"]}})
     await api.call("PATCH", PATH, RECIPE)
     assert row(api) == (b"app",) * 3 and (await shown(api))["rotated_ms"] == api.node.store.get(NAME).created_ms
@@ -202,11 +201,10 @@ async def test_pods_of_other_namespaces_are_not_named(made):
 
 
 @pytest.fixture
-async def made_at_level_8(api):
-    level_8 = commands.RaiseLevel(level=8, release="0.3.0", rid=bytes(range(16)), t=0, actor="test")
-    await api.node.raft.propose(encode(level_8), 1.0)
-    assert (await api.call("PUT", PATH, {"fields": USER, **RECIPE})).status == 200
-    return api
+async def made_at_level_8(make_api):
+    async with make_api(level=Level.SECRET_ROTATION) as api:
+        assert (await api.call("PUT", PATH, {"fields": USER, **RECIPE})).status == 200
+        yield api
 
 
 @pytest.mark.parametrize("then", ["rotate", "now", "overlap", "patch"])

@@ -76,7 +76,6 @@ def test_reading_a_value_needs_its_own_permission_and_is_audited(route: Route):
 
 @EVERY
 async def test_handler_checks_exactly_its_declared_permissions(api, route: Route):
-    await api.node.raft.raise_level()
     for _ in range(2):
         await api.put("a/b")
     body = BODIES.get(route.action)

@@ -17,7 +17,8 @@ from node.crypto.rootkey import RootKey
 from node.errors import Rejected
 from node.store import commands
 from node.store.command_bytes import encode
-from node.store.store import Store
+
+from ....fakes.stores import new_store
 
 ROOT, BACKUP_KEY = RootKey(bytes(range(32))), bytes(KEY_BYTES)
 
@@ -26,7 +27,7 @@ class Made:
     """A store with secrets, older versions and deleted ones."""
 
     def __init__(self) -> None:
-        self.store, self.keyring, self.index = Store(), Keyring(ROOT, "test"), 0
+        self.store, self.keyring, self.index = new_store(), Keyring(ROOT, "test"), 0
         self.run(commands.AddKey, generation=1, wrapped=self.keyring.new_key(1))
         self.keyring.absorb(self.store.keys)
         for number in range(30):

@@ -15,6 +15,7 @@ from sidecar.wire import messages as m
 from sidecar.wire.frames import FrameReader
 
 from ....fakes.records import built
+from ....fakes.stores import new_store
 
 
 class Node:
@@ -23,7 +24,7 @@ class Node:
     def __init__(self) -> None:
         self.root = RootKey(b"k" * 32)
         self.keyring = Keyring(self.root, "test")
-        self.store = Store()
+        self.store = new_store()
         self.hub = Hub(self.store, self.keyring, "safe-0")
         self.rid = 0
         self.apply(commands.AddKey, generation=1, wrapped=self.keyring.new_key(1))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 from collections.abc import Callable
 from typing import Any
@@ -12,10 +13,9 @@ import pytest
 from node.store import commands as c
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST
-from node.store.records import Limits
-from node.store.store import Store
 
 from ....fakes.records import built
+from ....fakes.stores import new_store
 
 CANARY = b"CANARY-sealed-bytes"
 
@@ -23,8 +23,8 @@ CANARY = b"CANARY-sealed-bytes"
 class Log:
     """`do` applies a command and returns its answer, unpacked."""
 
-    def __init__(self, **limits: int) -> None:
-        self.store = Store(Limits(**limits))
+    def __init__(self, level: int = NEWEST, **limits: int) -> None:
+        self.store = new_store(level, **limits)
         self._rids = itertools.count(1)
 
     def common(self, t: int = 1000) -> dict[str, Any]:
@@ -63,10 +63,10 @@ class Log:
 
 
 @pytest.fixture
-def make_log() -> Callable[..., Log]:
-    return Log
+def make_log(store_level: int) -> Callable[..., Log]:
+    return functools.partial(Log, level=store_level)
 
 
 @pytest.fixture
-def log() -> Log:
-    return Log()
+def log(store_level: int) -> Log:
+    return Log(store_level)

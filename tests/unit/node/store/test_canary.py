@@ -9,11 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from node.errors import Fatal, Rejected, Retry
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.canary import MAX_PODS, POD_NUMBERS, Canary, admission_index, pod_number
 from node.store.columns import columns
 from node.store.command_bytes import decode, encode
-from node.store.levels import RELEASES
+from node.store.levels import NEWEST, RELEASES
 from node.store.records import Record
 from node.store.store import Store
 
@@ -112,14 +113,16 @@ def test_change_for_all_pods_ends_the_canary(tried: Any, kind: str) -> None:
     assert record(tried).canary is None and record(tried).version == 3
 
 
-def test_second_canary_keeps_the_settled_version(tried: Any) -> None:
+@pytest.mark.parametrize(("store_level", "after_last_wave"), [(Level.CANARIES, b"three"), (NEWEST, b"one")])
+def test_second_canary_keeps_the_settled_version(tried: Any, after_last_wave: bytes) -> None:
     admit(tried, 1, pod="a/web-0")
     tried.do(tried.put(sealed=b"three", canary=True))
     assert (has(tried, "a/web-0"), has(tried, "a/web-1")) == (b"three", b"one")
     assert record(tried).version == 3 and record(tried).former().attributes.expires_ms == 9000
     admit(tried, 3)
     tried.do(tried.put(sealed=b"four", canary=True))
-    assert {has(tried, f"a/web-{pod}") for pod in range(9)} == {b"three"}, "all have it, or are about to"
+    # From Level.MARKS, a canary that is replaced in its last wave is undone. Before, it counted as passed.
+    assert {has(tried, f"a/web-{pod}") for pod in range(9)} == {after_last_wave}
 
 
 def test_settled_version_is_kept_beyond_the_history_limit(make_log: Any) -> None:
@@ -190,11 +193,12 @@ def test_undo_succeeds_in_a_full_store(make_log: Any) -> None:
     assert log.version(log.make(c.Undo)) == 3
 
 
+@pytest.mark.level(Level.FIRST)
 def test_snapshot_keeps_the_canary_and_level_3_is_unchanged(tried: Any) -> None:
     admit(tried, 1, pod="a/web-0")
-    tried.do(c.RaiseLevel(level=3, release=RELEASES[3], **tried.common()))
+    tried.do(c.RaiseLevel(level=Level.KEY_ROTATION, release=RELEASES[Level.KEY_ROTATION], **tried.common()))
     assert "canary" not in msgpack.unpackb(next(iter(tried.store.capture())))["columns"][0]
-    tried.do(c.RaiseLevel(level=4, release=RELEASES[4], **tried.common()))
+    tried.do(c.RaiseLevel(level=Level.CANARIES, release=RELEASES[Level.CANARIES], **tried.common()))
     chunks = list(tried.store.capture())
     other = Store()
     other.adopt(Store.load(chunks))
@@ -206,8 +210,8 @@ def test_snapshot_keeps_the_canary_and_level_3_is_unchanged(tried: Any) -> None:
     "wrong",
     [5, (), {"version": "x"}, {"why": 5}, {"undone": 1}, {"pods": 3}, {"pods": (("a/b", 1),) * 9}, {"before": 7}],
 )
+@pytest.mark.level(Level.CANARIES)
 def test_malformed_canary_in_a_snapshot_is_reported_as_damage(tried: Any, wrong: Any) -> None:
-    tried.do(c.RaiseLevel(level=4, release=RELEASES[4], **tried.common()))
     header, *chunks = [msgpack.unpackb(chunk, use_list=False) for chunk in tried.store.capture()]
     canary = record(tried).trying
     assert canary is not None
@@ -256,6 +260,7 @@ def test_next_canary_orders_the_pods_differently(tried: Any) -> None:
 
 
 @pytest.mark.parametrize("undone", [False, True])
+@pytest.mark.level(Level.CANARIES)
 def test_level_4_undo_falls_back_to_a_deleted_value_like_old_nodes(tried: Any, undone: bool) -> None:
     """Replicated, so it stays; node/store/proposing.py keeps such a command out of the log."""
     if undone:

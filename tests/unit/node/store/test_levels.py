@@ -13,11 +13,14 @@ from msgspec.structs import replace
 
 from node.errors import Fatal, Retry
 from node.model.attributes import NONE, Attributes
+from node.model.levels import Level
 from node.store import command_bytes, levels
 from node.store import commands as c
 from node.store.columns import columns
 from node.store.command_bytes import KINDS, decode, encode
 from node.store.store import Store
+
+pytestmark = pytest.mark.level(Level.FIRST)
 
 
 def raised(log: Any, level: int = 2, release: str = "0.2.0") -> dict[str, Any]:

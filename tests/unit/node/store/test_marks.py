@@ -11,7 +11,7 @@ from node.model.levels import Level
 from node.store import commands as c
 from node.store.canary import OVER, WAVES
 from node.store.command_bytes import decode, encode
-from node.store.levels import RELEASES
+from node.store.levels import NEWEST
 from node.store.proposing import check_unmarked
 from node.store.records import Access
 from node.store.store import Store
@@ -19,17 +19,16 @@ from node.store.store import Store
 NAME = "a/b"
 
 
-def begin(log, level):
+def begin(log):
     """All pods have version 1, and version 2 is on trial."""
-    log.do(c.RaiseLevel(level=level, release=RELEASES[level], **log.common()))
     log.do(log.put(sealed=b"one", expires_ms=9000, grants=("a/web",)))
     log.do(log.put(sealed=b"two", canary=True, expires_ms=20_000))
     return log
 
 
-@pytest.fixture
-def tried(log):
-    return begin(log, Level.MARKS)
+@pytest.fixture(params=[Level.MARKS, NEWEST])
+def tried(make_log, request):
+    return begin(make_log(level=request.param))
 
 
 def record(log):
@@ -110,14 +109,14 @@ def test_grants_are_open_until_somebody_sets_or_revokes_them(tried, kind, more, 
     assert tried.store.get("a/new").open_grants == stays_open
 
 
-@pytest.mark.parametrize("level", [4, Level.MARKS])
+@pytest.mark.parametrize("level", [Level.CANARIES, Level.MARKS, NEWEST])
 def test_snapshot_preserves_all_state_from_the_log(make_log, level):
-    log = begin(make_log(), level)
+    log = begin(make_log(level=level))
     admit(log, 1, pod="a/web-0")
     log.do(log.put("a/open", canary=True))
     log.do(log.put("a/again"))
     log.do(log.make(c.Delete, "a/again"))
-    log.do(log.put("a/again", grants=("a/x",), restore=level == Level.MARKS))
+    log.do(log.put("a/again", grants=("a/x",), restore=level >= Level.MARKS))
     other = Store()
     other.adopt(Store.load(log.store.capture()))
     assert other.list() == log.store.list() and other.stored_bytes == log.store.stored_bytes
@@ -153,8 +152,9 @@ def test_store_below_level_5_refuses_the_fields_of_level_5(log):
         assert decode(encode(command, Level.MARKS)) == command
 
 
+@pytest.mark.level(Level.CANARIES)
 def test_change_that_level_4_applies_incorrectly_is_not_proposed(log):
-    begin(log, 4)
+    begin(log)
     check_unmarked(log.store.get, log.put(canary=True))
     with pytest.raises(Rejected, match="before it begins"):
         check_unmarked(log.store.get, log.make(c.PatchMeta, not_before_ms=10_000))
@@ -183,7 +183,7 @@ def test_a_version_that_a_restore_held_back_is_delivered_only_by_its_number(trie
 
 @pytest.mark.parametrize(("level", "revoked"), [(Level.APPLICATIONS - 1, ()), (Level.APPLICATIONS, ("a/x",))])
 def test_revoke_of_a_missing_grant_is_recorded_only_from_level_10(make_log, level, revoked):
-    log = begin(make_log(), level)
+    log = begin(make_log(level=level))
     created = log.do(log.put("a/new"))["index"]
     answer = log.do(log.make(c.Revoke, "a/new", grants=("a/x",)))
     assert log.store.get("a/new").revoked == revoked and (answer["index"] > created) == bool(revoked)

@@ -14,12 +14,10 @@ from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, parse_limit, parse_quota
 from node.store import commands as c
 from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
 from node.store.store import Store
 
 
 def limited(log, *limits):
-    log.do(c.RaiseLevel(level=Level.QUOTAS, release=RELEASES[Level.QUOTAS], **log.common()))
     return log.do(c.SetQuota(limits=limits, **log.common()))
 
 
@@ -99,7 +97,6 @@ def test_restore_is_exempt_from_quotas(log):
 
 
 def test_a_restore_into_a_full_store_is_judged_by_its_net_effect(log):
-    log.do(c.RaiseLevel(level=NEWEST, release=RELEASES[NEWEST], **log.common()))
     for size in (900, 10):
         log.do(log.put(sealed=bytes(size)))
     log.store._limits = dataclasses.replace(log.store.limits, history=2, stored_bytes=log.store.stored_bytes + 200)

@@ -22,7 +22,6 @@ def test_removal_of_access_and_retries_are_essential(log):
 
 def test_a_snapshot_is_no_larger_than_its_estimate(log):
     """With the longest names and numbers; the model test has the other shapes."""
-    log.do(c.RaiseLevel(level=NEWEST, release="0.3.0", **log.common()))
     names = [f"{'n' * 63}/{number:0253d}" for number in range(200)]
     for name in names * 2:
         log.version(log.put(name, t=1 << 52, not_before_ms=1 << 52, expires_ms=(1 << 52) + 1))

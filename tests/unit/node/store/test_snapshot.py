@@ -12,10 +12,18 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from node.errors import Fatal
+from node.model.levels import Level
 from node.store import commands as c
-from node.store.columns import MAX_SEALED_BYTES
+from node.store.columns import MAX_SEALED_BYTES, columns
+from node.store.levels import NEWEST
+from node.store.records import Record
 from node.store.snapshot import CHUNK_BYTES, CHUNK_ROWS
 from node.store.store import Store
+
+
+@pytest.fixture(params=[Level.FIRST, NEWEST], ids=["format 1", "format 2"])
+def store_level(request: pytest.FixtureRequest) -> int:
+    return request.param
 
 
 def fill(log: Any) -> None:
@@ -72,7 +80,7 @@ def test_chunks_are_small(log: Any) -> None:
     for number in range(8):
         log.do(log.put(f"a/medium{number}", sealed=bytes(CHUNK_BYTES // 3)))
     header, *chunks = log.store.capture()
-    assert msgpack.unpackb(header)["format"] == 1
+    assert msgpack.unpackb(header)["format"] == (1 if log.store.level == Level.FIRST else 2)
     assert max(map(len, chunks)) < CHUNK_BYTES + MAX_SEALED_BYTES + 1024
     assert max(len(msgpack.unpackb(chunk)) for chunk in chunks) == CHUNK_ROWS
 
@@ -161,24 +169,7 @@ def put(row: int, column: int, value: Any) -> Callable[[Rows], None]:
         put(2, 1, "junk"),
         put(2, 1, "a/b"),
         put(2, 2, 0),
-        put(4, 1, 7),
-        put(4, 1, "A/B"),
-        put(4, 2, True),
-        put(4, 2, 2),
-        put(4, 3, None),
-        put(4, 6, -1),
-        put(4, 8, ["x/z", "x/y"]),
-        put(4, 8, ["x"]),
-        put(4, 8, 7),
-        put(4, 8, [7]),
-        put(4, 9, []),
-        put(4, 9, [["..", 1]]),
-        put(4, 9, [["value"]]),
-        put(4, 11, b""),
-        put(4, 12, "text"),
-        put(4, 13, 1 << 40),
-        put(4, 14, 1),
-        put(4, 15, 1),
+        put(4, -1, 1),
         put(5, 1, 3),
         put(5, 6, None),
         put(8, 1, 1 << 40),
@@ -194,8 +185,45 @@ def test_malformed_rows_are_fatal(log: Any, change: Callable[[Rows], Any]) -> No
 
 
 @pytest.mark.parametrize(
+    ("column", "value"),
+    [
+        ("name", 7),
+        ("name", "A/B"),
+        ("version", True),
+        ("version", 2),
+        ("created_ms", None),
+        ("not_before_ms", -1),
+        ("grants", ["x/z", "x/y"]),
+        ("grants", ["x"]),
+        ("grants", 7),
+        ("grants", [7]),
+        ("fields", []),
+        ("fields", [["..", 1]]),
+        ("fields", [["value"]]),
+        ("write_id", b""),
+        ("sealed", "text"),
+        ("index", 1 << 40),
+        ("deleted", 1),
+    ],
+)
+def test_malformed_columns_of_a_record_are_fatal(log: Any, column: str, value: Any) -> None:
+    header, rows = parts(log)
+    names = [each.name for each in columns(Record) if each.level <= log.store.level]
+    rows[4][1 + names.index(column)] = value
+    with pytest.raises(Fatal, match="snapshot is damaged"):
+        load(header, rows)
+
+
+def test_header_of_the_other_format_is_fatal(log: Any) -> None:
+    header, rows = parts(log)
+    header["format"] = 2 if header["format"] == 1 else 1
+    with pytest.raises(Fatal, match="snapshot is"):
+        load(header, rows)
+
+
+@pytest.mark.parametrize(
     "change",
-    [{"format": 2}, {"format": None}, {"index": 1}, {"index": "9"}, {"floor": -1}, {"records": 3}, {"keys": None}],
+    [{"format": None}, {"index": 1}, {"index": "9"}, {"floor": -1}, {"records": 3}, {"keys": None}],
 )
 def test_malformed_headers_are_fatal(log: Any, change: dict[str, Any]) -> None:
     header, rows = parts(log)

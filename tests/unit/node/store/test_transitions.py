@@ -8,9 +8,17 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import fields, replace
 
+from node.model.levels import Level
 from node.store import commands as c
-from node.store.records import Version
+from node.store.levels import NEWEST
+from node.store.records import NO_RECIPE, Version
 from node.store.store import Store
+
+
+@pytest.fixture(params=[Level.FIRST, NEWEST])
+def store_level(request: pytest.FixtureRequest) -> int:
+    """These tests also run at the first level, where a store stays during an upgrade from 0.1.0."""
+    return request.param
 
 
 def test_each_put_increments_the_version(log: Any) -> None:
@@ -233,12 +241,13 @@ def test_rollback_brings_old_content_as_a_new_version(log: Any) -> None:
     assert log.code(log.make(c.Rollback, to=1)) == "deleted"
 
 
+@pytest.mark.parametrize("store_level", [NEWEST])
 def test_rollback_and_history_preserve_every_field_of_a_version(log: Any) -> None:
     """The two puts differ in all that a version has. A new field of Version needs two values here."""
     log.do(log.put(sealed=b"one", write_id=b"w1", generation=1, fields=(("k", 1),)))
-    first = log.store.get("a/b").content()
+    first = log.store.get("a/b").content(NO_RECIPE)
     log.do(log.put(sealed=b"two", write_id=b"w2", generation=2, fields=(("k", 2),)))
-    second = log.store.get("a/b").content()
+    second = log.store.get("a/b").content(NO_RECIPE)
     log.do(log.make(c.Rollback, to=1))
     record = log.store.get("a/b")
     assert record.history == (first, second)

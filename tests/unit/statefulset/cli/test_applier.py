@@ -25,7 +25,6 @@ WRITER = "system:serviceaccount:payments:api"
 
 @pytest.fixture
 def do(safe, server):
-    server.call(server.node.raft.raise_level())
 
     def run(command, *options, code=0, stdin=b""):
         result = safe(*command.split(), NAME, *options, stdin=stdin)

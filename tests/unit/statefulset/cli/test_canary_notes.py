@@ -73,7 +73,6 @@ def test_applier_does_not_count_as_a_pod_that_tries_the_value():
 
 @pytest.fixture
 def stored(safe, server):
-    server.call(server.node.raft.raise_level())
     assert safe("put", "payments/db", "--for", "payments/api", stdin=b"one").code == 0
 
 

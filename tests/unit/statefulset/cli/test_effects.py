@@ -13,7 +13,6 @@ ROTATING = ("--generate", "key=bytes:16", "--rotate-every", "30d", "--overlap", 
 @pytest.fixture
 def notes(safe, server):
     """Runs a command on the secret, and returns its standard error."""
-    server.call(server.node.raft.raise_level())
 
     def run(command, *options, stdin=b""):
         result = safe(*command.split(), NAME, *options, stdin=stdin)

@@ -19,7 +19,6 @@ def printed(safe, server, monkeypatch, capfd):
     """Runs a command and returns all its output. The test's store stands in for any cluster that is selected."""
     find = discovery.find
     monkeypatch.setattr(discovery, "find", lambda env, uid, cluster: find(safe.env, uid))
-    server.call(server.node.raft.raise_level())
 
     def command(*words):
         run(words)

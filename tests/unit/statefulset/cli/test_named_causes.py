@@ -10,6 +10,7 @@ import sys
 import pytest
 from msgspec.structs import replace
 
+from node.model.levels import Level
 from statefulset.client.errors import ClientError
 from statefulset.client.http import answer_of
 
@@ -52,6 +53,7 @@ def test_a_released_node_that_waits_for_the_level_does_not_blame_some_nodes():
     )
 
 
+@pytest.mark.level(Level.FIRST)
 def test_a_feature_that_waits_for_the_level_says_when_it_rises(safe, server, monkeypatch):
     status, wait = server.node.raft.status, "all members support level 2; it rises in 5 h 3 min if they still do"
     monkeypatch.setattr(server.node.raft, "status", lambda: replace(status(), level_waits_for=(wait,)))
@@ -62,7 +64,6 @@ def test_a_feature_that_waits_for_the_level_says_when_it_rises(safe, server, mon
 
 
 def test_counts_agree_with_their_nouns(safe, server):
-    server.call(server.node.raft.raise_level())
     assert "1 secret, 64 MiB" in safe("quota", "set", "a", "--secrets", "1", "--bytes", "64Mi").text
     assert safe("put", "a/b", stdin=b"x").code == 0
     assert "a limit of 1 secret:" in safe("put", "a/c", stdin=b"x").error

@@ -101,7 +101,6 @@ def store(tmp_path: Path, server: Any, tls: Any) -> Iterator[Store]:
 @pytest.fixture
 def admit(server: Any) -> Callable[..., None]:
     """The store takes canaries, and this takes that of shop/db to a wave, as the leader does."""
-    server.call(server.node.raft.raise_level())
 
     def to(wave: int, **more: Any) -> None:
         origin = {"rid": os.urandom(16), "t": int(time.time() * 1000), "actor": "node safe-0", "name": "shop/db"}

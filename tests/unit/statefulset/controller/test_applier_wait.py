@@ -20,7 +20,6 @@ RESOURCE = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadat
 
 @pytest.fixture
 def reconciler(api, store, server):
-    server.call(server.node.raft.raise_level())
     return SecretReconciler(Api(in_cluster(*api.found)), store)
 
 

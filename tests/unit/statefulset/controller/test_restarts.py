@@ -195,7 +195,6 @@ def test_secret_that_new_pods_would_wait_for_restarts_nothing(api, server, resta
 
 def test_while_a_version_is_tried_its_only_pod_here_is_not_replaced(api, server, store, restarts):
     """A new pod would get the old one, then be chosen to try the new one, and be due again."""
-    server.call(server.node.raft.raise_level())
     put = {"name": "shop/db", "grants": ["shop/web"], "canary": True}
     for value in ("b25l", "dHdv"):
         store.change("POST", "/v1/apply", {"secrets": [{**put, "fields": {"value": value}}]})

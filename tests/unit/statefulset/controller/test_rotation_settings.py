@@ -14,7 +14,6 @@ KEY = ("raftsafe.io", "safesecrets", "shop", "db")
 @pytest.fixture
 def reconcile(api, store, server):
     """Creates a SafeSecret with the given spec, reconciles it, and returns its Ready condition."""
-    server.call(server.node.raft.raise_level())
 
     def create(**spec):
         resource = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret"}

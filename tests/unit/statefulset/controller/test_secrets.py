@@ -3,13 +3,13 @@ and a real store's admin API, with the rights that the manifests give. (The whol
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from typing import Any
 
 import pytest
 
 from node.model.attributes import KEPT
+from node.model.levels import Level
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.controller.secrets import POLL_SECONDS, RESYNC_SECONDS, SecretReconciler
@@ -42,7 +42,8 @@ def stuck(api: Any, server: Any, reconciler: SecretReconciler) -> Any:
 
 
 def test_refused_deletion_causes_an_event_on_the_resource(api: Any, reconciler: SecretReconciler, stuck: Any) -> None:
-    assert reconciler.reconcile("shop/db") == reconciler.reconcile("shop/db"), "it is looked at again"
+    for _ in range(2):
+        assert reconciler.reconcile("shop/db") is not None, "it is reconciled again"
     (event,) = api.cluster.list("", "events", "")
     about = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "namespace": "shop", "name": "db"}
     assert event["involvedObject"] == {**about, "uid": stuck["metadata"]["uid"]}
@@ -80,6 +81,7 @@ def test_retain_policy_releases_a_resource_while_the_store_refuses(
 
 
 @pytest.mark.parametrize(("field", "spec"), [("pw", {"canary": True}), (".env", {})])
+@pytest.mark.level(Level.FIRST)
 def test_a_store_whose_level_is_too_low_is_reported_in_the_condition(
     api: Any, server: Any, store: Store, reconciler: SecretReconciler, field: str, spec: Any
 ) -> None:
@@ -273,7 +275,6 @@ def test_canary_of_a_mismatched_certificate_gets_events_and_is_not_applied_again
         api.cluster.put(*KEY[:2], {**(api.cluster.read(*KEY) or resource), "spec": resource["spec"] | {"canary": True}})
         reconciler.reconcile("shop/db")
 
-    asyncio.run(server.node.raft.raise_level())
     if has_value:
         declare(issue("one").crt)
     declare(issue("two").crt)

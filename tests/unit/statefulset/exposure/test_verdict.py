@@ -50,7 +50,6 @@ def store(safe, server, audited, tmp_path, monkeypatch, capsys):
             (full,), (traced,), (blind,) = self.ask(), self.ask(viewer=True), self.ask(viewer=True, only="value")
             return full[1], traced[1], blind[1]
 
-    server.call(server.node.raft.raise_level())
     made = Store()
     made.put("stolen")
     made.leak()

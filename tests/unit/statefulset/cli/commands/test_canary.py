@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import pytest
@@ -16,7 +15,6 @@ def tried(safe, server):
     from node.store import commands
     from node.store.command_bytes import encode
 
-    asyncio.run(server.node.raft.raise_level())
     assert safe("put", "payments/db", "--for", "payments/api", stdin=b"one").code == 0
     result = safe("put", "payments/db", "--canary", stdin=b"two")
     assert (

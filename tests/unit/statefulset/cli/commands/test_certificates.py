@@ -21,7 +21,6 @@ def command(safe, server, monkeypatch, capsys, tmp_path):
     files = {"one.crt": issue("one").crt, "one.key": issue("one").key, "two.crt": issue("two").crt}
     for name, content in (files | {"secrets.yaml": DECLARED.encode()}).items():
         (tmp_path / name).write_bytes(content)
-    server.call(server.node.raft.raise_level())
 
     def run_command(line, code=0):
         ended, output = run(line.split()), "".join(capsys.readouterr())

@@ -7,11 +7,6 @@ import pytest
 from node.store.records import Limits
 
 
-@pytest.fixture(autouse=True)
-def newest_level(server):
-    server.call(server.node.raft.raise_level())
-
-
 def test_limits_are_set_inherited_and_removed(safe):
     assert safe("quota", "set", "--default", "--secrets", "1", "--bytes", "64Ki").text == "default: 1 secret, 64 KiB\n"
     assert safe("quota", "set", "lab", "--secrets", "2").text == "namespace lab: 2 secrets, 64 KiB (default)\n"

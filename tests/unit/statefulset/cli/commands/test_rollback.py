@@ -7,7 +7,6 @@ from node.store.records import Limits
 
 @pytest.fixture
 def typed(safe, server, tmp_path):
-    server.call(server.node.raft.raise_level())
 
     def typed(*lines):
         """Each is `WORDS < VALUE`, where k and b are files; all but the last must work."""

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from node.model.answers import Secret
+from node.model.levels import Level
 from statefulset.cli.run import run
 from statefulset.doctor.rotations import rotations
 
@@ -21,7 +22,6 @@ def command(safe, server, monkeypatch, capsys):
     """Runs `safe`, checks its exit code, and returns all of its output."""
     for key, value in safe.env.items():
         monkeypatch.setenv(key, value)
-    server.call(server.node.raft.raise_level())
 
     def run_command(line, code=0):
         ended, output = run(line.split()), "".join(capsys.readouterr())
@@ -105,6 +105,7 @@ def test_doctor_reports_patterns_values_and_settings(settings, level, words):
 
 
 @pytest.mark.parametrize("verb", ["put", "patch"])
+@pytest.mark.level(Level.SECRET_ROTATION)
 def test_negated_set_is_not_sent_to_a_store_below_its_level(safe, server, monkeypatch, capsys, audited, verb):
     for key, value in safe.env.items():
         monkeypatch.setenv(key, value)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
@@ -29,6 +32,7 @@ def test_one_pod_with_many_secrets_does_not_make_the_table_of_all_unreadable(saf
     assert json.loads(safe("sidecars", "--json").text)["sidecars"][1]["placed"] == many
 
 
+@pytest.mark.level(Level.FIRST)
 def test_status_says_what_holds_the_level_back_until_it_has_risen(safe, server):
     """The stand-in for Raft says that safe-1 is away."""
     assert safe("status").text.splitlines()[-1] == f"level 1, not yet {NEWEST}: safe-1 is not connected"
@@ -57,6 +61,7 @@ def test_name_and_no_headers_print_only_names_and_rows(safe, server):
     assert safe("quota", "list", "-o", "name").text == "a\n"
 
 
+@pytest.mark.level(Level.FIRST)
 def test_a_node_that_has_applied_nothing_does_not_know_the_level(safe, server, make_server, make_safe):
     """The first has a blank volume, the second was started again without the others."""
     for state, index in (("blank", 1), ("follower", 0)):
