@@ -134,6 +134,11 @@ spec:
                     - format: date
                     # A time with spaces and a zone, as Go and kubectl print it. safe-control checks the rest.
                     - pattern: '^[A-Za-z0-9, -]+ [0-9]{2}:[0-9]{2}[A-Za-z0-9:.=+ -]*(UTC|GMT|Z|[+-][0-9]{2}:?[0-9]{2})[A-Za-z0-9.=+ -]*$'
+                    # A time without a zone passes here only so that the rule below can name the cause.
+                    - pattern: '^[A-Za-z0-9, -]+[Tt ][0-9]{2}:[0-9]{2}[0-9:. ]*$'
+                  x-kubernetes-validations:
+                    - rule: "!self.matches('^[A-Za-z0-9, -]+[Tt ][0-9]{2}:[0-9]{2}[0-9:. ]*$')"
+                      message: has no time zone; use Z for UTC or a numeric offset, as in 2027-01-31T12:00:00Z
                 expires:
                   description: Removed from pods at this time (RFC 3339). A date, in quotes, means its end in UTC.
                   type: string
@@ -143,6 +148,11 @@ spec:
                     - format: date
                     # A time with spaces and a zone, as Go and kubectl print it. safe-control checks the rest.
                     - pattern: '^[A-Za-z0-9, -]+ [0-9]{2}:[0-9]{2}[A-Za-z0-9:.=+ -]*(UTC|GMT|Z|[+-][0-9]{2}:?[0-9]{2})[A-Za-z0-9.=+ -]*$'
+                    # A time without a zone passes here only so that the rule below can name the cause.
+                    - pattern: '^[A-Za-z0-9, -]+[Tt ][0-9]{2}:[0-9]{2}[0-9:. ]*$'
+                  x-kubernetes-validations:
+                    - rule: "!self.matches('^[A-Za-z0-9, -]+[Tt ][0-9]{2}:[0-9]{2}[0-9:. ]*$')"
+                      message: has no time zone; use Z for UTC or a numeric offset, as in 2027-01-31T12:00:00Z
                 canary:
                   description: >-
                     New values go to one pod first, then to a quarter, then to all. If one is unhealthy, all roll back,

@@ -149,6 +149,8 @@ def _from_spec_value(name: str, value: Any) -> Any:
 def _parse_time(name: str, text: Any) -> int:
     """Parse a date or time from a spec into ms since the epoch. Raises ValueError with a message for users."""
     key = _SPEC_KEYS[name]
+    if problem := timestamps.zone_problem(str(text)):
+        raise ValueError(f"spec.{key} {problem}; {timestamps.ZONE_HINT}")
     try:
         if (ms := parse_date(text, end=is_end(name))) is not None:
             return ms
@@ -158,5 +160,5 @@ def _parse_time(name: str, text: Any) -> int:
     except (TypeError, ValueError):
         raise ValueError(f"spec.{key} is not a time; use for example 2030-01-31 or 2030-01-31T12:00:00Z") from None
     if moment.tzinfo is None:
-        raise ValueError(f"spec.{key} has no time zone; append Z for UTC")
+        raise ValueError(f"spec.{key} has no time zone; {timestamps.ZONE_HINT}")
     return round(moment.timestamp() * 1000)

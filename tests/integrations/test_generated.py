@@ -79,6 +79,18 @@ def test_admission_accepts_durations_and_times_as_go_and_kubectl_print_them(plan
     assert not admitted(expires="2030-01-31 12:00:00") and not admitted(rotateEvery="0h0m0s")
 
 
+@pytest.mark.parametrize("key", ["notBefore", "expires"])
+def test_admission_names_a_missing_time_zone(plane, key):
+    def answer(moment):
+        return submit(plane, {"generate": {"key": "bytes:32"}, key: moment}, "?dryRun=All")
+
+    for moment in ("2030-01-31T12:00:00", "2030-01-31 12:00:00.5", "Thu Jan 31 12:00:00 2030"):
+        refused = answer(moment)
+        assert refused.status_code == 422 and "has no time zone" in refused.text, moment
+    for moment in ("2030-01-31T12:00:00Z", "2030-01-31T12:00:00-05:00", "2030-01-31"):
+        assert answer(moment).is_success, moment
+
+
 def add_pod(plane, name, account="web", scheduled=True, secrets=""):
     """No kubelet runs it, so it never connects."""
     env = [{"name": "SAFE_TARGET", "value": "/files"}, {"name": "SAFE_SECRETS", "value": secrets}]

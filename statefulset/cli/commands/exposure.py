@@ -28,8 +28,8 @@ def _parse_time_option(_: click.Context, param: click.Parameter, text: str | Non
             return max(0, round(time.time() * 1000) - (times.parse(text, 0) or 0))
         if (time_ms := times.parse(text, 0, end=param.name == "until")) is not None:
             return time_ms
-    raise click.BadParameter(
-        "expected a time such as 2027-01-31 or 2027-01-31T12:00:00Z, or how long ago: 90m, 12h, 7d"
+    raise times.option_error(
+        text, "expected a time such as 2027-01-31 or 2027-01-31T12:00:00Z, or how long ago: 90m, 12h, 7d"
     )
 
 

@@ -23,7 +23,7 @@ from node.model.requests import Declared
 from sidecar.wire import names
 from statefulset.cli.arguments import FIELD_NAME_RULE, is_workload
 from statefulset.cli.input import files, kubernetes, times, tree
-from statefulset.client import attributes
+from statefulset.client import attributes, timestamps
 from statefulset.client.errors import REFUSED, ClientError, usage
 
 FORMAT_HINT: Final = "`safe apply --help` shows what a file looks like"
@@ -197,6 +197,8 @@ def _parse_attribute(name: str, key: str, text: Any) -> Any:
     if isinstance(text, str) and not (is_time and times.is_duration(text)):
         with contextlib.suppress(ValueError):
             return times.parse_attribute(key, text, 0)
+    if is_time and isinstance(text, str) and (problem := timestamps.zone_problem(text)):
+        raise usage(f"`{word}` of {name} {problem}", timestamps.ZONE_HINT)
     if is_time:
         raise usage(
             f"`{word}` of {name} is not a time", "write 2027-01-31, 2027-01-31T12:00:00Z or never; not a duration"

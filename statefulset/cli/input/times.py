@@ -85,6 +85,12 @@ def parse_attribute(name: str, text: str, now: float) -> Any:
         raise ValueError(f"expected {_METAVARS.get(name, 'another value')}, or never") from None
 
 
+def option_error(text: str, expected: str) -> click.BadParameter:
+    """Build the error for an option whose time was refused. It says what is `expected`, unless the zone is at fault."""
+    problem = timestamps.zone_problem(text)
+    return click.BadParameter(f"the time {problem}; {timestamps.ZONE_HINT}" if problem else expected)
+
+
 def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | None) -> None:
     """Parse one attribute option, and merge it into the command's `change` parameter.
 
@@ -97,9 +103,9 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
     try:
         value = parse_attribute(name, text, time.time())
     except ValueError as error:
-        raise click.BadParameter(
-            f"expected a time: {FORMAT_HINT}" if attributes.is_time(name) else str(error)
-        ) from None
+        if attributes.is_time(name):
+            raise option_error(text, f"expected a time: {FORMAT_HINT}") from None
+        raise click.BadParameter(str(error)) from None
     ctx.params["change"] = msgspec.structs.replace(change, **{name: value})
     if value is None:
         return

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from statefulset.cli.input import times
+from statefulset.cli.run import run
+from statefulset.client import attributes, timestamps
 
 NOW = 1_800_000_000.25
 
@@ -36,7 +38,7 @@ NOW = 1_800_000_000.25
     ],
 )
 def test_valid_times_are_parsed(text, ms):
-    assert times.parse(text, NOW) == ms
+    assert times.parse(text, NOW) == ms and not timestamps.zone_problem(text)
 
 
 @pytest.mark.parametrize(
@@ -68,3 +70,36 @@ def test_valid_times_are_parsed(text, ms):
 def test_invalid_times_are_refused(text):
     with pytest.raises(ValueError, match="use 2027"):
         times.parse(text, NOW)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("2099-01-31T12:00:00", "no time zone"),
+        ("2099-01-31 12:00:00.123456789", "no time zone"),
+        ("2099-01-31T12:00", "no time zone"),
+        ("Sat Jan 31 12:00:00 2099", "no time zone"),
+        ("Sat, 31 Jan 2099 12:00:00", "no time zone"),
+        ("2099-01-31 12:00:00 CST", "ambiguous time zone"),
+        ("Sat Jan 31 12:00:00 CET 2099", "ambiguous time zone"),
+    ],
+)
+def test_every_reader_of_times_names_the_zone_as_the_cause(text, cause, tmp_path, capsys):
+    file = tmp_path / "secrets.yaml"
+    file.write_text(f"secrets:\n  a/b:\n    value: x\n    expires: {text}\n")
+    for words in (
+        ["put", "a/b", "--expires", text],
+        ["patch", "a/b", "--not-before", text],
+        ["seal", "a/b", "--expires", text],
+        ["audit", "exposure", "--since", text],
+        ["audit", "exposure", "--until", text],
+        ["apply", "-f", str(file)],
+    ):
+        assert run(words) == 2 and cause in capsys.readouterr().err, words
+    with pytest.raises(ValueError, match=f"spec.expires has .*{cause}"):
+        attributes.from_spec({"expires": text})
+
+
+@pytest.mark.parametrize("text", ["soon", "2027-02-30T00:00:00Z", "2027-01-31T12:00+01:00", "Feb 30 10:00:00 2027 GMT"])
+def test_other_mistakes_are_not_blamed_on_the_zone(text, capsys):
+    assert run(["put", "a/b", "--expires", text]) == 2 and "expected a time" in capsys.readouterr().err
