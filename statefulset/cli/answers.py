@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 CANARY_WAVES = "one pod gets it first, then a quarter, then all"
 """How a canary proceeds, for messages."""
+NO_QUORUM_HINT = "nothing was changed; this works again when a majority of nodes is back"
+"""The hint for a failed read that precedes a write."""
 
 
 def note_canary_skipped(names: str) -> None:
@@ -72,7 +74,7 @@ def read_before_change(client: Client, name: str) -> Secret:
         return client.get(routes.GET_SECRET, name, patient=True).data
     except ClientError as error:
         if error.code == "no_quorum":  # the node's own hint is meant for reads
-            error.hint = "nothing was changed; this works again when a majority of nodes is back"
+            error.hint = NO_QUORUM_HINT
         raise
 
 

@@ -1,7 +1,7 @@
 """Keeps blank fields (node/model/blank.py) from replacing stored values where no node checks them.
 
 A blank field has no value in its file, which is what an unset variable leaves in a template. Nodes before 0.4.0 do not
-know `blank_fields`, and `safe seal` sends no write. In those cases the check runs here, on what the user may read.
+know `blank_fields`, and a client-side dry run sends no write. The check then runs here, on what the user may read.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ def send(client: Client, route: routes.Route[Write, Any, Written], name: str, bo
     """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
 
     If the node rejects that key, the check runs here, and the request is sent again without it.
+    This is for programs that want the refusal: `safe put` and `safe patch` only warn (cli/emptied_fields.py).
     """
     try:
         return client.send(route, name, body)

@@ -8,6 +8,7 @@ attributes that the options set or clear, such as the validity window and the ro
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
@@ -20,7 +21,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import NONE, Attributes
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import answers, arguments, blank_fields, effects, options, parsing, rotation_warnings
+from statefulset.cli import answers, arguments, effects, emptied_fields, options, parsing, rotation_warnings
 from statefulset.cli.input import times
 from statefulset.cli.input.fields import (
     NAMING_OPTIONS,
@@ -211,7 +212,6 @@ def put(
     values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
     body = requests.Put(
         fields=values.data,
-        blank_fields=values.blank,
         grants=tuple(dict.fromkeys(grants)) or None,
         if_version=if_version,
         keep_window=keep_window,
@@ -219,7 +219,7 @@ def put(
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     pattern_level.check(client, name, body.patterns)
-    answer = blank_fields.send(client, routes.PUT_SECRET, name, body)
+    answer = emptied_fields.send(client, routes.PUT_SECRET, name, body, values.blank)
     if answer.pruned:
         answers.note_pruned(name)
     if ending := effects.describe_rotation_end(answer, canary=canary):
@@ -289,7 +289,7 @@ def patch(
 
     body = _build_patch(values, remove, if_version, change)
     pattern_level.check(client, name, body.patterns)
-    answer = blank_fields.send(client, routes.PATCH_SECRET, name, body)
+    answer = emptied_fields.send(client, routes.PATCH_SECRET, name, body, values.blank if values else ())
 
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     _warn_about_applier(client, name, change, answer)
@@ -297,6 +297,7 @@ def patch(
     if stored is not None:
         _note_patched_fields(name, stored, body)
     if values is not None:
+        _note_generated_once(name, stored, body, values)
         values.show(answer, text, as_json)
     else:
         effects.warn(answer)
@@ -324,17 +325,14 @@ def _require_generated_field(name: str, stored: Secret, change: Attributes) -> N
 def _build_patch(
     values: FieldValues | None, remove: Sequence[str], if_version: int | None, change: Attributes
 ) -> requests.Patch:
-    """Build the request, in which a field with the value None is removed. Raises ClientError for a bad --remove.
-
-    `blank_fields` names the fields that had no value in a .env file. They must not replace a stored value.
-    """
-    written, blank = ({}, ()) if values is None else (values.data, values.blank)
+    """Build the request, in which a field with the value None is removed. Raises ClientError for a bad --remove."""
+    written = {} if values is None else values.data
     if not all(map(names.is_field, remove)):
         raise usage("--remove does not name a field", arguments.FIELD_NAME_RULE)
     if set(remove) & set(written):
         raise usage("a field is both set and removed", "choose one of the two")
     fields: dict[str, bytes | None] = {**written, **dict.fromkeys(remove)}
-    return requests.Patch(fields=fields, blank_fields=blank, if_version=if_version, **change.given())
+    return requests.Patch(fields=fields, if_version=if_version, **change.given())
 
 
 def _describe_patch(values: FieldValues | None, remove: Sequence[str], change: Attributes) -> str:
@@ -363,3 +361,22 @@ def _note_patched_fields(name: str, stored: Secret, body: requests.Patch) -> Non
     _note_new_fields(name, [field.name for field in stored.fields], written)
     _warn_about_layout_change(stored, body)
     _note_replaced_generated_fields(stored, written)
+
+
+def _note_generated_once(name: str, stored: Secret | None, body: requests.Patch, values: FieldValues) -> None:
+    """Point out the fields of --generate that the secret's rotations will keep, because the store has no pattern.
+
+    `stored` is the secret before the patch, or None if the user may not read it.
+    """
+    rotating = stored.patterns if stored is not None else {}
+    fields = [field for field in values.generated if field not in rotating]
+    still_rotates = any(body.fields.get(field, b"") is not None for field in rotating)
+    if not fields or (stored is not None and not still_rotates):
+        return
+    generate = " ".join(f"--generate {shlex.quote(f'{field}={values.given_patterns[field]}')}" for field in fields)
+    period = "DURATION" if stored is None else stored.rotate_every or times.NEVER
+    condition = ", unless the store already has a pattern for that" if stored is None else ""
+    output.note(
+        f"note: {', '.join(fields)} will not rotate{condition}; to change this: "
+        f"safe patch {name} {generate} --rotate-every {period}"
+    )

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from node.model import requests, routes
+from node.model.answers import Secret
 from statefulset import output
 from statefulset.cli import answers, options, parsing
 from statefulset.client.errors import ClientError, usage
@@ -15,17 +16,30 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 
-def _is_rotating(client: Client, name: str) -> bool:
-    """Return whether a rotation is in progress. False if the secret cannot be read: the rotation itself succeeded.
+def _read_after_rotation(client: Client, name: str) -> Secret | None:
+    """Return the secret, or None if it cannot be read: the rotation itself succeeded."""
+    try:
+        return client.get(routes.GET_SECRET, name).data
+    except ClientError:
+        return None
+
+
+def _is_rotating(secret: Secret | None) -> bool:
+    """Return whether a rotation is known to be in progress.
 
     A rotation is also in progress while it is `applying`: it waits for the workload that installs the new value in an
     external system.
     """
-    try:
-        secret = client.get(routes.GET_SECRET, name).data
-    except ClientError:
-        return False
-    return bool(secret.rotation and (secret.rotation.step != "idle" or secret.applying))
+    return bool(secret and secret.rotation and (secret.rotation.step != "idle" or secret.applying))
+
+
+def _note_kept_fields(name: str, secret: Secret | None) -> None:
+    """Name the fields that --now did not replace, because they may be compromised too."""
+    remedy = f"to replace one: safe patch {name} --field FIELD"
+    if secret is None:
+        output.note(f"note: any fields that the store does not generate were kept; {remedy}")
+    elif kept := sorted({field.name for field in secret.fields} - secret.patterns.keys() - secret.companions):
+        output.note(f"note: fields that the store does not generate were kept: {', '.join(kept)}; {remedy}")
 
 
 @parsing.command()
@@ -58,7 +72,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
-        has_more_steps = not now and not as_json and _is_rotating(client, name)
+        secret = _read_after_rotation(client, name) if now or not as_json else None
     answers.show(answer, as_json, f"{answer.name} is at version {answer.version}")
     if force and not as_json and answer.in_progress and answer.in_progress.applier == "finished":
         output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
@@ -66,5 +80,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         answers.note_pruned(name)
     elif now and not as_json:
         output.note("the old values remain in its history")
-    if has_more_steps:
+    if now:
+        _note_kept_fields(name, secret)
+    elif _is_rotating(secret):
         output.note(f"follow the rotation: safe get {name}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,7 @@ import click
 from node.model import routes
 from node.model.attributes import Attributes
 from statefulset import output
-from statefulset.cli import arguments, blank_fields, options, parsing, rotation_warnings, spellings
+from statefulset.cli import arguments, emptied_fields, options, parsing, rotation_warnings, spellings
 from statefulset.cli.input import files, times
 from statefulset.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
 from statefulset.cli.sealing import public_key, seal
@@ -116,7 +115,7 @@ def seal_(
         raise usage("no secret name was given", "specify the secret: safe seal NAMESPACE/NAME")
     values = FieldValues(Sources(**sources), in_store=in_store)
     if values.blank:
-        _check_blank(name, values.blank, timeout, offline=key is not None)
+        _warn_about_blank(name, values.blank, timeout, offline=key is not None)
     values.note_suspicious()
     times.note_resolved(name)
     # With rotation settings, the key was not loaded above. It is needed after all if some fields are not generated.
@@ -132,20 +131,18 @@ def seal_(
         output.note("this is too large for a plain `kubectl apply`: use `kubectl apply --server-side`")
 
 
-def _check_blank(name: str, fields: tuple[str, ...], timeout: float, *, offline: bool) -> None:
-    """Refuse blank fields that would replace stored values, or warn if the store cannot be asked.
+def _warn_about_blank(name: str, fields: tuple[str, ...], timeout: float, *, offline: bool) -> None:
+    """Warn about the blank fields that would replace stored values, or about all if the store cannot be asked.
 
     A blank field is `NAME=` in a .env file, as an unset variable leaves it. `offline` means that --sealing-key was
     given, so the store is not contacted.
     """
+    emptied = emptied_fields.Emptied(fields)
     if not offline:
-        with options.client(timeout) as client, contextlib.suppress(blank_fields.CannotCompareError):
-            blank_fields.check(client, name, dict.fromkeys(fields, b""))
-            return
-    output.note(
-        f"warning: the .env file has no value for {output.few(fields, 5)}; applying this manifest replaces any stored "
-        'value with an empty one. If that is intended, write "" or use --allow-empty'
-    )
+        with options.client(timeout) as client:
+            emptied = emptied_fields.find(client, name, fields)
+    if emptied.fields:
+        emptied_fields.warn(name, emptied, "applying this manifest replaces")
 
 
 def _load_public_key(key: Path | None, timeout: float) -> str:

@@ -69,7 +69,7 @@ def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
     """Return the fields and the warnings of a .env file. Raises ClientError (usage), naming the line.
 
     A *cause* is the text of a warning. Each is reported once, with the numbers of the lines that have it. `NAME=`
-    without a value gives a `Blank`, which must not replace a stored value.
+    without a value gives a `Blank`, which causes a warning if it replaces a stored value.
     """
     text = files.decode_text(data, "the .env file")
     if re.match(r"\s*\{", text):

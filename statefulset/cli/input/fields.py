@@ -157,15 +157,17 @@ class FieldValues:
 
         self.generated = {} if in_store else dict(generated)
         """The values that were generated here, by field."""
-        self.patterns = dict(sources.generate) if in_store else {}
+        self.given_patterns = dict(sources.generate)
+        """The patterns of --generate, by field."""
+        self.patterns = self.given_patterns if in_store else {}
         """The patterns of the fields that the store will generate."""
         self.data = {field: bytes(value) for field, value in values.items() if field not in self.patterns}
         """The values to send, by field, as plain bytes and without the placeholders."""
         self.summary = describe_sizes(values)
         """The sizes of the values, for the user."""
         self.blank = () if sources.allow_empty else _blank_fields(values)
-        """The fields written as `NAME=` in a .env file. A variable may be unset, so they must not replace a value."""
-        self._pattern_warnings = patterns.warnings(dict(sources.generate))
+        """The fields written as `NAME=` in a .env file. A variable may be unset: see cli/emptied_fields.py."""
+        self._pattern_warnings = patterns.warnings(self.given_patterns)
         self.values_to_show = (
             {field: value.decode() for field, value in self.generated.items()} if sources.show_generated else {}
         )

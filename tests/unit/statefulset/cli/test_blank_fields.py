@@ -1,12 +1,15 @@
-"""A field that a file leaves blank or null never replaces a stored value, whoever writes it."""
+"""A YAML key without a value never replaces a stored value, and `NAME=` in a .env file does so with a warning."""
 
 from __future__ import annotations
 
+import click
 import pytest
 
 from node.api import decoding
 from node.errors import UNKNOWN_KEY, Rejected
-from node.model import requests
+from node.model import requests, routes
+from statefulset.cli import blank_fields, options
+from statefulset.client.errors import ClientError
 
 STORED = "made"
 """As long as `null`, so that its size alone does not reveal the difference."""
@@ -78,20 +81,38 @@ def test_a_dry_run_predicts_the_refusal(safe, option):
 
 
 @pytest.mark.parametrize("command", ["put", "patch"])
-def test_a_blank_env_line_replaces_a_value_only_if_that_is_explicit(safe, server, make_safe, command):
+@pytest.mark.parametrize("may_read", [True, False])
+def test_a_blank_env_line_replaces_a_value_and_names_the_way_back(safe, server, make_safe, command, may_read):
     store(safe)
-    writer = as_writer(server, make_safe)
-    assert "would replace a stored value" in from_env(writer, command, "password=").error
+    user = safe if may_read else as_writer(server, make_safe)
+    result = from_env(user, command, "password=", "--json")
+    assert result.code == 0 and server.node.value("a/b") == {"password": b""}
+    [warning] = [line for line in result.error.splitlines() if "no value for password" in line]
+    assert ("the stored value" if may_read else "any stored value") in warning
+    assert user(*warning.partition("to go back: safe ")[2].split()).code == 0
     assert server.node.value("a/b") == {"password": STORED.encode()}
-    for line, more in (('password=""', ()), ("password=", ("--allow-empty",))):
-        store(writer)
-        assert from_env(writer, command, line, *more).code == 0 and server.node.value("a/b") == {"password": b""}
 
 
-def test_seal_refuses_a_blank_over_a_value_and_warns_offline(safe, tmp_path):
+@pytest.mark.parametrize(("line", "more"), [('password=""', ()), ("password=", ("--allow-empty",)), ("other=", ())])
+def test_an_empty_value_gets_no_warning_if_it_is_explicit_or_replaces_nothing(safe, line, more):
     store(safe)
-    refused = from_env(safe, "seal", "password=")
-    assert refused.code == 1 and not refused.out
+    result = from_env(safe, "patch", line, *more)
+    assert result.code == 0 and "warning" not in result.error
+
+
+def test_a_blank_env_line_warns_about_the_value_outside_a_canary(safe, server):
+    server.call(server.node.raft.raise_level())
+    store(safe)
+    for more in (("--canary",), ()):
+        assert "safe rollback a/b --to 1" in from_env(safe, "put", "password=", *more).error
+    assert "warning" not in from_env(safe, "put", "password=").error
+
+
+def test_seal_warns_about_a_blank_over_a_value_and_offline(safe, tmp_path):
+    assert "warning" not in from_env(safe, "seal", "password=").error
+    store(safe)
+    online = from_env(safe, "seal", "password=")
+    assert online.code == 0 and online.out and "replaces the stored value" in online.error
     (tmp_path / "key").write_bytes(safe("seal", "--print-key").out)
     offline = from_env(safe, "seal", "password=", "--key", str(tmp_path / "key"))
     assert offline.code == 0 and "replaces any stored value" in offline.error
@@ -100,8 +121,8 @@ def test_seal_refuses_a_blank_over_a_value_and_warns_offline(safe, tmp_path):
 def test_safe_checks_blanks_itself_for_a_released_node(safe, server, make_safe, released_node):
     assert apply(safe, "").code == 0 and from_env(safe, "patch", "password=").code == 0
     store(safe)
-    for result in (apply(safe, "null"), from_env(safe, "put", "password=")):
-        assert result.code == 1 and "would replace a stored value" in result.error
+    result = apply(safe, "null")
+    assert result.code == 1 and "would replace a stored value" in result.error
     assert "nodes before 0.4.0 cannot check" in apply(as_writer(server, make_safe), "").error
     assert server.node.value("a/b") == {"password": STORED.encode()}
 
@@ -111,3 +132,14 @@ def test_blank_fields_cannot_be_used_to_guess_a_value(fields):
     for request in (requests.Put, requests.Patch):
         with pytest.raises(Rejected, match="blank_fields"):
             request(fields=fields, blank_fields=("password",)).check()
+
+
+@pytest.mark.parametrize(("route", "kind"), [(routes.PUT_SECRET, requests.Put), (routes.PATCH_SECRET, requests.Patch)])
+def test_a_request_with_blank_fields_is_refused_over_a_value(safe, server, monkeypatch, route, kind):
+    store(safe)
+    for key, value in safe.env.items():
+        monkeypatch.setenv(key, value)
+    body = kind(fields={"password": b""}, blank_fields=("password",))
+    with click.Context(click.Command("put")), options.client(10) as client, pytest.raises(ClientError, match="blank"):
+        blank_fields.send(client, route, "a/b", body)
+    assert server.node.value("a/b") == {"password": STORED.encode()}

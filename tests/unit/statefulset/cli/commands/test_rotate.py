@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from types import SimpleNamespace
 
 import pytest
@@ -49,6 +50,34 @@ def test_get_shows_a_rotation_that_is_in_its_canary(do):
     do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d --canary")
     do(f"rotate {NAME}")
     assert "testing the new value in a canary" in do(f"get {NAME}")
+
+
+@pytest.mark.parametrize("settings", ["--rotate-every 30d", "--overlap 1h", "--rotate-every 7d --overlap 1h"])
+def test_a_field_that_does_not_rotate_is_named_and_the_advice_makes_it_rotate(do, server, settings):
+    do(f"put {NAME} --generate key=bytes:32 {settings}")
+    said = do(f"patch {NAME} --generate csrf=[0-9a-f]{{64}}")
+    [note] = [line for line in said.splitlines() if "csrf will not rotate" in line]
+    value, before = server.node.value(NAME)["csrf"], server.node.store.get(NAME).attributes
+    assert "were kept: csrf;" in do(f"rotate {NAME} --now") and server.node.value(NAME)["csrf"] == value
+    assert run(shlex.split(note.partition(": safe ")[2])) == 0
+    after = server.node.store.get(NAME).attributes
+    assert (after.rotate_every, after.overlap) == (before.rotate_every, before.overlap)
+    assert "kept" not in do(f"rotate {NAME} --now") and server.node.value(NAME)["csrf"] != value
+
+
+def test_patch_does_not_mention_rotation_for_a_plain_secret_or_deny_it_for_a_rotating_field(do):
+    do(f"put {NAME} --generate key=bytes:32")
+    assert "rotate" not in do(f"patch {NAME} --generate csrf=bytes:32")
+    do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
+    assert "will not rotate" not in do(f"patch {NAME} --generate key=bytes:32")
+
+
+def test_a_user_who_cannot_read_also_learns_that_fields_may_not_rotate(do, server, make_safe):
+    do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
+    server.node.authorizer.rights["system:serviceaccount:payments:api"] = {("update", "safesecrets", "*", "*")}
+    writer = make_safe(server.url, token="workload-token")
+    assert "csrf will not rotate, unless" in writer("patch", NAME, "--generate", "csrf=bytes:32").error
+    assert "any fields that the store does not generate were kept" in writer("rotate", NAME, "--now").error
 
 
 def test_patch_adds_a_pattern_to_those_that_are_there(do, server):
