@@ -430,6 +430,8 @@ class Session:
             inodes=self._inventory.room.inodes,
             former=tuple(sorted(self._inventory.kept_former_secrets())),
             tries_at_startup=in_use.restarts_on_change(self._settings) and keeps_running,
+            notify_kind=self._settings.notify.kind if self._settings.notify else "none",
+            verifies=self._settings.verify is not None,
         )
 
     def _should_switch(self, welcome: m.Welcome) -> bool:

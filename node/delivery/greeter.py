@@ -24,6 +24,7 @@ from node.delivery.refusals import OVER_LIMIT_RETRY_MS, Refusals
 from node.delivery.roster import Roster
 from node.delivery.subscriber import Subscription
 from node.errors import Rejected, Retry
+from node.model.evidence import NOTIFY_KINDS
 from node.tokens.verify import Workload
 from sidecar.wire import messages as m
 from sidecar.wire import names, reasons
@@ -300,6 +301,8 @@ class Greeter:
             kept=self._check.kept_secrets(hello),
             pod_uid=identity.pod_uid or "",
             tries_at_startup=hello.tries_at_startup and bool(identity.pod_uid),
+            notify_kind=hello.notify_kind if hello.notify_kind in NOTIFY_KINDS else "",
+            verifies=hello.verifies,
             is_new=hello.index == 0 and not hello.have,
         )
 

@@ -76,10 +76,19 @@ class Receipt:
     """The UID in its token, or "" if the token is bound to no pod."""
     tries_at_startup: bool = False
     """Whether a new pod like this one can start with a version that is still in its canary."""
+    notify_kind: str = ""
+    """How it notifies its application, or "" if it is too old to report that."""
+    verifies: bool = False
+    """Whether it reports that it has a `verify` check."""
 
     @property
     def key(self) -> tuple[str, str, str]:
         return (self.namespace, self.serviceaccount, self.pod)
+
+    @property
+    def known_notify_kind(self) -> str:
+        """Return `notify_kind`, or "sent" for an older sidecar that has notified its application."""
+        return self.notify_kind or ("sent" if self.report is not None and self.report.notified else "")
 
     def departed(self, wall_ms: int, left: bool = False) -> Receipt:
         """Return a copy that is marked as disconnected at `wall_ms`."""
@@ -101,6 +110,8 @@ class Receipt:
             want=tuple(sorted(self.want)),
             pinned=tuple(sorted(self.pinned)),
             tries_at_startup=self.tries_at_startup,
+            notify_kind=self.known_notify_kind,
+            verifies=self.verifies,
             named=() if self.volume is None else tuple(sorted(self.volume.named)),
             left_out=0 if self.volume is None else self.volume.share.left_out.count,
             error=self.error,

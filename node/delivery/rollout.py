@@ -242,6 +242,8 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         init=receipt.mode == "init",
         started_on_trial=on_trial,
         tries_at_startup=receipt.tries_at_startup,
+        notify_kind=receipt.known_notify_kind,
+        verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
     )
 

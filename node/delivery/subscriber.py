@@ -69,6 +69,10 @@ class Subscription:
     """Whether it may start with a version on trial. That needs a pod UID, by which its health is looked up."""
     is_new: bool = False
     """Whether it has no files yet, so that its application has not started."""
+    notify_kind: str = ""
+    """How it notifies its application, or "" if it is too old to report that."""
+    verifies: bool = False
+    """Whether it reports that it has a `verify` check."""
 
 
 class Send(NamedTuple):
@@ -138,6 +142,7 @@ class Subscriber:
         "mode",
         "namespace",
         "needs_sync",
+        "notify_kind",
         "overflow",
         "pending",
         "pending_full",
@@ -156,6 +161,7 @@ class Subscriber:
         "stale",
         "tries_at_startup",
         "unanswered_syncs",
+        "verifies",
         "volume",
         "want",
         "withdrawn",
@@ -171,6 +177,8 @@ class Subscriber:
         self.pod = subscription.pod
         self.pod_uid = subscription.pod_uid
         self.tries_at_startup = subscription.tries_at_startup
+        self.notify_kind = subscription.notify_kind
+        self.verifies = subscription.verifies
         self.instance = subscription.instance
         self.agent = subscription.agent
         self.mode = subscription.mode
@@ -385,4 +393,6 @@ class Subscriber:
             former=self.kept,
             pod_uid=self.pod_uid,
             tries_at_startup=self.tries_at_startup,
+            notify_kind=self.notify_kind,
+            verifies=self.verifies,
         )

@@ -261,6 +261,11 @@ class Pod(Answer, frozen=True, kw_only=True):
     connected: Annotated[bool, doc("false: it recently disconnected from this node.")]
     since_ms: Annotated[Time, doc("When it connected or disconnected.")]
     at_ms: Annotated[Time, doc("When it last reported its versions; 0 if only when it connected.")]
+    notify_kind: Annotated[
+        str,
+        doc("How its application is notified: none, signal, http or restart. Before 0.5.0, empty until one is `sent`."),
+    ] = ""
+    verifies: Annotated[bool, doc("Its sidecar reports that it has a `verify` check.")] = False
 
 
 Trouble = Annotated[str | None, doc("What failed and why; null if the sidecar is too old to report it.")]

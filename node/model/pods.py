@@ -52,7 +52,19 @@ def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
 
 def verifies(pod: Mapping[str, Any], store: str) -> bool:
     """Return whether a long-running sidecar checks the health of the pod's application."""
-    return any(mode == "run" and env.get("SAFE_VERIFY") for mode, env in _sidecars(pod, store))
+    return any(
+        mode == "run" and _first_word(env.get("SAFE_VERIFY", "")) != "none" for mode, env in _sidecars(pod, store)
+    )
+
+
+def notify_kind(pod: Mapping[str, Any], store: str) -> str:
+    """Return how a long-running sidecar notifies the pod's application: none, signal, http or restart."""
+    kinds = (_first_word(env.get("SAFE_NOTIFY", "")) for mode, env in _sidecars(pod, store) if mode == "run")
+    return next((kind for kind in kinds if kind != "none"), "none")
+
+
+def _first_word(rule: str) -> str:
+    return next(iter(rule.split()), "none")
 
 
 def restarts(pod: Mapping[str, Any], store: str) -> bool:

@@ -77,6 +77,10 @@ class Hello(Declared):
     """The secrets that the pod still has from a store before `store`."""
     tries_at_startup: Annotated[Flag, OMIT_EMPTY] = False
     """The pod is replaced if it starts with a version on trial and that version is undone."""
+    notify_kind: Annotated[Word, OMIT_EMPTY] = ""
+    """How the application is notified: none, signal, http or restart. Empty from an older sidecar."""
+    verifies: Annotated[Flag, OMIT_EMPTY] = False
+    """The application has a health check."""
 
 
 @dataclass(frozen=True, slots=True)
