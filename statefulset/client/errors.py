@@ -40,6 +40,10 @@ _VAGUE_LEVEL: Final = (
 """The messages of 0.2.0 and 0.3.0 while the storage level is too low, even if every node is upgraded."""
 _UNKNOWN_NESTED_KEY: Final = (": expected an object with known keys", ": it is not an object with known keys")
 """The endings of the messages about an unknown key in one secret of an apply, which have no subcode."""
+_REWORDED_HINTS: Final = {
+    "read it again and decide anew": "check the secret with `safe get`, and retry if the change is still needed",
+}
+"""Clearer wordings of hints that nodes cannot change, because they are part of the replicated state."""
 
 
 def infer_subcode(message: str) -> str:
@@ -61,6 +65,11 @@ def explain_old_release(message: str, hint: str, subcode: str) -> tuple[str, str
         rises = "the level rises automatically, by default six hours after the last node is upgraded"
         return "this feature waits for the store's level to rise", f"{rises}; `safe status` shows when"
     return message, hint
+
+
+def reword_hint(hint: str) -> str:
+    """Return a node's hint as it is shown to users."""
+    return _REWORDED_HINTS.get(hint, hint)
 
 
 class ClientError(Exception):

@@ -36,6 +36,7 @@ from statefulset.client.errors import (
     ClientError,
     explain_old_release,
     infer_subcode,
+    reword_hint,
     usage,
 )
 from statefulset.client.failures import failure_of, unavailable, unknown_outcome
@@ -436,7 +437,7 @@ def answer_of(
     code, request_id = problem.code or ("internal" if status in RETRYABLE_STATUSES else "invalid"), problem.request_id
     detail = problem.detail or f"{server} answered {status} and did not say why"
     remedy = problem.hint if problem != Problem() else "is something other than the store behind this address?"
-    message, hint = with_option_names(detail, prefix), with_option_names(remedy, prefix)
+    message, hint = with_option_names(detail, prefix), with_option_names(reword_hint(remedy), prefix)
     subcode = problem.subcode or infer_subcode(detail)
     message, hint = explain_old_release(message, hint, subcode)
     if status in RETRYABLE_STATUSES or success:  # a success gets here only if its body is not usable JSON

@@ -81,7 +81,7 @@ def application(
         """Review a pod on the API server's second attempt, and close the connection.
 
         The webhook configuration calls /mutate/first and then /mutate, so that a pod is injected even if the first call
-        reaches a failed replica. Closing makes the next second attempt connect anew, to a replica that is then an
+        reaches a failed replica. Closing makes the next second attempt reconnect, to a replica that is then an
         endpoint of the Service.
         """
         response = await mutate(request)

@@ -63,6 +63,12 @@ def test_a_feature_that_waits_for_the_level_says_when_it_rises(safe, server, mon
     )
 
 
+def test_a_version_conflict_says_how_to_check_the_secret(safe):
+    assert safe("put", "a/b", stdin=b"x").code == 0
+    error = safe("put", "a/b", "--if-version", "7", stdin=b"y").error
+    assert "hint: check the secret with `safe get`, and retry if the change is still needed" in error
+
+
 def test_counts_agree_with_their_nouns(safe, server):
     assert "1 secret, 64 MiB" in safe("quota", "set", "a", "--secrets", "1", "--bytes", "64Mi").text
     assert safe("put", "a/b", stdin=b"x").code == 0

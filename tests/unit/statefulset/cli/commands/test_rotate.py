@@ -22,7 +22,6 @@ NAME = "payments/db"
 def do(safe, server, monkeypatch, capsys):
     for key, value in safe.env.items():
         monkeypatch.setenv(key, value)
-    server.call(server.node.raft.raise_level())
 
     def typed(line, code=0):
         ended, said = run(line.split()), "".join(capsys.readouterr())
