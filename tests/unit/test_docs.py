@@ -153,7 +153,7 @@ def test_the_architecture_page_has_the_enforced_layers(package: str) -> None:
 
 
 def test_the_readme_has_the_command_that_ci_runs() -> None:
-    (command,) = (line for line in (ROOT / ".ci" / "run").read_text("utf-8").splitlines() if "tox run" in line)
+    (command,) = re.findall(r"^readme\(\) \{\n(.*)\n\}", (ROOT / ".ci" / "run").read_text("utf-8"), re.M)
     assert f"\n{command}\n" in (ROOT / "README.md").read_text("utf-8")
 
 
