@@ -19,6 +19,7 @@ from node.api.interfaces import Services
 from node.api.server import AdminServer
 from node.audit.audit_log import NodeAudit
 from node.backup.header import StoreKeys
+from node.canaries.consumers import ConsumerFinder
 from node.canaries.driver import CanaryDriver
 from node.canaries.observer import PodObserver
 from node.certificates.trials import TrialChecker
@@ -218,6 +219,7 @@ class App:
             token_watch=lambda: self.tokens.watch.state,
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
+            find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
         )
 
     async def run(self, stop: asyncio.Event) -> bool:

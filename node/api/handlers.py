@@ -100,6 +100,7 @@ HANDLERS: Final = dict(
         _bind(routes.HISTORY, secrets.history),
         _bind(routes.VALUE, values.get_value),
         _bind(routes.ROLLOUT, workloads.rollout),
+        _bind(routes.CONSUMERS, workloads.consumers),
         _bind(routes.GRANTS, secrets.grants),
         _bind(routes.LIST_SECRETS, secrets.list_page),
         _bind(routes.APPLY, apply.apply),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 from msgspec import UNSET, UnsetType
@@ -23,6 +23,7 @@ from node.crypto.sealing import SealKey
 from node.histogram import Histogram
 from node.model.answers import Sidecar, Standing, Verdict
 from node.model.answers_cluster import KeyRing, Kms
+from node.model.answers_consumers import Consumers
 from node.raft.node import RaftNode
 from node.settings import Settings
 from node.store.records import Record
@@ -166,6 +167,8 @@ class Services:
     """Makes this node recover the store from its local copy, and restart."""
     kms: KmsSwitch | None = None
     """None outside Kubernetes."""
+    find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
+    """Asks the API server about the workloads that use a secret."""
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

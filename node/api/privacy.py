@@ -20,6 +20,8 @@ from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
 from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, Secret, Standing
+from node.model.answers_consumers import Consumer
+from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
 from node.store.records import Record
 
@@ -68,6 +70,19 @@ class PodFilter:
             unwell=HIDDEN_HEALTH_REASON if pod.unwell else "",
         )
 
+    def consumer(self, secret: str, consumer: Consumer) -> Consumer:
+        """Return a consumer of `secret`, with its names removed if it is hidden."""
+        if not self._hides(secret, consumer.namespace):
+            return consumer
+        return replace(
+            consumer,
+            namespace=HIDDEN,
+            pod=consumer.pod and self._pseudonym(secret, consumer.namespace, consumer.pod),
+            kind=consumer.kind if consumer.kind in (*RESTARTABLE_KINDS, *JOB_KINDS) else "Pod",
+            workload="",
+            not_replaced=consumer.not_replaced and "it is paused, or its update strategy keeps its pods",
+        )
+
     def canary(self, record: Record) -> Canary | None:
         """Return the secret's canary, if any, without the names and failure reasons of hidden pods."""
         if (canary := views.canary(record)) is None:
@@ -92,7 +107,9 @@ class PodFilter:
         return f"{HIDDEN}/{self._pseudonym(secret, pod)}" if self._hides(secret, pod.partition("/")[0]) else pod
 
 
-async def filter_for(services: Services, records: Sequence[Record], pods: Iterable[Standing] = ()) -> PodFilter:
+async def filter_for(
+    services: Services, records: Sequence[Record], pods: Iterable[Standing | Consumer] = ()
+) -> PodFilter:
     """Return the filter for a response that contains `pods`, and the canaries and rotations of `records`.
 
     The records must all be in one namespace, unless the caller may list all namespaces. The permission to list sidecars
@@ -116,7 +133,9 @@ async def filter_for(services: Services, records: Sequence[Record], pods: Iterab
     return PodFilter(services, visible)
 
 
-def _other_namespaces(records: Iterable[Record], pods: Iterable[Standing], own_namespaces: set[str]) -> list[str]:
+def _other_namespaces(
+    records: Iterable[Record], pods: Iterable[Standing | Consumer], own_namespaces: set[str]
+) -> list[str]:
     """Return the other namespaces whose pods a response would name, starting with those that have a grant.
 
     The order matters because only the first MAX_REVIEWED_NAMESPACES are reviewed.

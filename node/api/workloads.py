@@ -1,6 +1,6 @@
-"""Handles the routes about which workloads get a secret and which pods have it: explain, rollout and sidecars.
+"""Handles the routes about which workloads get a secret and which pods have it: explain, rollout and others.
 
-Each node reports only its own pods. Long lists are built in slices, so that no write waits for ten thousand pods.
+Each node reports only its own sidecars. Long lists are built in slices, so that no write waits for ten thousand pods.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import itertools
 from typing import Final
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from node import json_line
 from node.api import auth, context, privacy, views
@@ -17,6 +18,7 @@ from node.api.admin_api import AdminApi, Call
 from node.errors import Rejected
 from node.model import routes
 from node.model.answers import Explained, LostMember, Rollout, blamed_namespace
+from node.model.answers_consumers import Consumers
 from node.model.queries import ExplainQuery
 from node.model.requests import Nothing
 from node.store.records import UNTRIED, Record
@@ -103,6 +105,14 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         init_pods=tuple(pod for pod in standings if pod.init and pod.version is not None),
         lost=tuple(LostMember(node=node, since_ms=since, pods=tuple(pods)) for node, (since, pods) in lost.items()),
     )
+
+
+async def consumers(api: AdminApi, call: Call[Nothing, Nothing]) -> Consumers:
+    """Report how the workloads that use the secret are configured, without the names that the caller may not see."""
+    record, find = api.get_record(call.name), api.services.find_consumers
+    found = await find(record) if find else Consumers()
+    pod_filter = await privacy.filter_for(api.services, [record], found.consumers)
+    return replace(found, consumers=tuple(pod_filter.consumer(call.name, consumer) for consumer in found.consumers))
 
 
 async def sidecars(api: AdminApi, call: Call[Nothing, Nothing]) -> web.Response:

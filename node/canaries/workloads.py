@@ -24,17 +24,22 @@ _OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 
 async def kept_pods(api: KubeApi, pods: Iterable[Pod]) -> frozenset[str]:
     """Return the UIDs of the pods that a restart of their workload is known not to replace."""
+    return frozenset(await why_kept(api, pods))
+
+
+async def why_kept(api: KubeApi, pods: Iterable[Pod]) -> dict[str, str]:
+    """Return why a restart of its workload would not replace a pod, by the UID of each such pod."""
     by_workload: dict[tuple[str, str], list[Pod]] = {}
     for pod in pods:
         by_workload.setdefault((pod.namespace, pod.workload), []).append(pod)
-    uids: set[str] = set()
+    reasons: dict[str, str] = {}
     for namespace, workload in sorted(by_workload)[:MAX_WORKLOADS]:
         kind, _, name = workload.partition("/")
         if spec := await _read_spec(api, namespace, kind, name):
             owned = by_workload[namespace, workload]
-            kept, _ = not_replaced(name, spec, [{"name": pod.name, "uid": pod.uid} for pod in owned])
-            uids.update(metadata["uid"] for metadata in kept)
-    return frozenset(uids)
+            kept, why = not_replaced(name, spec, [{"name": pod.name, "uid": pod.uid} for pod in owned])
+            reasons |= {metadata["uid"]: why for metadata in kept}
+    return reasons
 
 
 async def _read_spec(api: KubeApi, namespace: str, kind: str, name: str) -> Mapping[str, Any] | None:

@@ -73,6 +73,37 @@ def restarts(pod: Mapping[str, Any], store: str) -> bool:
     return any(rule.split()[:1] == ["restart"] for rule in rules)
 
 
+def owner(pod: Mapping[str, Any]) -> str:
+    """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
+    for reference in pod["metadata"].get("ownerReferences") or ():
+        if reference.get("controller"):
+            group = reference.get("apiVersion", "").rpartition("/")[0]
+            return f"{reference['kind']}{f'.{group}' if '.' in group else ''}/{reference['name']}"
+    return ""
+
+
+def has_probe(pod: Mapping[str, Any]) -> bool:
+    """Return whether a container other than raftsafe's has a readiness or startup probe."""
+    return any(
+        container.get("readinessProbe") or container.get("startupProbe")
+        for kind in ("initContainers", "containers")
+        for container in pod["spec"].get(kind) or ()
+        if all(variable["name"] != "SAFE_TARGET" for variable in container.get("env") or ())
+    )
+
+
+def template_requests(template: Mapping[str, Any], namespace: str, store: str, secret: str) -> bool:
+    """Return whether the pods of a template would request a secret, with their own sidecar or an injected one."""
+    if sidecars := requests(template, store):
+        return bool(mode_for(sidecars, secret))
+    metadata = template.get("metadata") or {}
+    annotations = metadata.get("annotations") or {}
+    if ((metadata.get("labels") or {}) | annotations).get("raftsafe.io/inject") != "true":
+        return False
+    words = _WORD.findall(" ".join(annotations.values()))
+    return "raftsafe.io/secrets" not in annotations or any(secret in (word, f"{namespace}/{word}") for word in words)
+
+
 def mode_for(sidecars: list[tuple[str, frozenset[str]]], secret: str) -> str:
     """Return the mode in which a pod with these `requests` gets a secret: "run", "init", or "" if it does not."""
     modes = {mode for mode, named in sidecars if not named or secret in named}

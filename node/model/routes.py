@@ -15,6 +15,7 @@ from node.model import answers_changes as changes
 from node.model import answers_cluster as c
 from node.model import queries as q
 from node.model import requests as r
+from node.model.answers_consumers import Consumers
 from node.model.basic import MAX_BATCH
 from node.model.requests import MAX_BODY_BYTES, Ignored, Nothing, Request
 
@@ -180,6 +181,13 @@ ROLLOUT: Final = Route(
     doc="Show which pods on this node have the newest version in their files, and why the others do not.\n\nEach "
     "node knows only its own pods, so query all `members`. If several nodes list a pod, use the one that it is "
     "connected to. Compare with the highest `version` in all responses.",
+)
+CONSUMERS: Final = Route(
+    "GET", _PATH + "/consumers", Nothing, Nothing, Consumers,
+    action="secret.consumers", operation="secretConsumers", needs=(GET,), cost=100,
+    errors=("not_found", "deleted", *_BUSY),
+    doc="Show how the pods and CronJobs that use a secret are configured, which decides what a canary can detect.\n\n"
+    "The node asks the API server, so any one node gives the whole list.",
 )
 GRANTS: Final = Route(
     "POST", _PATH + "/grants", r.Grants, Nothing, changes.Granted,

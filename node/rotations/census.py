@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import urlencode
 
 import msgspec
@@ -22,6 +22,7 @@ MAX_PAGE_BYTES: Final = 32 << 20
 MAX_LISTED_NAMESPACES: Final = 8
 """For a secret that is granted to more namespaces, all pods of the cluster are listed at once."""
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
+Item = TypeVar("Item")
 Scope = tuple[str, str]
 """A namespace and a service account; either may be *."""
 
@@ -47,6 +48,11 @@ class Pod(NamedTuple):
     workload: str = ""
     """Kind/name of the workload that would replace it, or ""."""
     status: pod_status.PodStatus | None = None
+    notify_kind: str = "none"
+    owner: str = ""
+    """Kind/name of its controller, or ""."""
+    has_probe: bool = False
+    """Its application has a readiness or startup probe."""
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -82,6 +88,33 @@ def pods_using(record: Record, listed: Iterable[Pod]) -> list[Pod]:
     return list({pod.key: pod for pod in granted if pods.mode_for(pod.sidecars, record.name)}.values())
 
 
+async def list_objects(
+    api: KubeApi,
+    group: str,
+    plural: str,
+    namespace: str,
+    parse: Callable[[Mapping[str, Any]], Item | None],
+    selector: str = "",
+) -> list[Item]:
+    """List a resource page by page, in all namespaces for *, and keep what `parse` returns. Raises ApiUnavailable."""
+    path = f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
+    query = {"limit": PODS_PER_PAGE, "fieldSelector": selector}
+    listed: list[Item] = []
+    while True:
+        status, _, body = await api.request("GET", f"{path}?{urlencode(query)}", most=MAX_PAGE_BYTES)
+        if status != 200:
+            hint = f"; apply the manifests of this release, which let store nodes list {plural}"
+            raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")
+        try:
+            page = msgspec.json.decode(body)
+            listed += filter(None, map(parse, page["items"] or ()))
+            query["continue"] = page["metadata"].get("continue")
+        except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
+            raise ApiUnavailable(f"its response is not a list of {plural}") from None
+        if not query["continue"]:
+            return listed
+
+
 class Census:
     """Lists the pods that use a secret. `store` is the store's own namespace, or "" outside Kubernetes."""
 
@@ -115,25 +148,8 @@ class Census:
 
     async def _list(self, namespace: str, account: str) -> list[Pod]:
         """List the live pods with a sidecar in one scope, page by page. Raises ApiUnavailable."""
-        path = "/api/v1/pods" if namespace == "*" else f"/api/v1/namespaces/{namespace}/pods"
-        query = {
-            "limit": PODS_PER_PAGE,
-            "fieldSelector": LIVE_PODS_SELECTOR + ("" if account == "*" else f",spec.serviceAccountName={account}"),
-        }
-        listed: list[Pod] = []
-        while True:
-            status, _, body = await self._api.request("GET", f"{path}?{urlencode(query)}", most=MAX_PAGE_BYTES)
-            if status != 200:
-                hint = "; apply the manifests of this release, which let store nodes list pods" if status == 403 else ""
-                raise ApiUnavailable(f"it returned {status}{hint}")
-            try:
-                page = msgspec.json.decode(body)
-                listed += filter(None, map(self._parse_pod, page["items"] or ()))
-                query["continue"] = page["metadata"].get("continue")
-            except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
-                raise ApiUnavailable("its response is not a list of pods") from None
-            if not query["continue"]:
-                return listed
+        selector = LIVE_PODS_SELECTOR + ("" if account == "*" else f",spec.serviceAccountName={account}")
+        return await list_objects(self._api, "/api/v1", "pods", namespace, self._parse_pod, selector)
 
     def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
         """Convert a Pod object of the API server. Return None if it has no sidecar of this store."""
@@ -153,4 +169,7 @@ class Census:
             restarts=pods.restarts(pod, self._store),
             workload=pod_status.workload(metadata),
             status=pod_status.parse(pod),
+            notify_kind=pods.notify_kind(pod, self._store),
+            owner=pods.owner(pod),
+            has_probe=pods.has_probe(pod),
         )

@@ -90,6 +90,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
     verbs: [get]
+  # A put names the CronJobs that will not try its value. They usually have no pod at that time.
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [list]
   # The keys that verify tokens. By default every service account may read them, but a cluster may remove that.
   - nonResourceURLs: [/openid/v1/jwks]
     verbs: [get]

@@ -1,0 +1,112 @@
+"""Asks the API server how the workloads that use a secret are configured, for users who may not read them.
+
+The result is only shown. It decides nothing, and leaves out the secret's applier, which takes no part in a canary.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
+from node.canaries.workloads import why_kept
+from node.clock import Clock
+from node.delivery import policy
+from node.model import pods
+from node.model.answers_consumers import Consumer, Consumers
+from node.rotations.census import Census, Pod, list_objects, scopes
+from node.store.records import Record
+from node.tokens.kube_api import ApiUnavailable, KubeApi
+
+TIMEOUT_SECONDS: Final = 3.5
+"""Shorter than the deadline of a request, so that its response can give the cause."""
+_SCHEDULED_TIME: Final = re.compile(r"-\d{8,}$")
+"""What a CronJob appends to its own name, to name a Job."""
+
+
+class _CronJob(NamedTuple):
+    namespace: str
+    serviceaccount: str
+    name: str
+
+
+class ConsumerFinder:
+    """Finds the consumers of a secret. `namespace` is the store's own, or "" outside Kubernetes."""
+
+    def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
+        self._api, self._namespace = api, namespace
+        self._census = Census(api, namespace, clock)
+        """Not shared with canaries and rotations, so that requests cannot delay them."""
+
+    async def find(self, record: Record) -> Consumers:
+        """Return the consumers. If the API server fails, return those found until then, and the error."""
+        found: list[Consumer] = []
+        try:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                listed = await self._census.of(record, with_unscheduled=True)
+                found += await self._describe_pods(record, [pod for pod in listed if _takes_part(record, pod)])
+                cron_jobs = await self._list_cron_jobs(record)
+        except ApiUnavailable as error:
+            return Consumers(consumers=tuple(found), error=f"the API server does not list them: {error.reason}")
+        except TimeoutError:
+            return Consumers(consumers=tuple(found), error="the API server did not list them in time")
+        found += [Consumer(namespace=job.namespace, kind="CronJob", workload=job.name) for job in cron_jobs]
+        busy = {pod.account for pod in listed} | {f"{job.namespace}/{job.serviceaccount}" for job in cron_jobs}
+        idle = {grant for grant in record.grants if "*" not in grant} - busy - {record.attributes.applier}
+        return Consumers(consumers=tuple(found), idle_accounts=tuple(sorted(idle)))
+
+    async def _describe_pods(self, record: Record, listed: Sequence[Pod]) -> list[Consumer]:
+        restarted = [pod for pod in listed if pod.restarts and pod.workload]
+        forbidden = {
+            namespace
+            for namespace in sorted({pod.namespace for pod in restarted})
+            if not await self._api.may_restart(self._namespace or DEFAULT_NAMESPACE, CONTROL_ACCOUNT, namespace)
+        }
+        kept = await why_kept(self._api, restarted)
+        return [_describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, "")) for pod in listed]
+
+    async def _list_cron_jobs(self, record: Record) -> list[_CronJob]:
+        """List the CronJobs whose pods would get the secret. Most of the time, they have none."""
+
+        def parse(cron_job: Mapping[str, Any]) -> _CronJob | None:
+            metadata, template = cron_job["metadata"], cron_job["spec"]["jobTemplate"]["spec"]["template"]
+            namespace, account = metadata["namespace"], template["spec"].get("serviceAccountName") or "default"
+            is_granted = policy.is_granted(record.grants, namespace, account)
+            if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
+                return _CronJob(namespace, account, metadata["name"])
+            return None
+
+        found: set[_CronJob] = set()
+        for namespace, _ in scopes(record.grants):
+            found.update(await list_objects(self._api, "/apis/batch/v1", "cronjobs", namespace, parse))
+        return sorted(found)
+
+
+def _takes_part(record: Record, pod: Pod) -> bool:
+    is_leaving = pod.status is not None and pod.status.leaving
+    return not is_leaving and not policy.is_applier(record, pod.namespace, pod.serviceaccount)
+
+
+def _describe(record: Record, pod: Pod, may_restart: bool, not_replaced: str) -> Consumer:
+    kind, _, name = (pod.workload or pod.owner or f"Pod/{pod.name}").partition("/")
+    if kind == "Job" and _SCHEDULED_TIME.search(name):
+        kind, name = "CronJob", _SCHEDULED_TIME.sub("", name)
+    is_init = pods.mode_for(pod.sidecars, record.name) == "init"
+    is_settled = record.trying is None and not record.is_held
+    return Consumer(
+        namespace=pod.namespace,
+        pod=pod.name,
+        kind=kind,
+        workload=name,
+        notify_kind=pod.notify_kind,
+        verifies=pod.verifies,
+        pinned=is_init or pod.restarts or record.name in pod.variables,
+        init=is_init,
+        has_probe=pod.has_probe,
+        may_restart=may_restart or not pod.restarts,
+        not_replaced=not_replaced,
+        started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.not_before_ms or 0),
+        ready=None if pod.status is None else pod.status.ready,
+    )

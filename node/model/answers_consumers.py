@@ -1,0 +1,33 @@
+"""Declares the response that says what Kubernetes shows of the workloads that use a secret."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from node.model.answers import HIDDEN, Answer, doc
+
+
+class Consumer(Answer, frozen=True, kw_only=True):
+    """A pod that is granted a secret and requests it, or a CronJob whose pods would."""
+
+    namespace: Annotated[str, doc(f"{HIDDEN} if you may not see it; its names are then placeholders or empty.")]
+    pod: Annotated[str, doc("Empty for a CronJob itself.")] = ""
+    kind: Annotated[str, doc("The kind of its workload; Pod if it has none.")]
+    workload: str
+    notify_kind: Annotated[str, doc("none, signal, http or restart.")] = "none"
+    verifies: bool = False
+    pinned: Annotated[bool, doc("Its application reads the secret only at startup.")] = False
+    init: Annotated[bool, doc("It has only an init container.")] = False
+    has_probe: Annotated[bool, doc("Its application has a readiness or startup probe.")] = False
+    may_restart: Annotated[bool, doc("false: it asks for restarts, but safe-control lacks the permission.")] = True
+    not_replaced: Annotated[str, doc("Why a restart of its workload would keep it; empty if it would not.")] = ""
+    started_with_value: Annotated[bool, doc("It was created after the newest version became that of all pods.")] = False
+    ready: Annotated[bool | None, doc("null if it has no status.")] = None
+
+
+class Consumers(Answer, frozen=True, kw_only=True):
+    consumers: tuple[Consumer, ...] = ()
+    idle_accounts: Annotated[
+        tuple[str, ...], doc("The service accounts that are granted the secret by name, and have no consumer.")
+    ] = ()
+    error: Annotated[str, doc("Why the list is incomplete; empty if it is complete.")] = ""
