@@ -96,7 +96,6 @@ ALLOWED = {
     ("cli/input/prompt.py", "os.read"): "the terminal, up to LIMIT",
     ("client/discovery.py", "open"): "a folder, to test its lock",
     ("client/links.py", "cafile"): "a regular file that the reader has measured",
-    ("kube/endpoint.py", "load_cert_chain"): "from memory",
     ("kube/endpoint.py", "load_verify_locations"): "from memory",
     ("kube/files.py", "yaml.load_all"): "after structure.yaml_events",
     ("kube/provider.py", "open"): "for writing and locking",
