@@ -1,7 +1,7 @@
 """Limits how often a workload is restarted. Pure.
 
-A secret that changes constantly, or an operator that removes the restart annotation, must not keep pods from working.
-So the pause between two restarts of a workload doubles each time.
+A secret that changes constantly must not keep pods from working. So the pause between two restarts of a workload
+doubles each time.
 
 A canary, a rotation step and a change that waits for its applier are *paced*: the next one starts only when the pods
 have the previous one. Each paced version may skip the pause once.

@@ -34,6 +34,7 @@ from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_
 from statefulset.controller.restart_canary import Candidate
 from statefulset.controller.restart_pauses import Pauses, SecretVersion
 from statefulset.controller.restart_plan import Metadata, Outdated, Workload
+from statefulset.controller.restart_reverts import Reverts
 from statefulset.controller.restart_versions import Versions
 from statefulset.controller.store import Store
 from statefulset.injector.restart import WORKLOADS, wants_restart
@@ -80,6 +81,7 @@ class Restarts:
     ) -> None:
         self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
         self._pauses = Pauses()
+        self._reverts = Reverts()
         self._versions = Versions(store)
         self._obstacles = ObstacleReporter(api, clock)
         self._trials: dict[str, TrialRestart] = {}  # by workload path; losing it only costs a restart
@@ -204,7 +206,7 @@ class Restarts:
         if all(
             self._versions.is_settled(name, version, account) for name, version in (outdated.versions or {}).items()
         ):
-            self._restart(namespace, workload, document, pods, paced, "because its secrets have changed")
+            self._restart(namespace, workload, document, pods, paced, "because its secrets have changed", changed)
 
     def _recover(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: list[Metadata], rejected: Set[str]
@@ -297,13 +299,17 @@ class Restarts:
         pods: Sequence[Metadata],
         paced: Set[SecretVersion],
         cause: str,
+        changed: Set[SecretVersion] = frozenset(),
     ) -> str:
         """Restart a workload unless it is too soon. Return the new annotation, or "" if nothing has changed.
 
         `pods` get an Event if the restart fails. `paced` has the versions that may skip the pause, and `cause`
-        completes the log line.
+        completes the log line. `changed` has any other versions that the restart is for.
         """
         (kind, name), path, now = workload, namespace.path(workload), self._clock()
+        if why := self._reverts.obstacle(path, document, paced | changed):
+            self._obstacles.report(namespace.name, workload, pods, why)
+            return ""
         skips_pause = self._pauses.may_skip(path, paced) and rolling_update.is_rolled_out(kind, document)
         if not skips_pause and not self._pauses.is_over(path, now):
             return ""
@@ -312,6 +318,7 @@ class Restarts:
             if not namespace.set_restarted_at(workload, document, moment):
                 return ""
             outcome = f"is restarted, {cause}"
+            self._reverts.record(path, document, paced | changed, moment)
             self._active_until = now + ACTIVE_SECONDS
             self._trials.pop(path, None)
         except (ForbiddenError, UnavailableError) as error:

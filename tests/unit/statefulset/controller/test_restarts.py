@@ -132,7 +132,7 @@ def test_a_version_that_few_pods_try_restarts_nothing_until_all_have_it(api, ser
 
 
 def test_repeated_restarts_get_growing_pauses(api, server, restarts, clock):
-    """As with a secret that changes all the time, or an operator that takes our annotation back."""
+    """As with a secret that changes all the time."""
     web, other = Workload(api, server), Workload(api, server, "StatefulSet")
     begin, seen = clock.seconds, {}
     while clock.seconds < begin + 3600:
@@ -151,6 +151,27 @@ def test_repeated_restarts_get_growing_pauses(api, server, restarts, clock):
         restarts.reconcile()
         assert web.restarted != last, "after a calm time they begin anew"
         last = web.restarted
+
+
+@pytest.mark.parametrize("owned", [True, False])
+def test_reverted_restart_is_not_repeated_until_the_next_change(api, server, restarts, clock, owned):
+    web, key = Workload(api, server), ("apps", "deployments", "shop", "web")
+    owners = [{"kind": "Dashboard", "name": "main", "controller": True}] if owned else []
+    api.cluster.patch(key, {"metadata": {"ownerReferences": owners}})
+    web.pod("old", due=True)
+    for version in (2, 3):
+        report = Report(notify=RESTART_DUE, started={web.secret: 1})
+        web.sidecars.add("old", {web.secret: version}, namespace="shop", report=report)
+        rollouts = 0
+        for _ in range(5):
+            restarts.reconcile()
+            rollouts += web.restarted is not None
+            api.cluster.patch(key, {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: None}}}}})
+            clock.seconds += RESET_AFTER_SECONDS
+        assert rollouts == 2
+    (event,) = api.cluster.list("", "events", "shop")
+    assert event["reason"] == "NotRestarted" and "delete the pods" in event["message"]
+    assert ("Dashboard main" in event["message"]) == owned
 
 
 def test_new_pod_is_not_confused_with_the_old_pod_of_its_name(api, server, restarts, clock, monkeypatch):
