@@ -28,7 +28,7 @@ MAX_NAME_CHARS: Final = 200
 """How much of an object's name is used in its Event's name, which may have 253 characters."""
 COMPONENT: Final = "safe-control"
 
-Key = tuple[str, str, str, str]
+Key = tuple[str, str, str, str, str]
 Item = TypeVar("Item")
 
 
@@ -60,7 +60,7 @@ def round_robin(items: Iterable[Item], namespace: Callable[[Item], str]) -> list
 
 def key(trouble: Trouble) -> Key:
     """Return what identifies a trouble from one pass to the next."""
-    return (trouble.namespace, trouble.pod, trouble.uid, trouble.reason)
+    return (trouble.namespace, trouble.pod, trouble.uid, trouble.reason, trouble.subject)
 
 
 def event_name(trouble: Trouble) -> str:

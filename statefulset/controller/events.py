@@ -19,7 +19,9 @@ from node.model.answers import Secret, Sidecar, Verdict
 from statefulset.client import notify_checks
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule, trouble
+from statefulset.controller.crash_troubles import CrashTroubles
 from statefulset.controller.event_schedule import EventSchedule
+from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.restart_api import may_restart
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
@@ -51,7 +53,8 @@ class PodEvents:
     ) -> None:
         self._api, self._store, self._namespace, self._served, self._now = api, store, namespace, served, now
         # Each check has its own schedule, because a schedule forgets the troubles that it is not given.
-        self._not_injected, self._sidecars = EventSchedule(), EventSchedule()
+        self._not_injected, self._sidecars, self._crashes = EventSchedule(), EventSchedule(), EventSchedule()
+        self._crash_troubles = CrashTroubles(store, served)
 
     def not_injected(self) -> None:
         """Record Events on pods that asked for the sidecar but were created without it."""
@@ -78,6 +81,13 @@ class PodEvents:
         troubles = trouble.troubles_of_sidecars(injected, report.receipts, report.stale, report.whole, may_restart_in)
         blocking_rotation = trouble.cannot_follow(injected, report.receipts, self._generated(report.receipts))
         self._write_due(self._sidecars, (*troubles, *blocking_rotation, *self._cannot_notify(report.receipts)))
+
+    def crashes(self, memory: PodMemory) -> None:
+        """Record Events on pods that crash with the newest version of a secret."""
+        try:
+            self._write_due(self._crashes, self._crash_troubles.find(memory, time.time_ns() // 1_000_000))
+        except ClientError as error:
+            log.warning("cannot determine why pods crash: %s", error.message)
 
     def _cannot_notify(self, receipts: Sequence[Sidecar]) -> Iterator[Trouble]:
         """Yield the troubles of pods whose application cannot be notified. This needs the pods' status, so they are

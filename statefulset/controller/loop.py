@@ -25,9 +25,7 @@ PAUSE_SECONDS: Final = 2.0
 
 
 class Watch(threading.Thread):
-    """Watches a collection, and calls `on_event` with the event type and the metadata of each existing or changed
-    object.
-    """
+    """Watches a collection, and calls `on_event` with the event type and each existing or changed object."""
 
     def __init__(
         self, api: Api, path: str, on_event: Callable[[str, Document], None], stop: threading.Event, **query: str
@@ -40,7 +38,7 @@ class Watch(threading.Thread):
             try:
                 for event in self._api.watch(self._path, WATCH_SECONDS, **self._query):
                     if event["type"] in ("ADDED", "MODIFIED", "DELETED"):
-                        self._on_event(event["type"], event["object"]["metadata"])
+                        self._on_event(event["type"], event["object"])
                     if self._stop_event.is_set():
                         return
             except (UnavailableError, ForbiddenError, KeyError) as error:

@@ -25,6 +25,7 @@ from statefulset.client.errors import ClientError
 from statefulset.controller import bundle, rollout
 from statefulset.controller.canary_events import CanaryEvents
 from statefulset.controller.events import PODS, PodEvents
+from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.replacement.act import Replacer
 from statefulset.controller.replacement.report import IDLE_INTERVAL_SECONDS, Replacements
 from statefulset.controller.restarts import Restarts
@@ -36,7 +37,8 @@ from statefulset.controller.webhook import RECREATE_AFTER_SECONDS, Webhooks
 from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import wants_restart
-from statefulset.kube.api import NAMES_ONLY, Api, Document
+from statefulset.kube import pod_health
+from statefulset.kube.api import JSON, NAMES_ONLY, Api, Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
@@ -74,6 +76,7 @@ class PeriodicTask(enum.StrEnum):
     AUTHORITY = "authority"
     RESTARTS = "restarts"
     CANARIES = "canaries"
+    CRASHES = "crashes"
 
 
 Task = SecretTask | BundleTask | PeriodicTask
@@ -93,6 +96,7 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.AUTHORITY: 5.0,
     PeriodicTask.RESTARTS: 10.0,
     PeriodicTask.CANARIES: 5.0,
+    PeriodicTask.CRASHES: 15.0,
 }
 """The interval of each periodic task. These check state for which there is no watch."""
 CONFIG_MAPS: Final = "/api/v1/configmaps"
@@ -139,6 +143,7 @@ class Tasks:
         self._certificate, self._webhooks, self._namespace = certificate, webhooks, namespace
         # The restart task does nothing until a pod that asks for restarts has been seen (`_restart_asked`).
         self._restarts, self._restart_asked = restarts, False
+        self._pod_memory = PodMemory()
         self._canaries = CanaryEvents(api, store, webhooks)
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         # Records an Event while the store's rolling update waits to protect the quorum.
@@ -158,28 +163,29 @@ class Tasks:
     def watches(self) -> Iterator[tuple[str, Callable[[str, Document], None], dict[str, str]]]:
         """Yield the path, the event handler and the query of each watch that the controller needs."""
         yield SAFE_SECRETS_PATH, self._on_secret_event, {}
-        yield PODS, self._on_pod_event, {"labelSelector": INJECTED}
+        yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
         # The role allows access only to ConfigMaps with this name.
         yield CONFIG_MAPS, self._queue_bundle, {"fieldSelector": f"metadata.name={bundle.BUNDLE}"}
 
-    def _queue_bundle(self, _: str, metadata: Document) -> None:
+    def _queue_bundle(self, _: str, document: Document) -> None:
         """Queue a check of the CA bundle in the object's namespace."""
-        self.add(BundleTask(metadata["namespace"]))
+        self.add(BundleTask(document["metadata"]["namespace"]))
 
-    def _on_pod_event(self, event: str, metadata: Document) -> None:
-        """Queue the CA bundle for a new pod, and note whether any pod asks for restarts.
+    def _on_pod_event(self, event: str, pod: Document) -> None:
+        """Queue the CA bundle for a new pod, remember its health, and note whether any pod asks for restarts.
 
         Only a new pod can be the first in its namespace. Once the bundle exists, its own watch reports changes.
         """
         if event == "ADDED":
-            self._queue_bundle(event, metadata)
-        self._restart_asked = self._restart_asked or wants_restart(metadata.get("annotations"))
+            self._queue_bundle(event, pod)
+        self._restart_asked = self._restart_asked or wants_restart(pod["metadata"].get("annotations"))
+        self._pod_memory.record(pod_health.observe(pod, time.time_ns() // 1_000_000), deleted=event == "DELETED")
 
-    def _on_secret_event(self, event: str, metadata: Document) -> None:
+    def _on_secret_event(self, event: str, resource: Document) -> None:
         """Queue a changed SafeSecret, or dequeue a deleted one. A replica without the Lease takes no tasks, so deleted
         resources would otherwise accumulate.
         """
-        task = SecretTask(metadata["namespace"], metadata["name"])
+        task = SecretTask(resource["metadata"]["namespace"], resource["metadata"]["name"])
         if event != "DELETED":
             self.add(task)
             return
@@ -241,6 +247,8 @@ class Tasks:
             self._events.not_injected()
         elif task == PeriodicTask.SIDECARS:
             self._events.sidecars()
+        elif task == PeriodicTask.CRASHES:
+            self._events.crashes(self._pod_memory)
         elif task == PeriodicTask.MEMBERS:
             self._reconcile_members()
         elif task == PeriodicTask.MACHINES:

@@ -51,6 +51,8 @@ class Trouble:
     """The pod's service account as `namespace/name`. It is set only if secrets are missing."""
     lacks: tuple[str, ...] = ()
     """The secrets that the pod lacks. If there are any, `with_verdicts` must supply the message."""
+    subject: str = ""
+    """What the message is about. If this changes, the Event is updated at once."""
 
 
 def not_injected(pods: Iterable[Metadata], own_namespace: str) -> Iterator[Trouble]:

@@ -8,6 +8,7 @@ from typing import Final
 from statefulset import output
 from statefulset.doctor import (
     appliers,
+    crashes,
     expiry,
     installation,
     kms,
@@ -43,6 +44,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     nodes.versions,
     installation.webhook,
     workloads.safesecrets,
+    crashes.crashes,
     workloads.sidecars,
     workloads.canaries,
     rotations.rotations,

@@ -23,7 +23,17 @@ from node.model import queries, routes
 from node.model.answers import Sidecar
 from node.model.answers_cluster import Status
 from statefulset import VERSION, manifests, output
-from statefulset.client import appliers, canaries, connection, discovery, expiries, merge, quotas, rotations
+from statefulset.client import (
+    appliers,
+    canaries,
+    connection,
+    discovery,
+    expiries,
+    gather_crashes,
+    merge,
+    quotas,
+    rotations,
+)
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import USAGE, ClientError
 from statefulset.client.http import Answer, Client
@@ -195,6 +205,8 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         facts["quotas"] = _or_unknown(lambda: quotas.list_quotas(client, consistency="local"))
         # The store's explanations of why pods do not receive the secrets that they wait for.
         facts["verdicts"] = gather_pods.verdicts(client, facts["sidecars"])
+        if not isinstance(facts["sidecars"], Unknown):
+            facts["crashes"] = gather_crashes.find(client, gather_crashes.uses_by_pod(facts["sidecars"]))
         return facts
 
 

@@ -19,7 +19,7 @@ from statefulset.client import merge, notify_checks
 from statefulset.client.canaries import describe_canary, pending_hint
 from statefulset.client.census import Census, is_lost, name_of
 from statefulset.client.merge import full_name
-from statefulset.doctor import appliers, commands, old_sidecars, outages
+from statefulset.doctor import appliers, commands, crashes, old_sidecars, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import DAY_MS, MAX_NAMED, Finding, account_of, few, installation_check, missing_secrets
 from statefulset.injector.pods import INIT, SIDECAR
@@ -47,6 +47,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
     present = _present_sidecars(facts, facts.sidecars)
     connected = {full_name(sidecar) for sidecar in present if sidecar.connected}
     not_rejected = [sidecar for sidecar in present if not _is_ahead_of_store(sidecar)]
+    restartable = crashes.safe_to_restart(facts, present)  # for the warnings whose remedy replaces the pod
     findings = [
         *_check_former_store(facts, present),
         *_check_missing_secrets(facts, present),
@@ -57,11 +58,11 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_degraded_delivery(not_rejected),
         *_check_disconnected(facts, not_rejected),
         *_check_health(facts, present),
-        *_check_failed_notifications(present),
-        *_check_notification_targets(facts, present),
+        *_check_failed_notifications(restartable),
+        *_check_notification_targets(facts, restartable),
     ]
     yield from findings or [Finding("sidecars", "ok", f"{len(present)} connected, up to date{_caveats(facts)}")]
-    yield from old_sidecars.limits(present)
+    yield from old_sidecars.limits(restartable)
 
 
 def _present_sidecars(facts: Facts, reported: Sequence[Sidecar]) -> list[Sidecar]:

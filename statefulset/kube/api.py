@@ -103,9 +103,9 @@ class Api:
         status, data = self._read("GET", path, query, accept="*/*")
         return data.decode("utf-8", "replace") if status == 200 else ""
 
-    def watch(self, path: str, seconds: int, **query: str) -> Iterator[Document]:
-        """Yield watch events with metadata only, for at most `seconds`: first ADDED for every object, and then each
-        change. The watch may end early. An ERROR event, such as 410, raises UnavailableError.
+    def watch(self, path: str, seconds: int, accept: str = _NAME_ONLY, **query: str) -> Iterator[Document]:
+        """Yield watch events, by default with metadata only, for at most `seconds`: first ADDED for every object, and
+        then each change. The watch may end early. An ERROR event, such as 410, raises UnavailableError.
         """
 
         def request(**_: object) -> Any:
@@ -115,7 +115,7 @@ class Api:
             # Version 0 starts from the server's cache. Asking for the newest state gets a 504 from a server whose etcd
             # sends no progress notifications (before 3.4.31 and 3.5.13).
             parameters = {"watch": "true", "resourceVersion": "0", "timeoutSeconds": str(seconds), **query}
-            response = self._send("GET", path, parameters, None, {"Accept": _NAME_ONLY}, seconds + WATCH_MARGIN_SECONDS)
+            response = self._send("GET", path, parameters, None, {"Accept": accept}, seconds + WATCH_MARGIN_SECONDS)
             if response.status != 200:
                 response.response.close()
                 raise error_for_status(response.status)

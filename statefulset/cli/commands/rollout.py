@@ -241,12 +241,18 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods have it yet, or the pods
     of a member that does not respond are not accounted for.
     """
+    from statefulset.client import gather_crashes
+
     with options.client(10.0) as client:
         progress = watch(client, name, time.monotonic() + timeout if wait else 0.0)
+        failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())
     else:
         _print_rollout(progress, client.connection)
+    for failure in failures:
+        output.note(f"warning: {failure.describe()}")
+        output.note(f"hint: {failure.remedy()}")
     if progress.expired:
         hint = f"put a new value, or `safe patch {name} --expires TIME` (or never)"
         raise ClientError(

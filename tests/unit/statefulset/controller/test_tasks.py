@@ -90,9 +90,9 @@ def test_the_bundle_is_read_for_a_new_pod_and_for_any_change_of_its_own(tasks: T
     while tasks.due():
         pass
     seen = {path: call for path, call, _ in tasks.watches()}
-    seen["/api/v1/pods"](event, {"name": "web", "namespace": "shop"})
+    seen["/api/v1/pods"](event, {"metadata": {"name": "web", "namespace": "shop"}})
     assert tasks.due() == (BundleTask("shop") if event == "ADDED" else None)
-    seen[CONFIG_MAPS](event, {"name": "raftsafe-ca", "namespace": "shop"})
+    seen[CONFIG_MAPS](event, {"metadata": {"name": "raftsafe-ca", "namespace": "shop"}})
     assert tasks.due() == BundleTask("shop")
 
 

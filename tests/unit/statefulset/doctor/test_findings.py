@@ -32,7 +32,7 @@ from .healthy import (
 def test_healthy_store_passes_every_check() -> None:
     found = examine(facts())
     assert {each.level for each in found} == {"ok"}, found
-    assert len({each.check for each in found}) == len(CHECKS)  # rights says two things, and kms none
+    assert len({each.check for each in found}) == len(CHECKS) - 1  # rights says two things; kms and crashes none
     assert summary(found) == f"ok {len(CHECKS)}"
 
 

@@ -1,0 +1,93 @@
+"""Gathers what crashes.py decides on. Whatever cannot be read is no evidence, so nothing here raises."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from node.model import queries, routes
+from node.model.answers import HIDDEN, History, Sidecar
+from statefulset.client import crashes
+from statefulset.client.crashes import Failure, Use
+from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.kube import pod_health
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+from statefulset.kube.pod_health import PodHealth
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+    from statefulset.client.merge import Rollout
+
+INJECTED: Final = "raftsafe.io/injected"
+
+Uses = Mapping[tuple[str, str], Mapping[str, Use]]
+"""By a pod's namespace and name, and then by secret."""
+Items = Callable[..., Iterator[dict[str, Any]]]
+
+
+def uses_by_pod(receipts: Iterable[Sidecar]) -> Uses:
+    return {(receipt.namespace, receipt.pod): crashes.uses_of(receipt) for receipt in receipts}
+
+
+def uses_by_secret(pods: Sequence[PodHealth], uses: Uses) -> dict[str, dict[str, Use]]:
+    """Return each secret of a workload, with its use by pod name."""
+    secrets: dict[str, dict[str, Use]] = {}
+    for pod in pods:
+        for secret, use in uses.get((pod.namespace, pod.name), {}).items():
+            secrets.setdefault(secret, {})[pod.name] = use
+    # A first version has replaced nothing.
+    return {secret: by_pod for secret, by_pod in secrets.items() if any(use.in_files > 1 for use in by_pod.values())}
+
+
+def of_rollout(client: Client, rollout: Rollout) -> list[Failure]:
+    """Return the workloads that crash with the version of a rollout."""
+    pods = () if rollout.tried or rollout.stale else (*rollout.init_pods, *rollout.pods)
+    return find(client, {(pod.namespace, pod.pod): {rollout.name: use} for pod in pods if (use := crashes.use_in(pod))})
+
+
+def find(client: Client, uses: Uses) -> list[Failure]:
+    """Return the workloads of these pods that crash with a secret's newest version. This needs a kubeconfig."""
+    if client.connection.tunnel is None:
+        return []
+    history = functools.cache(functools.partial(_history, client))
+    failures: list[Failure] = []
+    with contextlib.suppress(UnavailableError, ClientError):
+        for namespace in sorted({namespace for namespace, _ in uses} - {HIDDEN}):
+            with contextlib.suppress(ForbiddenError):
+                failures += _in_namespace(client.connection.tunnel.user.session.items, namespace, uses, history)
+    return failures
+
+
+def _in_namespace(
+    items: Items, namespace: str, uses: Uses, history_of: Callable[[str], History | None]
+) -> Iterator[Failure]:
+    now_ms = time.time_ns() // 1_000_000
+    listed = items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
+    workloads = crashes.crashing_workloads(pod_health.observe(pod, now_ms) for pod in listed)
+    messages = _event_messages(items, namespace) if workloads else {}
+    for pods in workloads:
+        records = [messages[pod.uid] for pod in pods if pod.uid in messages]
+        for secret, by_pod in uses_by_secret(pods, uses).items():
+            if (history := history_of(secret)) and (failure := crashes.blame(history, pods, by_pod, records=records)):
+                yield failure
+
+
+def _event_messages(items: Items, namespace: str) -> dict[str, str]:
+    """Return what safe-control has recorded about crashes, by the pod's UID."""
+    with contextlib.suppress(ForbiddenError):
+        events = items(f"/api/v1/namespaces/{namespace}/events", fieldSelector=f"reason={crashes.EVENT_REASON}")
+        return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}
+    return {}
+
+
+def _history(client: Client, secret: str) -> History | None:
+    """Return a secret's history, or None if it is refused. Raises ClientError if the store is unavailable."""
+    try:
+        return client.get(routes.HISTORY, secret, queries.HistoryQuery(consistency="local")).data
+    except ClientError as error:
+        if error.exit_code == UNAVAILABLE:
+            raise
+        return None
