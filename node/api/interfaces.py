@@ -21,7 +21,7 @@ from node.crypto.key_metadata import KeyMetadata
 from node.crypto.key_transfer import KeyTransfer
 from node.crypto.sealing import SealKey
 from node.histogram import Histogram
-from node.model.answers import Sidecar, Standing, Verdict
+from node.model.answers import CanaryWorkload, Sidecar, Standing, Verdict
 from node.model.answers_cluster import KeyRing, Kms
 from node.model.answers_consumers import Consumers
 from node.raft.node import RaftNode
@@ -167,6 +167,8 @@ class Services:
     """Makes this node recover the store from its local copy, and restart."""
     kms: KmsSwitch | None = None
     """None outside Kubernetes."""
+    canary_waits: Callable[[Record], Sequence[CanaryWorkload]] = lambda record: ()
+    """On the leader, returns the workloads that the canary of a secret waits for."""
     find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
     """Asks the API server about the workloads that use a secret."""
 

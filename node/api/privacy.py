@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, Secret, Standing
+from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, CanaryWorkload, Secret, Standing
 from node.model.answers_consumers import Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
@@ -100,7 +100,12 @@ class PodFilter:
         if (rotation := views.rotation(record, wall_ms)) is not None and rotation.waiting:
             waiting = (replace(holdup, pod=self._pod_name(record.name, holdup.pod)) for holdup in rotation.waiting)
             rotation = replace(rotation, waiting=tuple(waiting))
-        return views.secret(record, self.canary(record), rotation)
+        secret = views.secret(record, self.canary(record), rotation)
+        return replace(secret, skipped=self.workloads(record.name, views.skipped(record))) if record.skipped else secret
+
+    def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
+        """Return the workloads, with pseudonyms for those that are hidden."""
+        return tuple(replace(entry, workload=self._pod_name(secret, entry.workload)) for entry in workloads)
 
     def _pod_name(self, secret: str, pod: str) -> str:
         """Return `pod` (namespace/name), or its pseudonym if it is hidden."""
@@ -108,7 +113,7 @@ class PodFilter:
 
 
 async def filter_for(
-    services: Services, records: Sequence[Record], pods: Iterable[Standing | Consumer] = ()
+    services: Services, records: Sequence[Record], pods: Iterable[Standing | Consumer | CanaryWorkload] = ()
 ) -> PodFilter:
     """Return the filter for a response that contains `pods`, and the canaries and rotations of `records`.
 
@@ -134,7 +139,7 @@ async def filter_for(
 
 
 def _other_namespaces(
-    records: Iterable[Record], pods: Iterable[Standing | Consumer], own_namespaces: set[str]
+    records: Iterable[Record], pods: Iterable[Standing | Consumer | CanaryWorkload], own_namespaces: set[str]
 ) -> list[str]:
     """Return the other namespaces whose pods a response would name, starting with those that have a grant.
 
@@ -148,6 +153,7 @@ def _other_namespaces(
             named |= {canary.pod.partition("/")[0], canary.restarting.partition("/")[0], canary.blamed}
         if record.rotation is not None:
             named.update(pod.partition("/")[0] for pod, _ in record.rotation.waiting)
+        named.update(entry.namespace for entry in views.skipped(record))
         if named - excluded:
             granted.update(grant.partition("/")[0] for grant in record.grants)
     return sorted(named - excluded, key=lambda namespace: (namespace not in granted, namespace))

@@ -87,7 +87,13 @@ def canary(record: Record) -> answers.Canary | None:
         why=stored.why,
         absent=before is not None and before.mark == DELETED,
         restarting="" if record.deleted else stored.restarting,
+        restart_stage=stored.restart_stage,
     )
+
+
+def skipped(record: Record) -> list[answers.CanaryWorkload]:
+    """Return the workloads that the canary has skipped, of any namespace. Responses must use node.api.privacy."""
+    return [answers.CanaryWorkload(workload=workload, reason=reason) for workload, reason in record.skipped]
 
 
 def rotation(record: Record, wall_ms: int) -> answers.Rotation | None:

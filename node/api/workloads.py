@@ -82,9 +82,10 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     standings = [pod async for pod in api.services.sidecars.rollout(record)]
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
+    waiting = api.services.canary_waits(record)
     # The filter hides the names of the pods that the caller may not see.
     pod_filter = await privacy.filter_for(
-        api.services, [record], itertools.chain(standings, *(pods for _, pods in lost.values()))
+        api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values()))
     )
     standings = [pod_filter.pod(call.name, pod) for pod in standings]
     lost = {node: (since, [pod_filter.pod(call.name, pod) for pod in pods]) for node, (since, pods) in lost.items()}
@@ -100,6 +101,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         total=sum(1 for pod in standings if pod.counts),
         canary=pod_filter.canary(record),
         untried=record.mark == UNTRIED,
+        skipped=pod_filter.workloads(call.name, views.skipped(record)),
+        waiting=pod_filter.workloads(call.name, waiting),
         # A pod with only an init container is listed separately once it has a version.
         pods=tuple(pod for pod in standings if not pod.init or pod.version is None),
         init_pods=tuple(pod for pod in standings if pod.init and pod.version is not None),

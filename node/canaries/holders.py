@@ -80,7 +80,7 @@ def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:
         return None
     at_startup = started_on_trial(record, receipt)
     if at_startup:
-        admitted_at = dict(canary.accounts)[f"{receipt.namespace}/{receipt.serviceaccount}"]
+        admitted_at = canary.account_index(f"{receipt.namespace}/{receipt.serviceaccount}")
     elif receipt.connected and not policy.is_pinned(receipt.mode, receipt.pinned, record.name):
         admitted_at = admission_index(record.name, canary, f"{receipt.namespace}/{receipt.pod}")
     else:

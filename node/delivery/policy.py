@@ -136,13 +136,13 @@ def starts_on_trial(record: Record, namespace: str, serviceaccount: str, held: i
     """
     if record.trying is None or not is_admitted(record, namespace, serviceaccount):
         return False
-    is_restarting = f"{namespace}/{serviceaccount}" == record.trying.restarting
+    is_restarting = record.trying.restarts(f"{namespace}/{serviceaccount}")
     return held == record.version or (is_new and not held and is_restarting)
 
 
 def is_admitted(record: Record, namespace: str, serviceaccount: str) -> bool:
     """Return whether pods of this service account may have started with the version on trial."""
-    return record.trying is not None and f"{namespace}/{serviceaccount}" in dict(record.trying.accounts)
+    return record.trying is not None and record.trying.account_index(f"{namespace}/{serviceaccount}") > 0
 
 
 def earlier_trial_version(record: Record, version: int) -> Record | None:

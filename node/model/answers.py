@@ -68,6 +68,10 @@ class Canary(Answer, frozen=True, kw_only=True):
     restarting: Annotated[
         str, doc("namespace/serviceaccount whose pods must be restarted now to try the version; empty for none.")
     ] = ""
+    restart_stage: Annotated[
+        str,
+        one_of("", "first", "all", description="first: one workload of `restarting` restarts. all: every workload."),
+    ] = ""
 
     @property
     def blamed(self) -> str:
@@ -77,6 +81,40 @@ class Canary(Answer, frozen=True, kw_only=True):
 
 LastCanary = Annotated[Canary | None, doc("null: there is no canary, or the last one succeeded.")]
 
+
+WORKLOAD_STATES: Final = {
+    "not_restarted": "has not been restarted",
+    "updating": "is replacing its pods",
+    "starting": "has a new pod that is not healthy yet",
+    "observed": "is being observed",
+    "pending": "has a pod that is Pending",
+    "stalled": "has not replaced its pods",
+    "paused": "is paused, or its update strategy keeps its pods",
+    "unhealthy": "was already unhealthy",
+}
+"""Why a canary waits for a workload, or has skipped it."""
+
+
+class CanaryWorkload(Answer, frozen=True, kw_only=True):
+    """A workload that a canary waits for, or has skipped."""
+
+    workload: Annotated[str, doc("namespace/Kind/name")]
+    reason: Annotated[str, one_of(*WORKLOAD_STATES)]
+    seconds: Annotated[int, doc("How much longer it is observed; 0 if it is not.")] = 0
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+    @property
+    def description(self) -> str:
+        kind, _, name = self.workload.partition("/")[2].rpartition("/")
+        return f"{kind or 'workload'} {self.namespace}/{name} {WORKLOAD_STATES.get(self.reason, self.reason)}"
+
+
+SkippedWorkloads = Annotated[
+    tuple[CanaryWorkload, ...], doc("The first 64 workloads that the canary of this version has skipped.")
+]
 
 HOLDUPS: Final = {
     "disconnected": "is not connected",
@@ -208,6 +246,7 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
     index: Annotated[int, doc("The log index of its last change.")]
     canary: LastCanary = None
     untried: Untried = False
+    skipped: SkippedWorkloads | UnsetType = UNSET
     rotation: Annotated[Rotation, doc("Only if it has generated fields.")] | UnsetType = UNSET
     applying: Annotated[Applying, doc("Only while it waits for its applier.")] | UnsetType = UNSET
     delivered: Annotated[Delivered, doc("Only with delivered=true.")] | UnsetType = UNSET
@@ -376,6 +415,8 @@ class Rollout(Answer, frozen=True, kw_only=True):
     total: Annotated[int, doc("The number of pods that are waited for.")]
     canary: LastCanary = None
     untried: Untried = False
+    skipped: SkippedWorkloads = ()
+    waiting: Annotated[tuple[CanaryWorkload, ...], doc("What the canary waits for. Only the leader reports it.")] = ()
     pods: tuple[Standing, ...]
     init_pods: Annotated[
         tuple[Standing, ...], doc("Init-mode pods of the last day: the latest of each service account and version.")

@@ -36,3 +36,5 @@ class Level:
     """Secrets can have an applier, and canaries can restart a workload."""
     RESTORED_TIMES: Final = 11
     """Each restored put in a batch can have its own time, so that they can share a log entry."""
+    EVIDENCE: Final = 12
+    """A canary restarts every workload, and records whether a pod has tried the version and which workloads did not."""

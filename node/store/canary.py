@@ -37,12 +37,23 @@ OVER: Final = Wave.OVER.value
 MAX_PODS: Final = 8
 """Pods that can be admitted by name. Another one is admitted only to replace a pod that has dropped out."""
 MAX_ACCOUNTS: Final = 4
-"""Service accounts that may try one version at startup. Another is admitted only if no pod of the last one did."""
+"""Service accounts that can be admitted by name to try one version at startup."""
+MAX_SKIPPED: Final = 64
+"""Skipped workloads that a record names. They have no weight, because a canary must be able to end in a full store."""
+MAX_WORKLOAD_CHARACTERS: Final = 400
 POD_NUMBERS: Final = 1 << 32
 """The size of the range of `pod_number`."""
 
 Contents = Literal["", "write", "step", "both"]
 """What is on trial: a user's write, a step of a rotation, or both. Empty if the canary began below CHANGE_RULES."""
+RestartStage = Literal["", "first", "all"]
+"""Which workloads are restarted: one of the last admitted service account, or all. Empty before that, and below
+EVIDENCE."""
+Skipped = Annotated[
+    tuple[tuple[Annotated[str, Meta(max_length=MAX_WORKLOAD_CHARACTERS)], Annotated[str, Meta(max_length=32)]], ...],
+    Meta(max_length=MAX_SKIPPED),
+]
+"""The workloads (namespace/Kind/name) that a canary does not wait for, each with a reason code."""
 
 
 class Canary(Stored, frozen=True):
@@ -79,10 +90,21 @@ class Canary(Stored, frozen=True):
     """The first `before` of this canary, if that was replaced since. It keeps the pods' numbers stable."""
     accounts: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_ACCOUNTS), since(Level.APPLICATIONS)] = ()
     """The service accounts (namespace/name) admitted to try `version` at startup, each with the log index of that."""
+    tried: Annotated[bool, since(Level.EVIDENCE)] = False
+    """A pod has tried `version`, and stayed healthy until the end of its wave or stage."""
+    restart_stage: Annotated[RestartStage, since(Level.EVIDENCE)] = ""
+
+    def account_index(self, account: str) -> int:
+        """Return a log index from which pods of a service account may have started with `version`, or 0 if none may."""
+        return dict(self.accounts).get(account, self.index if self.restart_stage == "all" else 0)
+
+    def restarts(self, account: str) -> bool:
+        """Return whether the new pods of a service account start with `version` now."""
+        return self.restart_stage == "all" or account == self.restarting
 
     @property
     def restarting(self) -> str:
-        """The service account whose new pods start with `version`, or ""."""
+        """The service account that was admitted last, or ""."""
         return self.accounts[-1][0] if self.accounts and not self.undone else ""
 
     @property

@@ -60,8 +60,13 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     contents = _contents(running, put.purpose) if level >= Level.CHANGE_RULES else ""
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
-        return replace(running, version=version, index=index, since_ms=put.t, contents=contents, accounts=())
+        return replace(_without_evidence(running), version=version, index=index, since_ms=put.t, contents=contents)
     return Canary(version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents)
+
+
+def _without_evidence(running: Canary) -> Canary:
+    """Return the canary without what holds only for the version that it has had so far."""
+    return replace(running, accounts=(), tried=False, restart_stage="")
 
 
 def _contents(running: Canary | None, purpose: c.Purpose) -> Contents:
@@ -81,7 +86,7 @@ def carry_over(before_batch: Record | None, record: Record) -> Record:
         return record
     still_a_step = running.has_step and _is_step(record.trying.rotation, record.rotation)
     canary = replace(
-        running,
+        _without_evidence(running),
         version=record.version,
         index=record.trying.index,
         since_ms=record.trying.since_ms,
@@ -91,7 +96,6 @@ def carry_over(before_batch: Record | None, record: Record) -> Record:
         contents=running.contents if still_a_step else "write",
         # The order of the pods derives from the seed, which must not change when `before` does.
         seed=running.seed or running.before,
-        accounts=(),
     )
     history = tuple(
         replace(old, continued_in=record.version) if old.version == running.version else old for old in record.history
@@ -118,8 +122,9 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     if command.index != record.index or command.wave < canary.wave:
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
     widened = replace(canary, wave=command.wave, since_ms=command.t)
-    if command.account:
-        widened = _with_account(record.name, canary, command, index)
+    if command.account or command.restart_stage:
+        widened = _with_account(record.name, canary, command, index) if command.account else canary
+        widened = _with_stage(record.name, widened, command)
     elif command.wave == Wave.ONE_POD:
         if len(canary.pods) >= MAX_PODS:
             message = f"{MAX_PODS} pods have tried the new version of {record.name} already"
@@ -133,7 +138,8 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     has_passed = command.wave > Wave.ALL_PODS
     return replace(
         record,
-        canary=None if has_passed else widened,
+        canary=None if has_passed else replace(widened, tried=canary.tried or command.tried),
+        skipped=record.skipped if command.skipped is None else command.skipped,
         updated_ms=command.t,
         index=index,
         mark=UNTRIED if command.untried else record.mark,
@@ -148,6 +154,15 @@ def _with_account(name: str, canary: Canary, command: c.Admit, index: int) -> Ca
         message = f"{command.account} cannot be admitted to the canary of {name} any more"
         raise refusal("conflict", message, "undo the canary, or promote it")
     return replace(canary, since_ms=command.t, accounts=(*canary.accounts, (command.account, index)))
+
+
+def _with_stage(name: str, canary: Canary, command: c.Admit) -> Canary:
+    """Enter the command's restart stage. Raises Rejected if no service account is admitted, or for a step back."""
+    if command.restart_stage in ("", canary.restart_stage):
+        return canary
+    if not canary.accounts or canary.restart_stage == "all":
+        raise refusal("conflict", f"the canary of {name} is in another stage", "check it again")
+    return replace(canary, since_ms=command.t, restart_stage=command.restart_stage)
 
 
 def undo(record: Record, why: str, t: int, index: int, limits: Limits, level: int) -> Record:

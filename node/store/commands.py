@@ -35,7 +35,7 @@ from node.model.basic import (
 from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
 from node.store.applier import Cause
-from node.store.canary import OVER, POD_NUMBERS, Wave
+from node.store.canary import OVER, POD_NUMBERS, RestartStage, Skipped, Wave
 from node.store.columns import Generation, Sealed, Sizes, Stored, Wrapped, WriteId
 from node.store.rotation import Rotation
 from sidecar.wire import names
@@ -204,14 +204,21 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """The canary ends although no pod has tried the version."""
     account: Annotated[str, since(Level.APPLICATIONS)] = ""
     """namespace/serviceaccount whose new pods start with the version. The wave stays as it is."""
+    tried: Annotated[bool, since(Level.EVIDENCE)] = False
+    """A pod has tried the version."""
+    restart_stage: Annotated[RestartStage, since(Level.EVIDENCE)] = ""
+    """The stage to enter, or the current one. The wave stays as it is."""
+    skipped: Annotated[Skipped | None, since(Level.EVIDENCE)] = None
+    """Replaces `Record.skipped`, unless it is None."""
 
     def __post_init__(self) -> None:
         """Reject combinations of fields that do not describe one admission.
 
         Pods and service accounts have the same form as secrets, namespace/name, so `names.is_secret` validates them.
         """
-        if self.account:
-            if not names.is_secret(self.account) or self.pod or self.untried or self.wave == Wave.OVER:
+        if self.account or self.restart_stage:
+            is_malformed = self.account and not names.is_secret(self.account)
+            if is_malformed or self.pod or self.untried or self.wave == Wave.OVER:
                 raise Rejected("a service account is admitted alone, as namespace/name, to a running canary")
             return
         if self.untried and self.wave != Wave.OVER:

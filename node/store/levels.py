@@ -27,6 +27,7 @@ RELEASES: Final[Mapping[int, str]] = {
     Level.CHANGE_RULES: "0.4.0",
     Level.APPLICATIONS: "0.4.0",
     Level.RESTORED_TIMES: "0.4.0",
+    Level.EVIDENCE: "0.5.0",
 }
 """The first release that reads each level."""
 NEWEST: Final = max(RELEASES)

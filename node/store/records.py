@@ -19,7 +19,7 @@ from node.model.attributes import Attributes
 from node.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
 from node.model.levels import Level
 from node.store.applier import Applying
-from node.store.canary import Canary
+from node.store.canary import Canary, Skipped
 from node.store.columns import Sealed, Sizes, Stored, WriteId
 from node.store.rotation import NO_RECIPE, Recipe, Rotation, fit_rotation
 
@@ -159,6 +159,8 @@ class Record(Stored, frozen=True):
     revoked: Annotated[tuple[Grant, ...], since(Level.APPLICATIONS)] = ()
     """While `open_grants`: the workloads that were revoked although they had no grant here. They lose a file that they
     have kept from a lost store, and a restore does not grant them the secret."""
+    skipped: Annotated[Skipped, since(Level.EVIDENCE)] = ()
+    """The workloads that the canary of the current version does not, or did not, wait for."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
 
@@ -222,6 +224,7 @@ class Record(Stored, frozen=True):
             history=history,
             canary=None,
             mark="",
+            skipped=(),
         )
 
     @property

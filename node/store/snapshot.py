@@ -57,6 +57,8 @@ MAX_ROTATION_BYTES: Final = 2048
 """The size of a rotation with a failure, or with the longest names of the pods that it waits for."""
 MAX_APPLIER_BYTES: Final = 1024
 """The size of an applier's name, in a record and in its canary, and of the wait for it."""
+MAX_SKIPPED_BYTES: Final = 448
+"""The size of one workload that a canary has skipped."""
 
 KEY, TOMBSTONE, RECORD, VERSION, ANSWER = range(5)
 _NESTED: Final[dict[str, type[Stored]]] = {"canary": Canary, "access": Access}
@@ -167,6 +169,7 @@ def estimate(state: State) -> int:
         + canary_bytes
         + rotation_bytes
         + len(state.with_applier) * MAX_APPLIER_BYTES
+        + state.skipped * MAX_SKIPPED_BYTES
         + state.answered.size
         + len(state.answered) * 40
         + len(state.quotas) * 96

@@ -78,7 +78,7 @@ class State:
 
     __slots__ = (
         "answered", "canaries", "floor", "index", "keys", "level", "live", "names", "quotas", "records", "release",
-        "rotations", "tombstones", "usage", "weight", "with_applier",
+        "rotations", "skipped", "tombstones", "usage", "weight", "with_applier",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -96,6 +96,8 @@ class State:
         """The names of the records with a canary, running or undone."""
         self.rotations: set[str] = set()
         """The names of the records with generated fields."""
+        self.skipped = 0
+        """The entries of `Record.skipped` in all records."""
         self.with_applier: set[str] = set()
         """The names of the records with an applier: a workload that makes another system accept each new version."""
         self.tombstones: dict[str, int] = {}
@@ -134,6 +136,7 @@ class State:
         else:
             self.weight -= old.weight
             self.live -= not old.deleted
+            self.skipped -= len(old.skipped)
             if old.canary is not None:
                 self.canaries.discard(record.name)
             if old.rotation is not None:
@@ -151,6 +154,7 @@ class State:
         self.usage[namespace] = self.usage.get(namespace, NO_USAGE).after(old, record)
         self.weight += record.weight
         self.live += not record.deleted
+        self.skipped += len(record.skipped)
 
     def purge(self, name: str, max_tombstones: int) -> None:
         """Replace an existing record with a tombstone, and keep at most `max_tombstones` of those.
@@ -162,6 +166,7 @@ class State:
         self.canaries.discard(name)
         self.rotations.discard(name)
         self.with_applier.discard(name)
+        self.skipped -= len(old.skipped)
         namespace = namespace_of(name)
         if (remaining := self.usage.pop(namespace).after(old, None)).secrets:
             self.usage[namespace] = remaining

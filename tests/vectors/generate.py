@@ -10,13 +10,9 @@ from __future__ import annotations
 
 import argparse
 import signal
-import time
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
-
-from node.model.attributes import NONE
 from node.store import commands
 from node.store.levels import NEWEST
 from statefulset.dev.harness import DevCluster, Options
@@ -28,26 +24,30 @@ YEAR_2100_MS = 4_102_444_800_000
 
 def command_stories() -> dict[str, CommandRecorder]:
     """Apply the level's new commands and fields, including each rejection. Each story has its own store."""
-
-    def restored(name: str, **more: Any) -> dict[str, Any]:
-        return put_fields(name, restore=True, restored_ms=1_700_000_000_000, **more)
-
     log = CommandRecorder()
-    puts = [restored("one"), restored("two", t=1000)]
-    for _ in range(2):  # the second batch is rejected
-        log.apply(commands.Batch, expect=(("demo/one", 0), ("demo/two", 0)), changes=puts)
-    expiring = restored("three", t=0, attributes=replace(NONE, expires_ms=YEAR_2100_MS))
-    log.apply(commands.Batch, expect=(("demo/three", 0),), changes=[expiring])
-    return {"restores": log}
+
+    def admit(wave: int = 1, **fields: Any) -> None:
+        log.apply(commands.Admit, name="demo/db", index=log.store.get("demo/db").index, wave=wave, **fields)
+
+    log.apply(commands.Put, **put_fields("db"))
+    log.apply(commands.Put, **put_fields("db", canary=True))
+    admit(restart_stage="all")  # rejected
+    admit(account="demo/web", restart_stage="first", skipped=(("demo/Deployment/old", "unhealthy"),))
+    admit(restart_stage="first", skipped=())
+    admit(restart_stage="all", tried=True)
+    admit(restart_stage="first")  # rejected
+    admit(4, skipped=(("demo/StatefulSet/big", "pending"),))
+    return {"restart stages": log}
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:
     """Store what the level adds. This runs before and after the snapshot, each time with another prefix for names."""
-    names = [f"demo/{prefix}-{number}" for number in range(3)]
-    for name in names:
-        node.put(name, b"test, restored", grants=["demo/web"])
-        time.sleep(0.01)  # so that each secret has its own time
-    node.purge_and_restore(*names)
+    for ending in ("undone", "deleted"):
+        name = f"demo/{prefix}-{ending}"
+        node.put(name, b"test, settled", grants=["demo/web"])
+        node.put(name, b"test, on trial", canary=True)
+    node.request("POST", f"/v1/secrets/demo/{prefix}-undone/undo", {"why": "test"})
+    node.request("DELETE", f"/v1/secrets/demo/{prefix}-deleted")
 
 
 def put_fields(name: str, **more: Any) -> dict[str, Any]:

@@ -352,6 +352,13 @@ def test_limits_match_those_of_the_stored_rejections() -> None:
     assert same(dataclasses.asdict(Limits()), vector("answers_v1.json")["limits"])
 
 
+def test_every_level_that_changes_commands_has_stories() -> None:
+    assert {level for level in RELEASES if not (VECTORS / f"answers_v{level}.json").exists()} == {
+        Level.NAMES,
+        Level.KMS,
+    }
+
+
 def short_header(packed: bytes) -> bytes:
     """A plain put has the long msgpack map header only while its level is the newest. Every release reads both."""
     return bytes([0x80 | packed[2]]) + packed[3:] if packed[:2] == b"\xde\x00" and packed[2] < 16 else packed
@@ -362,7 +369,7 @@ def short_header(packed: bytes) -> bytes:
     [
         (level, story)
         for level in RELEASES
-        if level not in (Level.NAMES, Level.KMS)  # these have no stories of their own
+        if (VECTORS / f"answers_v{level}.json").exists()  # the generator imports this module before it does
         for story in vector(f"answers_v{level}.json")["stories"]
     ],
 )

@@ -36,7 +36,7 @@ async def canary(api: Any) -> Any:
 async def test_running_canary_is_shown(tried: Any) -> None:
     since = tried.node.store.get("payments/db").canary.since_ms
     shown = {"version": 2, "before": 1, "wave": 1, "waves": 3, "since_ms": since, "state": "running", "why": ""}
-    shown |= {"pod": "", "absent": False, "restarting": ""}
+    shown |= {"pod": "", "absent": False, "restarting": "", "restart_stage": ""}
     assert await canary(tried) == shown
     assert (await tried.call("GET", "/v1/secrets")).json["secrets"][0]["canary"] == shown
     assert (await tried.call("GET", f"{PATH}/rollout")).json["canary"] == shown
