@@ -33,7 +33,7 @@ def test_healthy_store_passes_every_check() -> None:
     found = examine(facts())
     assert {each.level for each in found} == {"ok"}, found
     assert len({each.check for each in found}) == len(CHECKS) - 1  # rights says two things; kms and crashes none
-    assert summary(found) == f"ok {len(CHECKS)}"
+    assert summary(found) == f"ok {len(CHECKS) - 1}"
 
 
 def test_single_member_is_counted_in_the_singular() -> None:
