@@ -49,7 +49,7 @@ MAX_QUEUED_READS: Final = 32
 UNCHANGED_RESULT: Final = {"ok": True, "index": 0, "changed": []}
 """The result for a request that changes nothing, and is therefore not proposed."""
 
-CommandBuilder = Callable[[Origin], commands.Command | Awaitable[commands.Command] | None]
+CommandBuilder = Callable[[Origin], commands.Command | Awaitable[commands.Command | None] | None]
 """Builds a command from the local copy, or returns None if there is nothing to change."""
 
 

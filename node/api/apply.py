@@ -22,13 +22,13 @@ from msgspec.structs import replace
 
 from node.api import audit, auth, blank_fields, content_checks, context
 from node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
-from node.api.values import GENERATE_COST, decrypt_version
-from node.certificates import checks
+from node.api.values import GENERATE_COST, check_stored, check_write, decrypt_version
+from node.certificates import checks, pem
 from node.editor import Edited, Editor
 from node.errors import Rejected, Retry
 from node.generated import fields as generated
 from node.model import durations, patterns, routes
-from node.model.answers_changes import Amount, Applied, AppliedSecret, NamespaceRoom
+from node.model.answers_changes import DNS_NAMES_LOST, Amount, Applied, AppliedSecret, NamespaceRoom
 from node.model.attributes import KEPT, WINDOW_KEPT
 from node.model.basic import MAX_INT
 from node.model.levels import Level
@@ -59,14 +59,39 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
     await _authorize_puts(api, declared)
     await api.admit_to_namespace(declared[0].name.partition("/")[0], len(call.data))
     declared = await _resolve_values(api, declared)
-    now_ms = api.services.clock.wall_ms()
-    findings = {secret.name: await checks.check(secret.fields, now_ms) for secret in declared}
     if call.query.dry_run:
-        return await _dry_run(api, declared, findings, api.origin(call, "dry run"))
-    result = await api.retry_on_conflict(call, lambda origin: build_batch(api, declared, findings, origin))
+        return await _dry_run(api, declared, api.origin(call, "dry run"))
+    findings: dict[str, list[checks.Finding]] = {}
+
+    async def build_command(origin: Origin) -> commands.Batch | None:
+        """Build the batch from the local copy, and keep the findings of its content checks for the response."""
+        findings.update(await _check_contents(api, declared, origin["t"]))
+        return build_batch(api, declared, findings, origin)
+
+    result = await api.retry_on_conflict(call, build_command)
     if result is None:
         raise Retry("the secrets keep being modified by other requests", hint="try again in a moment", after=1.0)
+    if not findings:  # a retry, for which the store already had a result
+        findings = await _check_contents(api, declared, api.services.clock.wall_ms())
+        by_name = {secret.name: secret for secret in declared}
+        for name, version, outcome in result.get("changed", ()):
+            if outcome == "updated":
+                findings[name] = await check_stored(api, name, version, by_name[name])
     return _build_response(api, declared, findings, result)
+
+
+async def _check_contents(api: AdminApi, declared: Iterable[Declared], now_ms: int) -> dict[str, list[checks.Finding]]:
+    """Compare each declaration with the local copy, and return the findings by secret name."""
+    return {secret.name: await check_write(api, secret.name, secret.fields, secret, now_ms) for secret in declared}
+
+
+async def _check_for_dry_run(api: AdminApi, declared: tuple[Declared, ...], now_ms: int) -> Findings:
+    """Return the findings, without those that would confirm a guessed DNS name to a caller who may not read it."""
+    findings = await _check_contents(api, declared, now_ms)
+    for secret in declared:
+        if any(map(pem.may_have_blocks, secret.fields.values())) and not await _may_read(api, secret.name):
+            findings[secret.name] = [each for each in findings[secret.name] if each.warning.code != DNS_NAMES_LOST]
+    return findings
 
 
 async def _authorize_puts(api: AdminApi, declared: tuple[Declared, ...]) -> None:
@@ -141,14 +166,14 @@ def _unseal(api: AdminApi, secret: Declared) -> Declared:
     return replace(secret, fields=fields, sealed={})
 
 
-async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], findings: Findings, origin: Origin) -> Applied:
+async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin) -> Applied:
     """Return the response or raise the error of a real apply, and add the space that it needs and the space available.
 
     Reporting "unchanged" would confirm a guessed value, so values are compared only if the caller may read them.
     Otherwise, a secret with the same field names and sizes is reported as "unknown", and counted as unchanged.
     """
     await api.wait_until_current()
-    store = api.services.store
+    store, findings = api.services.store, await _check_for_dry_run(api, declared, origin["t"])
     # Only a secret with the same field names and sizes can be unchanged, so only those need a comparison.
     readable = {
         secret.name

@@ -58,7 +58,10 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     if body.blank_fields and body.if_version != 0 and api.services.store.answered(origin["rid"]) is None:
         await api.wait_until_current()
         blank_fields.check(api.services.store.get(name), body, functools.partial(values.decrypt_version, api, name))
-    findings = await checks.check(body.fields, origin["t"])
+    if body.canary:  # a comparison with an outdated version must not undo it
+        await api.wait_until_current()
+    attributes, is_retry = _attributes_to_write(body), api.services.store.answered(origin["rid"]) is not None
+    findings = await values.check_write(api, name, body.fields, attributes, origin["t"])
     if body.overlap and _has_applier(api, name):
         return content_checks.with_warnings(await _put_with_overlap(api, call, findings), findings)
     command = api.sealed_put(
@@ -67,7 +70,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         _fields_with_generated(api, name, body) if body.generate else body.fields,
         grants=body.grants,
         if_version=body.if_version,
-        attributes=_attributes_to_write(body),
+        attributes=attributes,
         canary=body.canary,
     )
     command = content_checks.mark_defects(command, findings, body.fields)
@@ -76,8 +79,12 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     del body
     call.forget_body()
     if command.canary and api.services.store.level < Level.MARKS:
-        return content_checks.with_warnings(await _commit_legacy_canary(api, command), findings)
-    return content_checks.with_warnings(await api.commit(command), findings)
+        answer = await _commit_legacy_canary(api, command)
+    else:
+        answer = await api.commit(command)
+    if is_retry:  # the fields were compared with those that the first attempt stored
+        findings = await values.check_stored(api, name, answer.version, attributes)
+    return content_checks.with_warnings(answer, findings)
 
 
 def _attributes_to_write(body: requests.Put) -> Attributes:

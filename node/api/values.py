@@ -34,7 +34,7 @@ from node.model.requests import Nothing, Patch
 from node.store import commands
 from node.store.commands import Origin
 from node.store.proposing import promotion
-from node.store.records import SUPERSEDED, UNDONE, Record, Version
+from node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
 from node.store.rules import Action
 
 GENERATE_COST: Final = 10
@@ -127,20 +127,51 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         """Build the patch from the local copy, and keep the findings of its certificate checks for the response."""
         nonlocal findings
         command, fields = _build_patch(api, name, body, origin)
-        findings = await checks.check(fields, origin["t"])
+        attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
+        findings = await check_write(api, name, fields, attributes, origin["t"]) if fields else []
         return content_checks.mark_defects(command, findings, body.fields)
 
     answer = await api.edit(call, build_command, body.if_version)
     if findings is None:  # a retry, for which the store already had a result
-        findings = await _check_stored(api, name, answer.version) if body.fields else []
+        findings = await check_stored(api, name, answer.version, body) if body.fields else []
     return content_checks.with_warnings(answer, findings)
 
 
-async def _check_stored(api: AdminApi, name: str, version: int) -> list[checks.Finding]:
-    """Run the content checks on a stored version. Returns no findings if the version is gone."""
+async def check_write(
+    api: AdminApi, name: str, fields: Fields, change: Attributes, now_ms: int
+) -> list[checks.Finding]:
+    """Run the content checks on the fields of a write, which also makes this `change` to the attributes.
+
+    They are compared with the version that pods outside a canary have, because an undo returns to that one.
+    """
     record = api.services.store.get(name)
-    content = record and (record.content() if record.version == version else record.find(version))
-    return await checks.check(decrypt_version(api, name, content), content.created_ms) if content else []
+    settled = record and record.settled()
+    if settled is None or settled.deleted:
+        return await checks.check(fields, now_ms, None, change.window[0])
+    before = _fields_to_compare(api, name, settled.content())
+    return await checks.check(fields, now_ms, before, change.over(settled.attributes).window[0])
+
+
+async def check_stored(api: AdminApi, name: str, version: int, change: Attributes) -> list[checks.Finding]:
+    """Repeat `check_write` for a retry of the request that wrote `version`. Returns nothing if that is gone."""
+    record = api.services.store.get(name)
+    if record is None:
+        return []
+    content = record.content() if record.version == version else record.find(version)
+    if content is None:
+        return []
+    earlier = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
+    before = _fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
+    fields, not_before_ms = _fields_to_compare(api, name, content), change.over(record.attributes).window[0]
+    return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
+
+
+def _fields_to_compare(api: AdminApi, name: str, content: Version) -> Fields | None:
+    """Return the fields of a version, or None if it cannot be decrypted. A write must be able to replace it anyway."""
+    try:
+        return decrypt_version(api, name, content)
+    except NotAuthentic:
+        return None
 
 
 def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple[commands.Command, Fields]:

@@ -1,6 +1,6 @@
 """Checks the certificates and private keys in a secret's fields, and tracks when the certificates expire.
 
-`pem` finds the blocks in a value, `contents` decodes them, `pairs` decides which key belongs to which certificate, and
-`checks` turns that into warnings. `expiry` keeps the dates of all stored certificates. Only field names and dates leave
-this package.
+`pem` finds the blocks in a value, and `contents` decodes them. `pairs`, `chains` and `inventory` relate them to each
+other. `checks` judges a version by itself, and with `comparison` and `loading` against the one that it replaces.
+`expiry` keeps the dates of all stored certificates. Only field names and dates leave this package (`findings`).
 """

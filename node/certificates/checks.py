@@ -1,44 +1,51 @@
 """Finds what is wrong with the certificates and keys in a secret's fields. Messages name only fields and dates.
 
 A *part* is a field, or one string in a field that is a JSON document. A *defect* is a finding that makes the fields
-unusable.
+unusable, and that the replaced version did not have.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
-from datetime import UTC, datetime
-from typing import Final, NamedTuple
+import asyncio
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final
 
-from node.certificates import contents, pairs
-from node.model.answers_changes import CERTIFICATE_EXPIRED, CHAIN_ORDER, KEY_MISMATCH, PEM_TRUNCATED, ContentWarning
+from node.certificates import comparison, contents, findings, loading, pairs
+from node.certificates.findings import Finding
+from node.certificates.inventory import Inventory
+from node.model.answers_changes import NOT_LOADABLE, PEM_TRUNCATED, ContentWarning
 from node.store.commands import one_line
+
+__all__ = ["MAX_WARNINGS", "Finding", "check", "defect", "warnings"]
 
 MAX_WARNINGS: Final = 8
 """Warnings about one secret in an answer."""
+_PEM_FILES: Final = (".crt", ".cer", ".cert", ".key", ".pem")
 
 
-class Finding(NamedTuple):
-    warning: ContentWarning
-    is_defect: bool
-    """No application can use the fields, so a canary of them is undone."""
+async def check(
+    fields: Mapping[str, bytes],
+    now_ms: int,
+    before: Mapping[str, bytes] | None = None,
+    not_before_ms: int | None = None,
+) -> list[Finding]:
+    """Return the findings about a new version, defects first.
 
-
-async def check(fields: Mapping[str, bytes], now_ms: int) -> list[Finding]:
-    """Return the findings about one version of a secret, defects first."""
-    parts = await contents.read(fields)
-    if not parts:
-        return []
-    findings = [
-        *(_truncated(part.field) for part in parts if part.is_truncated),
-        *map(_mismatched, pairs.mismatches(parts)),
-        *(
-            _expired(field, certificate.not_after_ms)
-            for field, certificate in pairs.limiting_certificates(parts).items()
-            if certificate.not_after_ms < now_ms
-        ),
-    ]
-    return sorted(dict.fromkeys(findings), key=lambda finding: not finding.is_defect)
+    `before` has the fields of the version that it replaces. No pod gets the new one until `not_before_ms`.
+    """
+    before = before or {}
+    parts, old_parts = await contents.read(fields), await contents.read(before)
+    found = list(comparison.broken_json(before, fields))
+    if not parts and not old_parts:
+        return found
+    new, old = Inventory(fields, parts), Inventory(before, old_parts)
+    times = comparison.Times(now_ms, max(now_ms, not_before_ms or 0))
+    inherited = {finding.topic for finding in _own_defects(old)}
+    found += [finding.as_warning() if finding.topic in inherited else finding for finding in _own_defects(new)]
+    for about_pair in comparison.changes(old, new, times):
+        found += about_pair
+        await asyncio.sleep(0)
+    return _distinct([*found, *_own_warnings(new, times)])
 
 
 def warnings(findings: Iterable[Finding]) -> tuple[ContentWarning, ...]:
@@ -54,27 +61,33 @@ def defect(findings: Iterable[Finding], changed: Collection[str]) -> str:
     return ""
 
 
-def _truncated(field: str) -> Finding:
-    message = f"the field {field} has a truncated PEM block"
-    return Finding(ContentWarning(code=PEM_TRUNCATED, fields=(field,), message=message), is_defect=True)
+def _own_defects(version: Inventory) -> Iterator[Finding]:
+    """Yield the findings that can be defects even if there is no earlier version."""
+    yield from (findings.truncated(part.field) for part in version.parts if part.is_truncated)
+    for fault, certificate, key, is_certain in pairs.mismatches(version.parts):
+        describe = findings.wrong_order if fault is pairs.Fault.WRONG_ORDER else findings.other_key
+        if not loading.Pair(certificate, key).loads:
+            yield describe(certificate.field, key.field, is_defect=is_certain)
 
 
-def _mismatched(mismatch: pairs.Mismatch) -> Finding:
-    """Return the finding for a key that does not match its certificate. It is a defect only if the mismatch is
-    certain.
-    """
-    certificate, key = mismatch.certificate.field, mismatch.key.field
-    if mismatch.fault is pairs.Fault.WRONG_ORDER:
-        code = CHAIN_ORDER
-        message = f"the private key in {key} does not match the first certificate in {certificate}, but a later one"
-        message += "; most servers need their own certificate first"
-    else:
-        code, message = KEY_MISMATCH, f"the private key in {key} does not match the certificate in {certificate}"
-    fields = tuple(dict.fromkeys((certificate, key)))
-    return Finding(ContentWarning(code=code, fields=fields, message=message), mismatch.is_certain)
+def _own_warnings(version: Inventory, times: comparison.Times) -> Iterator[Finding]:
+    """Yield the findings that only a comparison with a usable version can show to be defects."""
+    for part in version.parts:
+        if part.certificates:
+            yield from comparison.invalid_dates(version, part, times)
+        if part.is_malformed and part.is_file and part.name.endswith(_PEM_FILES):
+            yield findings.malformed(part.field, is_defect=False)
+    for stem in dict.fromkeys(part.field.rpartition(".")[0] for part in version.parts):
+        certificate, key = (version.at(contents.Part(name, name)) for name in (f"{stem}.crt", f"{stem}.key"))
+        if certificate and key:
+            pair = loading.Pair(certificate, key)
+            yield from (finding.as_warning() for finding in loading.problems(pair, pair, may_have_passphrase=True))
 
 
-def _expired(field: str, end_ms: int) -> Finding:
-    end = datetime.fromtimestamp(end_ms // 1000, UTC)
-    message = f"the certificate in {field} expired at {end:%Y-%m-%dT%H:%M:%SZ}"
-    return Finding(ContentWarning(code=CERTIFICATE_EXPIRED, fields=(field,), message=message), is_defect=False)
+def _distinct(found: list[Finding]) -> list[Finding]:
+    """Return one finding for each problem, defects first. A truncated field is not also reported as not loadable."""
+    by_topic: dict[tuple[str, tuple[str, ...]], Finding] = {}
+    for finding in sorted(found, key=lambda finding: not finding.is_defect):
+        code, fields = finding.topic
+        by_topic.setdefault((NOT_LOADABLE if code == PEM_TRUNCATED else code, fields), finding)
+    return list(by_topic.values())

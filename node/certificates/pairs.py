@@ -15,13 +15,12 @@ it is in. A *spare* key is one without a certificate in the secret.
 from __future__ import annotations
 
 import enum
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from node.certificates import chains
 from node.certificates.contents import Certificate, Part
 
-_WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
 _ROLE_WORDS: Final = frozenset(
     {"cer", "cert", "certificate", "crt", "fullchain", "pub", "public"}
     | {"key", "priv", "private", "privatekey", "privkey", "der", "pem"}
@@ -33,6 +32,8 @@ _TRUST_WORDS: Final = frozenset(
     {"ca", "cas", "cacert", "cacerts", "cabundle", "root", "roots", "rootca", "authority", "anchors"}
     | {"trust", "trusted", "truststore", "issuer", "issuing", "intermediate", "intermediates", "peer", "peers", "idp"}
 )
+_SIGNING_WORDS: Final = frozenset({"saml", "sso", "oidc", "jwt"})
+"""Protocols in which an application has its own key, and the certificate of the other side."""
 _KUBERNETES_CERTIFICATE: Final = "tls.crt"
 """Kubernetes requires that the first certificate in this field is the one for the key."""
 
@@ -77,13 +78,14 @@ def _mismatches_in_scope(
     """
     keys = {part: stem for part, stem in stems.items() if part.public_keys or part.is_opaque}
     spare_keys = {part: stem for part, stem in keys.items() if not part.public_keys & certified}
+    is_alone = len(keys) == 1 and _has_one_leaf(stems)
     for part, stem in stems.items():
         if not part.certificates or part.is_opaque or _has_several_roots(part, held):
             continue
         if partners := [key for key in keys if keys[key] == stem and _can_pair(part, key, certified)]:
-            yield from _check_pair(part, partners)
-        elif not any(certificate.public_key in held for certificate in part.certificates):
-            yield from _guess_mismatch(part, stem, spare_keys)
+            yield from _check_pair(part, partners, certified)
+        elif not part.certified_keys & held:
+            yield from _guess_mismatch(part, stem, spare_keys, is_alone)
 
 
 def _can_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
@@ -93,12 +95,12 @@ def _can_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
     authorities to trust. So it counts as a pair only if the key has no certificate elsewhere, and one of the file's
     certificates is not an authority.
     """
-    if key is not part or part.public_keys & {certificate.public_key for certificate in part.certificates}:
+    if key is not part or part.public_keys & part.certified_keys:
         return True
     return not part.public_keys & certified and not all(certificate.is_authority for certificate in part.certificates)
 
 
-def _check_pair(part: Part, partners: list[Part]) -> Iterator[Mismatch]:
+def _check_pair(part: Part, partners: list[Part], certified: set[bytes]) -> Iterator[Mismatch]:
     """Yield a mismatch unless one of `partners` has, or may have, the key for the first certificate in `part`."""
     held = _held_keys(partners)
     first = part.certificates[0]
@@ -106,17 +108,34 @@ def _check_pair(part: Part, partners: list[Part]) -> Iterator[Mismatch]:
         return
     matching = next((certificate for certificate in part.certificates if certificate.public_key in held), None)
     if matching is None:
-        yield Mismatch(Fault.OTHER_KEY, part, partners[0], is_certain=True)
+        yield Mismatch(Fault.OTHER_KEY, part, partners[0], _is_certain_pair(part, partners[0], certified))
     else:
         key = next(key for key in partners if matching.public_key in key.public_keys)
         yield Mismatch(Fault.WRONG_ORDER, part, key, is_certain=part.name == _KUBERNETES_CERTIFICATE)
 
 
-def _guess_mismatch(part: Part, stem: frozenset[str], spare_keys: dict[Part, frozenset[str]]) -> Iterator[Mismatch]:
+def _is_certain_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
+    """Return whether similar names leave no doubt that `key` is meant for `part`. SAML_CERT and SAML_KEY leave some."""
+    stem = _stem(part)
+    if part.name == _KUBERNETES_CERTIFICATE:
+        return True
+    if key.public_keys & certified or stem & _SIGNING_WORDS:
+        return False
+    return key is part or part.is_file or stem <= _OWNER_WORDS or bool(stem & _PROTOCOL_WORDS)
+
+
+def _has_one_leaf(parts: Iterable[Part]) -> bool:
+    return len({each.public_key for part in parts for each in part.certificates if not each.is_authority}) == 1
+
+
+def _guess_mismatch(
+    part: Part, stem: frozenset[str], spare_keys: dict[Part, frozenset[str]], is_alone: bool
+) -> Iterator[Mismatch]:
     """Yield a mismatch if the names suggest that a certificate without a key belongs to a key without a certificate.
 
     The mismatch is certain if one name is the other plus words such as "server". It is uncertain if the key's name says
-    nothing about its owner. Nothing is reported for authorities to trust, or if an opaque key may be the right one.
+    nothing about its owner, or if they are the only leaf and the only key (`is_alone`). Nothing is reported for
+    authorities to trust, or if an opaque key may be the right one.
     """
     if stem & _TRUST_WORDS or any(key.is_opaque for key in spare_keys):
         return
@@ -130,39 +149,50 @@ def _guess_mismatch(part: Part, stem: frozenset[str], spare_keys: dict[Part, fro
         one_contains_other = name <= key_name or key_name <= name
         # `^` gives the words that only one of the two names has.
         if key is not part and one_contains_other and name ^ key_name <= _OWNER_WORDS:
-            yield Mismatch(Fault.OTHER_KEY, part, key, is_certain=True)
+            yield Mismatch(Fault.OTHER_KEY, part, key, _is_certain_pair(part, key, set()))
             return
-    unnamed = [key for key, key_stem in spare_keys.items() if key is not part and key_stem <= _PROTOCOL_WORDS]
-    if unnamed and not is_authority:  # as in example.com.crt and privkey.pem
-        yield Mismatch(Fault.OTHER_KEY, part, unnamed[0], is_certain=False)
+    for key, key_stem in spare_keys.items():
+        is_unnamed = key_stem <= _PROTOCOL_WORDS  # as in example.com.crt and privkey.pem
+        is_other_side = {"server", "client"} <= stem ^ key_stem
+        if key is not part and not is_authority and (is_unnamed or (is_alone and not is_other_side)):
+            yield Mismatch(Fault.OTHER_KEY, part, key, is_certain=False)
+            return
 
 
 def limiting_certificates(parts: Sequence[Part]) -> dict[str, Certificate]:
     """Return, by field, the certificate whose expiry makes the field unusable."""
-    held = _held_keys(parts)
+    held, paths = _held_keys(parts), chains.Paths(parts, chains.by_end)
     by_field: dict[str, list[Certificate]] = {}
     for part in parts:
         if part.certificates:
-            by_field.setdefault(part.field, []).append(_limiting_certificate(part, held))
-    return {field: min(certificates, key=_not_after_ms) for field, certificates in by_field.items()}
+            leaf = limiting_leaf(part, held, paths)
+            # A trust store lasts as long as any certificate in it.
+            limit = paths.limit(leaf) if leaf else max(part.certificates, key=chains.by_end)
+            by_field.setdefault(part.field, []).append(limit)
+    return {field: min(certificates, key=chains.by_end) for field, certificates in by_field.items()}
 
 
-def _limiting_certificate(part: Part, held: set[bytes]) -> Certificate:
-    """Return the certificate whose expiry makes `part` unusable.
-
-    A chain expires with its leaf or the leaf's intermediate. A trust store lasts as long as any certificate in it.
-    """
+def limiting_leaf(part: Part, held: set[bytes], paths: chains.Paths) -> Certificate | None:
+    """Return the leaf in `part` whose path ranks lowest, or None if `part` is a trust store."""
     certificates = part.certificates
     # The leaves are the certificates whose keys the secret holds. Reversing makes the first one for each key win.
     leaves = {candidate.public_key: candidate for candidate in reversed(certificates) if candidate.public_key in held}
     # Without a key, every certificate that is not an authority is a leaf, unless this is a trust store.
     if not leaves and not _stem(part) & _TRUST_WORDS and not _has_several_roots(part, held):
         leaves = {candidate.public_key: candidate for candidate in reversed(certificates) if not candidate.is_authority}
-    if not leaves:
-        return max(certificates, key=_not_after_ms)
-    latest_by_subject = {certificate.subject: certificate for certificate in sorted(certificates, key=_not_after_ms)}
-    issuers = [latest_by_subject[leaf.issuer] for leaf in leaves.values() if leaf.issuer in latest_by_subject]
-    return min((*leaves.values(), *(issuer for issuer in issuers if not issuer.is_self_signed)), key=_not_after_ms)
+    return min(leaves.values(), key=lambda leaf: paths.rank(paths.limit(leaf)), default=None)
+
+
+def are_named_alike(certificate: Part, key: Part) -> bool:
+    return _stem(certificate) == _stem(key)
+
+
+def is_named_for_trust(part: Part) -> bool:
+    return bool(part.words & _TRUST_WORDS)
+
+
+def is_named_for_client(part: Part) -> bool:
+    return "client" in part.words
 
 
 def _has_several_roots(part: Part, held: set[bytes]) -> bool:
@@ -176,13 +206,9 @@ def _has_several_roots(part: Part, held: set[bytes]) -> bool:
 
 def _stem(part: Part) -> frozenset[str]:
     """Return the lowercase words of the part's name, without those that only mean "certificate" or "key"."""
-    return frozenset(word.lower() for word in _WORD.findall(part.name)) - _ROLE_WORDS
+    return part.words - _ROLE_WORDS
 
 
 def _held_keys(parts: Sequence[Part]) -> set[bytes]:
     """Return the public halves of all private keys in `parts`."""
     return {key for part in parts for key in part.public_keys}
-
-
-def _not_after_ms(certificate: Certificate) -> int:
-    return certificate.not_after_ms

@@ -1,7 +1,7 @@
 """Finds the PEM blocks in a value, including those that are cut off.
 
 Libraries skip a damaged block or fail on the whole value, so this module locates the blocks itself. It accepts text
-around them, any line ending, indentation, and the escapes of a JSON string.
+around them, any line ending, indentation, and the escapes of a JSON string. OpenSSL accepts less: see `strict_pem`.
 
 A *marker* is a BEGIN or END line. In a match of _MARKER, group 1 is "BEGIN" or "END", and group 2 is the *label*, such
 as "CERTIFICATE".
@@ -32,7 +32,7 @@ _DATA_START: Final = re.compile(rb"[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]*+\s*+\Z")
 """What follows a BEGIN line in a real block, as opposed to prose or source code that mentions the line."""
 _DATA_END: Final = re.compile(rb"[A-Za-z0-9+/]{32}\s++[A-Za-z0-9+/=]*+\s*+\Z")
 """What precedes an END line in a real block: a line of base64, and possibly a shorter last one."""
-_MAX_BLOCK_BYTES: Final = 64 << 10
+MAX_BLOCK_BYTES: Final = 64 << 10
 """A larger block is not decoded, because that would block the event loop."""
 _TAIL_BYTES: Final = 256
 """How much of the end of a text is searched for _CUT_MARKER and _DATA_END."""
@@ -40,11 +40,17 @@ _BEFORE_LINE: Final = (b"", b"\n", b"\r", b"\xbf", b"-")
 """What can precede a block in a PEM file: also a byte order mark, or a block without a final newline."""
 _WITHOUT_END: Final = "PGP SIGNED MESSAGE"
 """The one label whose BEGIN line is never followed by an END line."""
-_LONG_SEQUENCE: Final = b"\x30\x82"
-"""The start of a DER sequence of 256 to 65,535 bytes."""
+_SEQUENCE: Final = 0x30
+"""The first byte of a DER sequence."""
+_MIN_DER_BYTES: Final = 48
+"""The size of the smallest private key, one of Ed25519."""
+PADDING: Final = bytes([*range(0x21), *range(0x80, 0x100)])
+"""What OpenSSL ignores at the end of a line: spaces, control characters, and on x86 all that is not ASCII."""
 
 CERTIFICATES: Final = frozenset({"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"})
-PRIVATE_KEYS: Final = frozenset({"PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"})
+PRIVATE_KEYS: Final = frozenset(
+    {"PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "DSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY"}
+)
 BINARY: Final = "DER"
 """The label given to a value that is one DER structure, without PEM around it."""
 
@@ -59,11 +65,12 @@ class Block:
     is_truncated: bool = False
     is_embedded: bool = False
     """It does not start a line, so it is part of another format, such as YAML."""
+    is_encrypted: bool = False
 
 
 def may_have_blocks(value: bytes) -> bool:
     """Return False if the value certainly has no block. This rules out most values at the speed of a memory scan."""
-    return (b"-" in value and (b"-----BEGIN " in value or b"-----END " in value)) or _is_binary(value)
+    return (b"-" in value and (b"-----BEGIN " in value or b"-----END " in value)) or is_binary(value)
 
 
 def blocks(value: bytes) -> Iterator[Block]:
@@ -72,7 +79,7 @@ def blocks(value: bytes) -> Iterator[Block]:
     Each stretch of text between two marker lines is judged by those markers. A BEGIN without an END, or an END without
     a BEGIN, is a truncated block if base64 data adjoins it.
     """
-    if _is_binary(value):
+    if is_binary(value):
         yield Block(BINARY, value)
         return
     previous: re.Match[bytes] | None = None
@@ -99,14 +106,14 @@ def _closed_block(label: str, text: bytes, is_embedded: bool) -> Block:
     """Decode the text between a BEGIN and an END line. It is truncated if it is empty or shorter than its DER header
     states.
     """
-    if (label not in CERTIFICATES and label not in PRIVATE_KEYS) or len(text) > _MAX_BLOCK_BYTES:
+    if (label not in CERTIFICATES and label not in PRIVATE_KEYS) or len(text) > MAX_BLOCK_BYTES:
         return Block(label)
-    data = b"".join(text.split())
+    data = text.translate(None, PADDING)
     try:
         der = binascii.a2b_base64(data[: len(data) // 4 * 4], strict_mode=True)
     except binascii.Error:  # a placeholder, or the headers of an encrypted key
         return Block(label, is_embedded=is_embedded)
-    size = _declared_size(der)
+    size = declared_size(der)
     # If only the base64 padding is missing, up to 2 bytes were not decoded above. That is not a truncation.
     if not data or size > len(der):
         return Block(label, is_truncated=not data or len(data) % 4 == 0 or size > len(der) + 2)
@@ -127,14 +134,14 @@ def _starts_with_data(text: bytes) -> bool:
     return bool(_DATA_START.match(text, headers.end() if headers else 0))
 
 
-def _is_binary(value: bytes) -> bool:
+def is_binary(value: bytes) -> bool:
     """Return whether the whole value is one DER sequence."""
-    return value.startswith(_LONG_SEQUENCE) and _declared_size(value) == len(value)
+    return _MIN_DER_BYTES <= len(value) <= MAX_BLOCK_BYTES and declared_size(value) == len(value)
 
 
-def _declared_size(der: bytes) -> int:
+def declared_size(der: bytes) -> int:
     """Return the size that the header of a DER sequence states, or 0 if `der` does not start with one."""
-    if len(der) < 2 or der[0] != _LONG_SEQUENCE[0]:
+    if len(der) < 2 or der[0] != _SEQUENCE:
         return 0
     # Below 0x80, the second byte is the length. Otherwise, its low bits say how many bytes of length follow.
     if der[1] < 0x80:

@@ -57,12 +57,21 @@ KEY_MISMATCH: Final = "key_mismatch"
 CHAIN_ORDER: Final = "chain_order"
 PEM_TRUNCATED: Final = "pem_truncated"
 CERTIFICATE_EXPIRED: Final = "certificate_expired"
+CERTIFICATE_NOT_YET_VALID: Final = "certificate_not_yet_valid"
+NOT_LOADABLE: Final = "not_loadable"
+PAIR_INCOMPLETE: Final = "pair_incomplete"
+DNS_NAMES_LOST: Final = "dns_names_lost"
+JSON_INVALID: Final = "json_invalid"
+_WARNING_CODES: Final = (
+    *(KEY_MISMATCH, CHAIN_ORDER, PEM_TRUNCATED, CERTIFICATE_EXPIRED, CERTIFICATE_NOT_YET_VALID),
+    *(NOT_LOADABLE, PAIR_INCOMPLETE, DNS_NAMES_LOST, JSON_INVALID),
+)
 
 
 class ContentWarning(Answer, frozen=True, kw_only=True):
-    """A problem with a certificate or a private key that was written. It never quotes a value."""
+    """A problem with a certificate, a private key or a JSON document that was written. It never quotes a value."""
 
-    code: Annotated[str, one_of(KEY_MISMATCH, CHAIN_ORDER, PEM_TRUNCATED, CERTIFICATE_EXPIRED)]
+    code: Annotated[str, one_of(*_WARNING_CODES)]
     fields: tuple[str, ...]
     message: str
 

@@ -43,7 +43,7 @@ class Action(enum.Enum):
     PATCH = "`patch` of fields"
     APPLY = "`apply` of other values"
     APPLY_CANARY = "the same with `canary: true`"
-    DEFECTIVE = "a mismatched or truncated certificate in a canary"
+    DEFECTIVE = "an unusable certificate in a canary"
     SET_ACCESS = "`grant`; `patch` or `apply` of settings only"
     REVOKE = "`revoke`"
     ROLLBACK = "`rollback`"

@@ -54,7 +54,8 @@ def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> s
 def describe_outcome(answer: Written) -> str:
     """Describe the version that a write resulted in."""
     if answer.undone:
-        return f"{answer.name} version {answer.version} was stored and undone"
+        result = "" if answer.undone.deleted else f" by version {answer.undone.version}"
+        return f"{answer.name} version {answer.version} was stored and undone{result}"
     return f"{answer.name} is at version {answer.version}"
 
 
@@ -64,7 +65,8 @@ def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
         output.note(f"warning: {answer.name}: {warning.message}")
     if answer.undone:
         was = "would be" if dry_run else "was"
-        kept = "the secret has no value" if answer.undone.deleted else "pods keep the previous value"
+        previous = f"pods keep the previous value, as version {answer.undone.version}"
+        kept = "the secret has no value" if answer.undone.deleted else previous
         output.note(
             f"warning: the canary of {answer.name} version {answer.version} {was} undone before any pod had it, and "
             f"{kept}; to deliver it anyway, write it without a canary"

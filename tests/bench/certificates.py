@@ -24,7 +24,7 @@ async def main() -> None:
     for name, fields in cases.items():
         started = time.process_time()
         for _ in range(ROUNDS):
-            await checks.check(fields, NOW_MS)
+            await checks.check(fields, NOW_MS, before=fields)
         print(f"{name}: {(time.process_time() - started) / ROUNDS * 1000:.3f} ms")
 
 

@@ -42,14 +42,27 @@ class Pair:
 
 @functools.cache
 def issue(
-    name: str, issuer: Pair | None = None, *, kind: str = "ec", ca: bool = False, age: float = 1, days: float = 90
+    name: str,
+    issuer: Pair | None = None,
+    *,
+    kind: str = "ec",
+    ca: bool = False,
+    age: float = 1,
+    days: float = 90,
+    hosts: tuple[str, ...] = (),
+    client_only: bool = False,
+    key_of: Pair | None = None,
 ) -> Pair:
     """Return a pair whose certificate was issued `age` days ago for `days` days. Equal arguments give the same pair."""
-    key = _GENERATORS[kind]()
+    key = key_of.private_key if key_of else _GENERATORS[kind]()
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     signer = issuer.private_key if issuer else key
     start = NOW - timedelta(days=age)
     builder = x509.CertificateBuilder(
         issuer.certificate.subject if issuer else subject, subject, key.public_key(), 1, start, start + timedelta(days)
     ).add_extension(x509.BasicConstraints(ca=ca, path_length=None), critical=True)
+    if hosts:
+        builder = builder.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts)), critical=False)
+    if client_only:
+        builder = builder.add_extension(x509.ExtendedKeyUsage([x509.OID_CLIENT_AUTH]), critical=False)
     return Pair(builder.sign(signer, None if isinstance(signer, ed25519.Ed25519PrivateKey) else hashes.SHA256()), key)

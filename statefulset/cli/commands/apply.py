@@ -225,7 +225,9 @@ def _check_with_store(
 
 
 def _show_table(outcome: batches.ApplyOutcome) -> None:
-    rows = [(secret.name, str(secret.version), secret.result) for secret in outcome.applied]
+    rows = [
+        (secret.name, str(secret.version), "undone" if secret.undone else secret.result) for secret in outcome.applied
+    ]
     rows += [(name, "-", "unknown") for name in outcome.unknown]
     rows += [(name, "-", "not applied") for name in outcome.not_applied]
     printing.table(("NAME", "VERSION", "RESULT"), rows, (secret.name for secret in outcome.applied))

@@ -11,7 +11,8 @@ from node.model.levels import Level
 from node.store.levels import NEWEST
 from statefulset.cli.sealing import seal
 
-from ....fakes.certificates import issue
+from ....fakes.certificates import DAY_MS, NOW_MS, issue
+from .conftest import ADMIN
 
 NAME, PATH = "shop/tls", "/v1/secrets/shop/tls"
 ONE, TWO = issue("one"), issue("two")
@@ -100,3 +101,90 @@ async def test_leader_finds_only_defects_that_the_canary_brings(api, monkeypatch
         await api.call("PUT", PATH, body(settled))
         assert "undone" not in (await api.call("PUT", PATH, body(trial, canary=True))).json
         assert await checker.defects(api.node.store.canaries()) == expected
+
+
+def pair(**options):
+    issued = issue("web", **{"hosts": ("hunter.test",)} | options)
+    return {"tls.crt": issued.crt, "tls.key": issued.key}
+
+
+UNUSABLE = {
+    "not_loadable": pair() | {"tls.key": b"null"},
+    "pair_incomplete": {"tls.crt": pair()["tls.crt"]},
+    "certificate_expired": pair(age=91),
+    "certificate_not_yet_valid": pair(age=-2),
+    "dns_names_lost": pair(hosts=("other.test",)),
+}
+
+
+async def write(api, how, fields, **options):
+    """Replace the certificate and the key, always with the same Idempotency-Key."""
+    key = {"Idempotency_Key": "k" * 20}
+    if how == "put":
+        return (await api.call("PUT", PATH, body(fields, **options), **key)).json
+    if how == "patch":
+        return (await api.call("PATCH", PATH, {"fields": dict.fromkeys(GOOD) | body(fields)["fields"]}, **key)).json
+    values = {"sealed": seal(api.node.sealing.public, NAME, fields)} if how == "sealed" else body(fields)
+    path = "/v1/apply?dry_run=true" if how == "dry run" else "/v1/apply"
+    return (await api.call("POST", path, {"secrets": [{"name": NAME, **values, **options}]}, **key)).json["secrets"][0]
+
+
+@pytest.mark.parametrize("canary", [False, True])
+@pytest.mark.parametrize("how", ["put", "patch", "apply", "sealed"])
+@pytest.mark.parametrize("code", UNUSABLE)
+async def test_unusable_pair_gets_a_warning_and_undoes_a_canary_also_on_a_retry(api, audited, code, how, canary):
+    await api.call("PUT", PATH, body(pair()))
+    await api.call("PUT", PATH, body(pair(days=80), canary=canary))
+    for _ in range(1 if how == "sealed" else 2):  # sealing again makes another request
+        answer = await write(api, how, UNUSABLE[code], canary=canary)
+        assert [warning["code"] for warning in answer["warnings"]] == [code]
+        assert ("undone" in answer) == canary
+        assert "hunter" not in f"{answer} {audited}"
+    assert api.node.value(NAME) == (pair() if canary else UNUSABLE[code])
+
+
+async def test_canary_is_not_compared_with_the_canary_that_it_cancels(api):
+    await api.call("PUT", PATH, body(pair(hosts=("a.test", "b.test"))))
+    for host in ("a.test", "b.test"):
+        assert "undone" not in (await api.call("PUT", PATH, body(pair(hosts=(host,)), canary=True))).json
+
+
+@pytest.mark.parametrize("how", ["put", "apply"])
+@pytest.mark.parametrize(("days", "is_undone"), [(1, True), (3, False), (20, True)])
+async def test_certificate_must_be_valid_when_the_window_begins(api, how, days, is_undone):
+    await api.call("PUT", PATH, body(pair()))
+    answer = await write(api, how, pair(age=-2, days=10), canary=True, not_before_ms=NOW_MS + days * DAY_MS)
+    assert ("undone" in answer, "warnings" in answer) == (is_undone, is_undone)
+
+
+async def test_leader_checks_a_canary_again_when_its_window_moves(api):
+    checker = TrialChecker(api.node.keyring)
+    await api.call("PUT", PATH, body(pair()))
+    await write(api, "put", pair(age=-2), canary=True, not_before_ms=NOW_MS + 3 * DAY_MS)
+    assert not await checker.defects(api.node.store.canaries())
+    await api.call("PATCH", PATH, {"not_before_ms": None})
+    assert "is not valid until" in (await checker.defects(api.node.store.canaries()))[NAME]
+
+
+@pytest.mark.parametrize("level", [Level.CANARIES, Level.CHANGE_RULES])
+@pytest.mark.parametrize("code", UNUSABLE)
+async def test_leader_finds_an_unusable_pair_at_lower_levels(api, monkeypatch, code, level):
+    monkeypatch.setattr(api.node.store._state, "level", level)
+    await api.call("PUT", PATH, body(pair()))
+    (warning,) = (await write(api, "put", UNUSABLE[code], canary=True))["warnings"]
+    assert await TrialChecker(api.node.keyring).defects(api.node.store.canaries()) == {NAME: warning["message"]}
+
+
+@pytest.mark.parametrize("how", ["put", "apply"])
+async def test_defect_that_pods_have_already_undoes_nothing(api, how):
+    await api.call("PUT", PATH, body(MIXED))
+    answer = await write(api, how, MIXED | {"password": b"x"}, canary=True)
+    assert answer["warnings"] == WARNINGS and "undone" not in answer
+
+
+async def test_dry_run_confirms_a_dns_name_only_to_a_reader(api):
+    await api.call("PUT", PATH, body(pair()))
+    guess = UNUSABLE["dns_names_lost"] | {"more": b"x"}
+    assert "undone" in await write(api, "dry run", guess, canary=True)
+    api.node.authorizer.rights[ADMIN] = {(verb, "safesecrets", "shop", "*") for verb in ("create", "update")}
+    assert not {"undone", "warnings"} & (await write(api, "dry run", guess, canary=True)).keys()

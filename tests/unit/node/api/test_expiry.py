@@ -88,8 +88,8 @@ async def test_new_index_finds_stored_certificates_and_decrypts_each_version_onc
     open_value = keyring.open_value
     monkeypatch.setattr(keyring, "open_value", lambda name, *rest: decrypted.append(name) or open_value(name, *rest))
     index = ExpiryIndex(api.node.store, keyring)
-    for _ in range(3):
-        await api.put("shop/small")
+    for number in range(3):
+        await api.put(f"shop/small-{number}")
         await index.refresh()
     assert [name for name, _ in index.due(NOW_MS)] == ["shop/tls"]
     assert decrypted == ["shop/large", "shop/tls"]

@@ -75,9 +75,7 @@ MISMATCHED = {
     "kubernetes": {"tls.crt": CHAIN, "tls.key": OTHER.key, "ca.crt": ROOT.crt},
     "self-signed": {"tls.crt": SELF_SIGNED.crt, "tls.key": OTHER.key},
     "key of the ca": {"tls.crt": WEB.crt, "tls.key": ROOT.key, "ca.crt": ROOT.crt},
-    "stale full chain": {"cert.pem": OTHER.crt, "fullchain.pem": CHAIN, "privkey.pem": OTHER.key},
     "one field": {"value": OTHER.key + CHAIN},
-    "one of two pairs": {"a.crt": WEB.crt, "a.key": WEB.key, "b.crt": OTHER.crt, "b.key": WEB.key},
     "rsa in pkcs1": {"tls.crt": WEB.crt, "tls.key": RSA.key_as(PKCS1)},
     "rsa in pkcs8": {"tls.crt": WEB.crt, "tls.key": RSA.key},
     "ec in sec1": {"tls.crt": RSA.crt, "tls.key": WEB.key_as(PKCS1)},
@@ -92,6 +90,15 @@ MISMATCHED = {
         "cert.der": WEB.certificate.public_bytes(Encoding.DER),
         "key.der": RSA.key_as(PrivateFormat.PKCS8, encoding=Encoding.DER),
     },
+}
+GUESSED = {
+    "stale full chain": {"cert.pem": OTHER.crt, "fullchain.pem": CHAIN, "privkey.pem": OTHER.key},
+    "one of two pairs": {"a.crt": WEB.crt, "a.key": WEB.key, "b.crt": OTHER.crt, "b.key": WEB.key},
+    "unnamed key": {"example.com.crt": WEB.crt, "privkey.pem": OTHER.key},
+    "unnamed certificate": {"fullchain.cer": CHAIN, "example.com.key": OTHER.key},
+    "only certificate and only key": {"example_com.crt": WEB.crt, "server.key": OTHER.key},
+    "identity provider": {"SAML_CERT": WEB.crt, "SAML_PRIVATE_KEY": OTHER.key},
+    "payment provider": {"BANK_CERT": WEB.crt, "BANK_KEY": OTHER.key},
 }
 TRUNCATED = {
     "first line only": b"-----BEGIN CERTIFICATE-----",
@@ -125,8 +132,9 @@ def test_truncated_block_is_a_defect(case):
     assert found({"value": TRUNCATED[case]}) == [("pem_truncated", True)]
 
 
-def test_pair_that_is_only_guessed_from_names_is_no_defect():
-    assert found({"example.com.crt": WEB.crt, "privkey.pem": OTHER.key}) == [("key_mismatch", False)]
+@pytest.mark.parametrize("case", GUESSED)
+def test_pair_that_is_only_guessed_from_names_is_no_defect(case):
+    assert found(GUESSED[case]) == [("key_mismatch", False)]
 
 
 @pytest.mark.parametrize(("name", "is_defect"), [("tls", True), ("server", False)])

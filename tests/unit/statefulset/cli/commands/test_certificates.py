@@ -46,5 +46,11 @@ def test_write_of_a_mismatched_pair_prints_a_warning(command, line):
 
 def test_rollout_status_fails_with_the_reason_after_a_mismatched_canary(command):
     output = command("put shop/tls --from-file tls.crt=two.crt --from-file tls.key=one.key --canary")
-    assert "version 2 was stored and undone" in output and "one pod gets it first" not in output
+    assert "version 2 was stored and undone by version 3" in output and "one pod gets it first" not in output
     assert WHY in command("rollout status shop/tls", code=1)
+
+
+def test_apply_shows_an_undone_write_as_undone(command):
+    output = command("apply -f secrets.yaml")
+    assert ["shop/tls", "2", "undone"] in [line.split() for line in output.splitlines()]
+    assert "the previous value, as version 3" in output
