@@ -219,6 +219,7 @@ class App:
             token_watch=lambda: self.tokens.watch.state,
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
+            canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
             find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
         )
 

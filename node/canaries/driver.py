@@ -29,7 +29,7 @@ from node.committer import AuditEvent, Committer
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
-from node.model.answers import Standing
+from node.model.answers import CanaryWorkload, Standing
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.staleness import current_members
@@ -139,6 +139,11 @@ class CanaryDriver:
         finally:
             self._track_only([])
 
+    def waiting(self, record: Record) -> list[CanaryWorkload]:
+        """Return the workloads that the canary of a secret waits for. Only the leader knows any."""
+        trial = self._trials.get(record.name)
+        return [] if trial is None else trial.waiting(record)
+
     def _active_canaries(self) -> list[Record]:
         """Return the canaries that run now, oldest first. A deletion or the wait for an applier pauses a canary."""
         by_age = {
@@ -224,7 +229,8 @@ class CanaryDriver:
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        return trial.decide(record, reports, pods, self._clock.now(), restarts=self._store.level >= Level.APPLICATIONS)
+        restarts, together = self._store.level >= Level.APPLICATIONS, self._store.level >= Level.EVIDENCE
+        return trial.decide(record, reports, pods, self._clock.now(), restarts=restarts, together=together)
 
     async def _advance(self, record: Record, reports: dict[str, CanaryReport | None], defect: str) -> None:
         """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
@@ -250,6 +256,7 @@ def audited_command(
     if isinstance(step, Rollback):
         undo = commands.Undo(name=record.name, if_version=record.version, why=one_line(step.why), **origin)
         return undo, AuditEvent("canary.undo", {"reason": undo.why})
+    has_evidence = level >= Level.EVIDENCE
     admit = commands.Admit(
         name=record.name,
         index=record.index,
@@ -258,6 +265,9 @@ def audited_command(
         bound=step.bound,
         untried=step.untried and level >= Level.MARKS,
         account=step.account,
+        restart_stage=step.restart_stage,
+        tried=step.tried and has_evidence,
+        skipped=step.skipped if has_evidence else None,
         **origin,
     )
     fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}
@@ -265,6 +275,10 @@ def audited_command(
         fields["untried"] = True
     if step.account:
         fields["serviceaccount"] = step.account
+    if step.restart_stage:
+        fields["restart_stage"] = step.restart_stage
+    if step.skipped:
+        fields["skipped"] = [f"{workload}: {reason}" for workload, reason in step.skipped]
     return admit, AuditEvent("canary.admit", fields)
 
 
@@ -276,6 +290,8 @@ def _log_step(record: Record, step: Admission | Rollback) -> None:
         log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
     elif step.account:
         log.info("version %d of %s: new pods of %s start with it", record.version, record.name, step.account)
+    elif step.restart_stage:
+        log.info("version %d of %s: restart stage %s", record.version, record.name, step.restart_stage)
     elif step.untried:
         log.warning(
             "version %d of %s goes to all pods without a canary: no pod could test it", record.version, record.name

@@ -13,12 +13,15 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from node.canaries.holders import Holder
 from node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
+from node.model.evidence import PodFacts
+from node.model.pods import mode_for
 from node.rotations.census import Pod
 from node.rotations.pod_status import PodStatus
 from node.store.canary import admission_index
@@ -30,6 +33,8 @@ MIN_STARTUP_SECONDS: Final = 60.0
 """The shortest time that a pod gets to become Ready."""
 STARTUP_FACTOR: Final = 4
 """A new pod may take this many times as long to become Ready as the slowest other pod of its workload did."""
+OBSERVATION_SECONDS: Final = 90.0
+"""How long a pod that started with the version must stay Ready. Many programs retry a login before they exit."""
 RETRY_SECONDS: Final = 20.0
 """How long after an application has started its sidecar may still report it as unreachable. It retries every 10 s."""
 
@@ -46,6 +51,19 @@ class Listing(NamedTuple):
     """Namespaces, and whether safe-control may restart workloads there."""
     kept: frozenset[str] = frozenset()
     """The UIDs of the pods that a restart would not replace, as in a paused Deployment."""
+    outdated: frozenset[str] = frozenset()
+    """The UIDs of the pods whose workload was restarted after their creation."""
+    min_ready_seconds: Mapping[str, int] = MappingProxyType({})
+    """The `minReadySeconds` of each workload, by namespace/Kind/name."""
+    wall_ms: int = 0
+    """`began` as Unix time."""
+
+    def by_workload(self) -> dict[str, list[Pod]]:
+        """Return the pods by `Pod.group`."""
+        groups: dict[str, list[Pod]] = {}
+        for pod in self.pods:
+            groups.setdefault(pod.group, []).append(pod)
+        return groups
 
     @property
     def is_pending(self) -> bool:
@@ -53,12 +71,18 @@ class Listing(NamedTuple):
         return self.began == -math.inf and not self.error
 
 
+def facts_of(secret: str, pod: Pod) -> PodFacts:
+    """Return what its spec says about how a pod uses a secret while it runs."""
+    pinned, init = pod.restarts or secret in pod.variables, mode_for(pod.sidecars, secret) == "init"
+    return PodFacts(pod.notify_kind, pod.verifies, pinned, init, kind=pod.kind)
+
+
 class HolderState(enum.Enum):
     """What the status of a holder says about the version on trial."""
 
     HEALTHY = enum.auto()
     OBSERVED = enum.auto()
-    """It is Ready, but its probes have not had the time to report a failure."""
+    """It is Ready, but a failure has not had the time to show."""
     STARTING = enum.auto()
     """It started with the version, and is not Ready or has not passed `verify` yet."""
     PENDING = enum.auto()
@@ -75,9 +99,16 @@ class _Baseline:
     was_ready: bool
     crashes: int
     is_new: bool = False
-    """Its application started with the version on trial."""
+    """Its application may have started with the version on trial."""
+    started_with_it: bool = False
+    """It certainly has."""
     running_since: float | None = None
     ready_since: float | None = None
+
+    def reset(self, status: PodStatus) -> None:
+        """Start again from the present status, because the version has not caused it."""
+        self.was_ready, self.crashes = False, status.crashes
+        self.running_since = self.ready_since = None
 
 
 @dataclass
@@ -92,6 +123,9 @@ class _HolderTimes:
     """When its sidecar first reported the application as healthy with the version."""
     observed_until: float = 0.0
     """From when on its probes would have reported a failure."""
+    connected_seconds: int = 0
+    """How long it had been connected when it was first reported."""
+    uses: bool = True
 
 
 class PodHealth:
@@ -107,28 +141,42 @@ class PodHealth:
         self._starting_at: dict[str, float] = {}  # namespace/name -> when it was last seen starting
         self._listing = Listing()
         """The pod list from the last `update`."""
+        self._excused: Set[str] = frozenset()
+        self._first_start_at = math.inf
+        """When the first pod of a wave that started with the version was reported."""
         self.states: dict[str, HolderState] = {}
         """The state of each listed holder."""
         self.failure = ""
         """The first pod that has failed, and why."""
 
     @property
+    def holders(self) -> set[str]:
+        """The UIDs of all pods that have had the version."""
+        return set(self._held)
+
+    @property
     def startup_holders(self) -> set[str]:
         """The UIDs of the pods that read the secret only at startup, and started with the version."""
         return {uid for uid, held in self._held.items() if held.at_startup}
 
-    def update(self, record: Record, holders: Iterable[Holder], listing: Listing, now: float) -> None:
+    def update(
+        self, record: Record, holders: Iterable[Holder], listing: Listing, now: float, excused: Set[str] = frozenset()
+    ) -> None:
         """Take in the reported holders and the latest pod list, and recompute `states` and `failure`.
 
-        For a pod that is not admitted yet, record its status as the baseline for when it gets the version.
+        For a pod that is not admitted yet, record its status as the baseline for when it gets the version. The pods
+        with the UIDs `excused` neither fail nor delay a wave.
         """
         canary = record.trying
         assert canary is not None
         for holder in holders:
-            held = self._held.setdefault(holder.uid, _HolderTimes(holder.at_startup, now))
+            held = self._held.setdefault(
+                holder.uid,
+                _HolderTimes(holder.at_startup, now, connected_seconds=holder.connected_seconds, uses=holder.uses),
+            )
             if holder.confirmed and held.confirmed_at is None:
                 held.confirmed_at = now
-        self._listing, self.states = listing, {}
+        self._listing, self._excused, self.states = listing, excused, {}
         listed = [(pod, pod.status) for pod in listing.pods if pod.status is not None]
         # Remember the longest time that a pod of each workload has needed to start.
         for pod, status in listed:
@@ -140,11 +188,13 @@ class PodHealth:
             if pod.uid in self._held:
                 self._latest_holders[pod.full_name] = pod.uid
                 self.states[pod.uid], why = self._judge(pod, status, self._baseline(pod, status, canary.since_ms))
-                if why and not self.failure:
+                if why and pod.uid in excused:
+                    self._baselines[pod.uid].reset(status)
+                elif why and not self.failure:
                     self.failure = f"{pod.full_name}: {why}"
                 continue
             # The comparison comes first, because admission_index computes a hash, and most pods never change.
-            present = _Baseline(status.ready, status.crashes)
+            present = _Baseline(status.ready, status.crashes, is_new=status.is_starting and not status.running)
             if present != self._baselines.get(pod.uid) and not admission_index(record.name, canary, pod.full_name):
                 self._baselines[pod.uid] = present
 
@@ -165,6 +215,36 @@ class PodHealth:
         """Whether a slow start may explain why the application of a pod (namespace/name) cannot be reached."""
         return self._listing.is_pending or now - self._starting_at.get(pod, -math.inf) < RETRY_SECONDS
 
+    def may_be_shutting_down(self, name: str, failing_since: float) -> bool:
+        """Whether a pod (namespace/name) that was restarted with the version may fail because it is being deleted.
+
+        Only a list from after the failure can rule that out.
+        """
+        if self._listing.began < failing_since and not self._listing.error and self.startup_holders:
+            return True
+        uid = self._latest_holders.get(name, "")
+        return uid in self.startup_holders and self.states.get(uid) in (HolderState.IGNORED, None)
+
+    def started_well(self) -> Iterator[Pod]:
+        """Yield the pods that started with the version, and have stayed healthy for long enough or completed."""
+        for pod in self._listing.pods:
+            if pod.status is None or pod.uid not in self.states or not self._baselines[pod.uid].started_with_it:
+                continue
+            if self._held[pod.uid].uses and (pod.status.succeeded or self.states[pod.uid] is HolderState.HEALTHY):
+                yield pod
+
+    def remaining_seconds(self) -> dict[str, int]:
+        """Return how much longer each workload is observed. That is 0 if its new pods are all still starting."""
+        remaining: dict[str, int] = {}
+        for pod in self._listing.pods:
+            state = None if pod.uid in self._excused else self.states.get(pod.uid)
+            if state is HolderState.OBSERVED:
+                seconds = math.ceil(self._held[pod.uid].observed_until - self._listing.began)
+                remaining[pod.group] = max(remaining.get(pod.group, 0), seconds)
+            elif state is HolderState.STARTING:
+                remaining.setdefault(pod.group, 0)
+        return remaining
+
     def evidence(self, now: float) -> Evidence:
         """Summarize the pods' status for the decision about the next wave.
 
@@ -173,10 +253,11 @@ class PodHealth:
         """
         statuses = {pod.full_name: pod.status for pod in self._listing.pods if pod.status is not None}
         deleted = {name for name, uid in self._latest_holders.items() if uid not in self.states}
+        jobs = {pod.full_name for pod in self._listing.pods if pod.is_job}
         responds = not self._listing.error
         return Evidence(
             settled=all(self._is_settled(uid, now) for uid, held in self._held.items() if not held.at_startup),
-            not_ready=frozenset(name for name, status in statuses.items() if status.leaving or not status.ready),
+            not_ready=frozenset(name for name, status in statuses.items() if status.leaving or not status.ready) | jobs,
             disrupted=frozenset(name for name, status in statuses.items() if status.is_disrupted) | deleted,
             ready=frozenset(name for name, status in statuses.items() if status.ready and responds),
         )
@@ -184,6 +265,8 @@ class PodHealth:
     def _is_settled(self, uid: str, now: float) -> bool:
         """Whether a wave need not wait for this holder. Without the API server, only its sidecar counts."""
         held, state = self._held[uid], self.states.get(uid)
+        if uid in self._excused or (state is HolderState.OBSERVED and self._is_latecomer(uid)):
+            return True
         if self._listing.error:
             return state is not HolderState.OBSERVED or now >= held.observed_until
         if state is None:
@@ -193,6 +276,14 @@ class PodHealth:
             return now - held.seen_at >= PROGRESS_TIMEOUT_SECONDS
         return state in (HolderState.HEALTHY, HolderState.IGNORED)
 
+    def _is_latecomer(self, uid: str) -> bool:
+        """Whether a Ready pod started long after the first that did so with the version.
+
+        It can still fail the canary. But waiting for each would never end in a workload that scales all the time.
+        """
+        is_late = self._held[uid].seen_at - self._first_start_at > OBSERVATION_SECONDS
+        return is_late and self._baselines[uid].started_with_it
+
     def _baseline(self, pod: Pod, status: PodStatus, wave_began_ms: int) -> _Baseline:
         """Return the baseline of a holder, and create it if needed.
 
@@ -200,11 +291,16 @@ class PodHealth:
         a leader change, the baseline is reconstructed from the timestamps in its status.
         """
         baseline = self._baselines.get(pod.uid)
+        held, is_younger = self._held[pod.uid], pod.created_ms > wave_began_ms
         wave_began_ms -= wave_began_ms % 1000  # Kubernetes' timestamps have whole seconds
         # Keep the baseline, unless it is from before the pod was known to have started with the version.
-        if baseline is not None and (baseline.is_new or not self._held[pod.uid].at_startup):
+        if baseline is not None and (baseline.started_with_it or not held.at_startup):
             return baseline
-        if self._held[pod.uid].at_startup or (pod.created_ms >= wave_began_ms and not status.ready):
+        if held.at_startup or is_younger:
+            baseline = _Baseline(was_ready=False, crashes=0, is_new=True, started_with_it=True)
+            if not held.at_startup:
+                self._first_start_at = min(self._first_start_at, held.seen_at)
+        elif pod.created_ms >= wave_began_ms and not status.ready:
             baseline = _Baseline(was_ready=False, crashes=0, is_new=True)
         else:
             # A crash or a loss of readiness since the wave began is attributed to the version.
@@ -216,10 +312,8 @@ class PodHealth:
 
     def _judge(self, pod: Pod, status: PodStatus, baseline: _Baseline) -> tuple[HolderState, str]:
         """Return the state of a holder and, if it has failed, why. Advances its baseline."""
-        # Kubernetes caused this, and not the version, so the baseline starts again from the present status.
         if status.is_disrupted or (status.node_restarted and status.crashes > baseline.crashes):
-            baseline.was_ready, baseline.crashes = False, status.crashes
-            baseline.running_since = baseline.ready_since = None
+            baseline.reset(status)
             return HolderState.IGNORED, ""
         if not baseline.was_ready and not baseline.is_new and (baseline.crashes or not status.ready):
             return HolderState.IGNORED, ""  # it was failing before it got the version
@@ -249,11 +343,11 @@ class PodHealth:
         if baseline.ready_since is None:
             baseline.ready_since = listed_at
         if held.confirmed_at is not None:
-            # A new pod that reads files has passed its probes with the version. Waiting for each of them again could
-            # keep a wave from ever ending in a workload that scales all the time.
-            seconds = MIN_WAVE_SECONDS if baseline.is_new and not held.at_startup else _observation_seconds(status)
             since = max(held.confirmed_at, baseline.ready_since) if baseline.is_new else held.confirmed_at
-            held.observed_until = since + seconds
+            held.observed_until = since + _observation_seconds(status)
+            if baseline.started_with_it:
+                seconds = max(OBSERVATION_SECONDS, self._listing.min_ready_seconds.get(pod.group, 0))
+                held.observed_until = max(held.observed_until, self._ready_at(status, held, since) + seconds)
             return (HolderState.HEALTHY if listed_at >= held.observed_until else HolderState.OBSERVED), ""
         if not held.at_startup:
             return HolderState.IGNORED, ""  # its wave waits for its sidecar
@@ -263,6 +357,16 @@ class PodHealth:
                 f"it is Ready, but its sidecar has not reported it healthy within {PROGRESS_TIMEOUT_SECONDS:.0f} s",
             )
         return HolderState.STARTING, ""
+
+    def _ready_at(self, status: PodStatus, held: _HolderTimes, seen_ready_at: float) -> float:
+        """Return since when a pod has been Ready, which may be before this leader was elected.
+
+        Its timestamp is from another clock, so it counts only as far back as the connection of its sidecar.
+        """
+        stamped_at = self._listing.began - (self._listing.wall_ms - status.ready_changed_ms) / 1000 + 1
+        if held.confirmed_at != held.seen_at:  # this leader has seen it start
+            return seen_ready_at
+        return min(seen_ready_at, max(stamped_at, held.seen_at - held.connected_seconds))
 
     def _startup_limit(self, pod: Pod, status: PodStatus) -> float:
         """Return the seconds that a pod may run without being Ready.

@@ -32,6 +32,10 @@ class Holder(NamedTuple):
     """It reads the secret only at startup, and started with this version."""
     confirmed: bool
     """Its sidecar reports that the application was notified, and passed `verify` if it has one."""
+    connected_seconds: int = 0
+    """How long its sidecar has been connected to this node; 0 if it is not."""
+    uses: bool = True
+    """False if its application names other secrets only."""
 
 
 class Holdings(NamedTuple):
@@ -40,36 +44,59 @@ class Holdings(NamedTuple):
     holders: tuple[Holder, ...] = ()
     candidates: tuple[str, ...] = ()
     """namespace/serviceaccount of connected pods whose replacements could try the version at startup."""
+    restartable: tuple[str, ...] | None = None
+    """The UIDs of those pods; None if there are more than MAX_HOLDERS."""
+    failing: tuple[str, ...] = ()
+    """The UIDs of connected pods that report a problem without having the version."""
 
 
 def holdings(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> Holdings:
     """Return the pods that have the version on trial, and the service accounts that could try it at startup.
 
-    `receipts` must include pods that have disconnected, because an init container exits before the application starts.
+    `receipts` must include pods that have disconnected, because an init container exits before the application starts,
+    and the sidecar of a failed Job exits with it.
     """
-    holders, candidates = [], set()
+    holders, candidates, restartable, failing = [], set(), [], []
     for receipt in receipts:
         if not receipt.pod_uid or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
             continue
         if holder := _holder(record, receipt, wall_ms):
             holders.append(holder)
+        elif _reports_problem(receipt):
+            failing.append(receipt.pod_uid)
         if _is_candidate(record, receipt):
             candidates.add(f"{receipt.namespace}/{receipt.serviceaccount}")
-    return _within_limits(holders, candidates)
+            restartable.append(receipt.pod_uid)
+    return _within_limits(holders, candidates, restartable, failing)
 
 
 def merge_holdings(parts: Sequence[Holdings]) -> Holdings:
     """Combine the results of `holdings` for several sets of receipts into the result for all of them."""
     holders = [holder for part in parts for holder in part.holders]
-    return _within_limits(holders, {account for part in parts for account in part.candidates})
+    candidates = {account for part in parts for account in part.candidates}
+    restartable = [uid for part in parts for uid in part.restartable or ()]
+    merged = _within_limits(holders, candidates, restartable, [uid for part in parts for uid in part.failing])
+    return merged._replace(restartable=None) if any(part.restartable is None for part in parts) else merged
 
 
-def _within_limits(holders: list[Holder], candidates: set[str]) -> Holdings:
+def _within_limits(holders: list[Holder], candidates: set[str], restartable: list[str], failing: list[str]) -> Holdings:
     """Return as many holders and candidates as a report may have. Sorts `holders`."""
     # The pods that started with the version come first, so that the limit drops the others.
-    holders.sort(key=lambda holder: (not holder.at_startup, holder.uid))
+    holders.sort(key=lambda holder: (not holder.at_startup, not holder.connected_seconds, holder.uid))
     # The log stores a service account only if its name has the form of a secret's name.
-    return Holdings(tuple(holders[:MAX_HOLDERS]), tuple(sorted(filter(names.is_secret, candidates))[:MAX_CANDIDATES]))
+    return Holdings(
+        tuple(holders[:MAX_HOLDERS]),
+        tuple(sorted(filter(names.is_secret, candidates))[:MAX_CANDIDATES]),
+        tuple(restartable) if len(restartable) <= MAX_HOLDERS else None,
+        tuple(failing[:MAX_HOLDERS]),
+    )
+
+
+def _reports_problem(receipt: Receipt) -> bool:
+    """Return whether the pod's application is unhealthy, or a restart would create a pod that cannot start."""
+    if not receipt.connected or (report := receipt.report) is None:
+        return False
+    return bool(report.unwell or (receipt.tries_at_startup and (report.missing or report.render)))
 
 
 def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:
@@ -81,12 +108,18 @@ def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:
     at_startup = started_on_trial(record, receipt)
     if at_startup:
         admitted_at = canary.account_index(f"{receipt.namespace}/{receipt.serviceaccount}")
-    elif receipt.connected and not policy.is_pinned(receipt.mode, receipt.pinned, record.name):
+    elif not policy.is_pinned(receipt.mode, receipt.pinned, record.name):
         admitted_at = admission_index(record.name, canary, f"{receipt.namespace}/{receipt.pod}")
     else:
         return None
     healthy, _ = application_health(record, receipt, wall_ms, admitted_at)
-    return Holder(receipt.pod_uid, at_startup, healthy is True and receipt.mode != "init") if admitted_at else None
+    confirmed = healthy is True and receipt.mode != "init"
+    connected_seconds = max(0, wall_ms - receipt.since_ms) // 1000 if receipt.connected else 0
+    return (
+        Holder(receipt.pod_uid, at_startup, confirmed, connected_seconds, _uses(record, receipt))
+        if admitted_at
+        else None
+    )
 
 
 def _is_candidate(record: Record, receipt: Receipt) -> bool:
@@ -95,5 +128,9 @@ def _is_candidate(record: Record, receipt: Receipt) -> bool:
         receipt.connected
         and receipt.tries_at_startup
         and policy.is_granted(record.grants, receipt.namespace, receipt.serviceaccount)
-        and policy.uses_secret(record.name, receipt.want, receipt.volume.named if receipt.volume else ())
+        and _uses(record, receipt)
     )
+
+
+def _uses(record: Record, receipt: Receipt) -> bool:
+    return policy.uses_secret(record.name, receipt.want, receipt.volume.named if receipt.volume else ())

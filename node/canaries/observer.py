@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from node.canaries.health import Listing
-from node.canaries.workloads import kept_pods
+from node.canaries.workloads import read_workloads
 from node.clock import Clock
-from node.rotations.census import Census
+from node.delivery import policy
+from node.rotations.census import Census, Pod
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -41,12 +42,18 @@ class _Watch:
     task: asyncio.Task[None] | None = None
 
 
+def _takes_part(record: Record, pod: Pod) -> bool:
+    """Return False for the applier, and for what remains of an evicted pod. The end of a Job's pod is a result."""
+    is_remnant = pod.status is not None and pod.status.finished and bool(pod.workload)
+    return not is_remnant and not policy.is_applier(record, pod.namespace, pod.serviceaccount)
+
+
 class PodObserver:
     """Keeps the latest Listing of each canary. `namespace` is the store's own, or "" outside Kubernetes."""
 
     def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
         self._api, self._namespace, self._clock = api, namespace or DEFAULT_NAMESPACE, clock
-        self._census = Census(api, namespace, clock)
+        self._census = Census(api, namespace, clock, with_finished=True)
         """Lists the pods that use a secret."""
         self._watches: dict[str, _Watch] = {}
         """The pod lists of each observed canary, by secret name."""
@@ -79,14 +86,26 @@ class PodObserver:
         On a failure, the previous listing is kept together with the error.
         """
         began, may_restart = self._clock.now(), dict(watch.listing.may_restart)
+        wall_ms = self._clock.wall_ms()
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                pods = await self._census.of(record, with_unscheduled=True)
+                listed = await self._census.of(record, with_unscheduled=True)
+                pods = [pod for pod in listed if _takes_part(record, pod)]
+                namespaces |= {pod.namespace for pod in pods if pod.restarts}
                 for namespace in sorted(namespaces - may_restart.keys()):
                     may_restart[namespace] = await self._api.may_restart(self._namespace, CONTROL_ACCOUNT, namespace)
-                restartable = (pod for pod in pods if pod.restarts and pod.workload and may_restart.get(pod.namespace))
-                kept = await kept_pods(self._api, restartable)
-            watch.listing = Listing(pods, began, "", tuple(may_restart.items()), kept)
+                may_start = (pod for pod in pods if pod.restarts or pod.created_ms > record.written_ms)
+                workloads = await read_workloads(self._api, (pod for pod in may_start if pod.workload))
+            watch.listing = Listing(
+                pods,
+                began,
+                may_restart=tuple(may_restart.items()),
+                kept=frozenset(workloads.kept),
+                outdated=frozenset(workloads.outdated),
+                # One failed read must not shorten an observation.
+                min_ready_seconds={**watch.listing.min_ready_seconds, **workloads.min_ready_seconds},
+                wall_ms=wall_ms,
+            )
         except ApiUnavailable as error:
             watch.listing = watch.listing._replace(error=error.reason)
         except TimeoutError:

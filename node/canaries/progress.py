@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from node.canaries.report import CanaryReport, Departure, DepartureKind, quarter_bound
-from node.store.canary import MAX_PODS, Canary, Wave
+from node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
 from node.store.records import Record
 
 MIN_WAVE_SECONDS: Final = 5.0
@@ -56,9 +56,13 @@ class Admission(NamedTuple):
     bound: int = 0
     """In Wave.QUARTER, pods with a lower number are admitted."""
     untried: bool = False
-    """In Wave.OVER, no wave has been healthy with the version."""
+    """In Wave.OVER, no pod has tried the version."""
     account: str = ""
     """The service account whose new pods start with the version (startup.py)."""
+    restart_stage: RestartStage = ""
+    tried: bool = False
+    """A pod has tried the version so far."""
+    skipped: Skipped = ()
 
 
 class Rollback(NamedTuple):
@@ -74,7 +78,7 @@ class Evidence(NamedTuple):
     settled: bool = True
     """The probes of the pods in the canary have had the time to fail."""
     not_ready: frozenset[str] = frozenset()
-    """The pods that are not Ready, or are terminating. They are admitted last."""
+    """The pods that are not Ready, are terminating, or belong to a Job. They are admitted last."""
     ready: frozenset[str] = frozenset()
     """The pods that are Ready. Empty while the API server does not respond."""
     disrupted: frozenset[str] = frozenset()
@@ -116,9 +120,11 @@ class CanaryProgress:
 
         `by_node` has an entry for every store node that must report, with None if it has not."""
         assert record.trying is not None
-        canary = replace(record.trying, accounts=(), since_ms=0)  # admitting a service account starts no wave
+        # The steps of the startup stage start no wave.
+        canary = replace(record.trying, accounts=(), since_ms=0, tried=False, restart_stage="")
         if canary != self._canary:
             self._begin_wave(canary, now)
+        self._has_passed_wave |= record.trying.tried
         # A report counts only if it is about the secret's latest change.
         reports = [report for report in by_node.values() if report is not None and report.index == record.index]
         all_reported = len(reports) == len(by_node)
@@ -246,12 +252,12 @@ class CanaryProgress:
 def _admit_successor(canary: Canary, reports: list[CanaryReport], not_ready: frozenset[str]) -> Admission | None:
     """Admit one more pod to a canary that has none, or return None if there is no such pod.
 
-    The first wave admits by name, and prefers a pod that is Ready and has no problem. If no pod's name can be stored,
+    The first wave admits by name, and prefers a pod that is Ready and proves the most. If no pod's name can be stored,
     or the canary is already in the second wave, the bound is raised just above the next pod's number instead.
     """
     pinned = {number for report in reports for number in report.pinned}
     eligible = (pod for report in reports if report.next_pod for pod in (report.next_pod, *report.spare_pods))
-    ranked = [(pod in not_ready, problem, number, pod) for problem, number, pod in eligible if number not in pinned]
+    ranked = [(pod in not_ready, rank, number, pod) for rank, number, pod in eligible if number not in pinned]
     if ranked and canary.wave == Wave.ONE_POD and len(canary.pods) < MAX_PODS:
         *_, best_pod = min(ranked)
         return Admission(Wave.ONE_POD, pod=best_pod)

@@ -15,6 +15,7 @@ workload that gets each version before the canary does.
 from __future__ import annotations
 
 import enum
+import itertools
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -25,6 +26,7 @@ from node.delivery import policy
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import standing_of
 from node.model.answers import Standing
+from node.model.evidence import Gap, proof_of, reported_facts
 from node.store.canary import POD_NUMBERS, Canary, pod_number
 from node.store.records import Record
 from sidecar.wire import names, reasons
@@ -35,6 +37,8 @@ MIN_SECOND_WAVE_PODS: Final = 2
 """The second wave must be larger than the first, which has one pod."""
 MAX_MESSAGE_CHARACTERS: Final = 512
 """Keeps reports small: there may be dozens of canaries, each with a report every second."""
+PROBLEM_RANK: Final = 4
+"""The rank of a pod that has a problem with its present version already."""
 
 
 class DepartureKind(enum.StrEnum):
@@ -95,10 +99,14 @@ class WaitingPod(NamedTuple):
 class EligiblePod(NamedTuple):
     """A pod that could be admitted by name. The best choice sorts first."""
 
-    has_problem: int
-    """1 if it has a problem with its present version already, else 0."""
+    rank: int
+    """Lower for a pod that proves more; see `_rank`."""
     number: int
     pod: str
+
+    @property
+    def has_problem(self) -> bool:
+        return self.rank == PROBLEM_RANK
 
 
 class CanaryReport(NamedTuple):
@@ -131,7 +139,16 @@ class CanaryReport(NamedTuple):
     spare_pods: tuple[EligiblePod, ...] = ()
     """The pods that follow `next_pod`, in case that one is not Ready."""
     failures: tuple[Failure, ...] = ()
-    """The pods that `failure_message` is chosen from. Those whose application cannot be reached come last."""
+    """The pods that `failure_message` is chosen from. Those whose application cannot be reached come last.
+    Reports of release 0.4.0 end with this field."""
+    proving: tuple[str, ...] = ()
+    """Admitted pods that have tried the version, and are healthy according to their sidecars."""
+    waiting_pods: tuple[str, ...] = ()
+    """The first pods of `waiting_count`."""
+    restartable: tuple[str, ...] | None = None
+    """The UIDs of the pods behind `candidates`; None if they are unknown or too many."""
+    failing: tuple[str, ...] = ()
+    """The UIDs of pods that report a problem without having the version."""
 
 
 def departures(record: Record, receipts: Iterable[Receipt]) -> Iterator[Departure]:
@@ -206,7 +223,16 @@ def build_report(
         candidates=held.candidates,
         spare_pods=tuple(eligible[1:MAX_REPORTED_PODS]),
         failures=tuple(failures[:MAX_REPORTED_PODS]),
+        proving=_proving_pods(admitted),
+        waiting_pods=tuple(entry.pod for entry in waiting[:MAX_REPORTED_PODS]),
+        restartable=held.restartable,
+        failing=held.failing,
     )
+
+
+def _proving_pods(admitted: Mapping[str, Standing]) -> tuple[str, ...]:
+    proving = (pod for pod, standing in admitted.items() if standing.well and proof_of(reported_facts(standing)).tries)
+    return tuple(itertools.islice(proving, MAX_REPORTED_PODS))
 
 
 def _application_pods(record: Record, standings: Iterable[Standing]) -> dict[str, Standing]:
@@ -259,10 +285,20 @@ def _failures(trying: Mapping[str, Standing], dropped_out: Iterable[Departure]) 
 def _eligible_pods(able: Mapping[str, Standing], numbers: Mapping[str, int]) -> list[EligiblePod]:
     """Return the pods that could be admitted by name, best first. The log takes only names that a secret could have."""
     return sorted(
-        EligiblePod(int(bool(standing.reason) or standing.well is False), numbers[pod], pod)
+        EligiblePod(_rank(standing), numbers[pod], pod)
         for pod, standing in able.items()
         if not standing.in_canary and names.is_secret(pod)
     )
+
+
+def _rank(standing: Standing) -> int:
+    """Order pods by what they prove: checked, only notified, perhaps notified, nothing, and already failing."""
+    if standing.reason or standing.well is False:
+        return PROBLEM_RANK
+    proof = proof_of(reported_facts(standing))
+    if proof.tries:
+        return 1 if proof.gap else 0
+    return 2 if proof.gap is Gap.OLD_SIDECAR else 3
 
 
 def encode_report(report: CanaryReport) -> tuple[Any, ...]:
@@ -296,6 +332,10 @@ def parse_report(announced: object) -> CanaryReport | None:
             candidates=tuple(fields["candidates"]),
             spare_pods=tuple(EligiblePod(*row) for row in fields["spare_pods"]),
             failures=tuple(Failure(*row[: len(Failure._fields)]) for row in fields["failures"]),
+            proving=tuple(fields["proving"]),
+            waiting_pods=tuple(fields["waiting_pods"]),
+            restartable=None if fields["restartable"] is None else tuple(fields["restartable"]),
+            failing=tuple(fields["failing"]),
         )
     except (TypeError, ValueError):
         return None

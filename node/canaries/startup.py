@@ -1,29 +1,32 @@
 """Decides the last stage of a canary: pods that read the secret only at startup. Pure.
 
-The leader admits one service account. safe-control restarts its workloads one at a time, and their new pods start with
-the version on trial. The version passes with the first workload. A workload's name only tells which pods belong
-together; the service account alone decides which pods get the version.
+The leader admits one service account. safe-control restarts one of its workloads, whose new pods start with the version
+on trial. Once that has passed, the leader admits all service accounts, and the other workloads restart together. The
+canary ends when each has passed or was skipped (updates.py). A workload's name only tells which pods belong together;
+the service account alone decides which pods get the version.
 
-This stage follows the waves, in which running pods get the version. safe-control is the controller that restarts
-workloads. `canary.restarting` is the admitted service account, or "" before there is one. A holder is a pod that has
-the version. A canary ends "untried" if no pod has tested the version.
+Below the storage level EVIDENCE, service accounts can only be admitted one after the other, up to MAX_ACCOUNTS.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence, Set
 from typing import Final
 
-from node.canaries.health import HolderState, Listing, PodHealth
-from node.canaries.progress import POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
+from node.canaries import updates
+from node.canaries.health import Listing, PodHealth
+from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
+from node.canaries.report import CanaryReport
+from node.canaries.updates import Phase, Update
+from node.model.evidence import PodFacts, proof_of
 from node.rotations.census import Pod
 from node.store.canary import MAX_ACCOUNTS, Canary, Wave
 from node.store.records import Record
 from node.store.rotation import NEXT
 
-STALLED_SECONDS: Final = 60.0
-"""How long a rolling update may replace no pod before it counts as finished, as with a partition."""
+STALLED_SECONDS: Final = updates.STALLED_SECONDS
+RECOVERY_SECONDS: Final = 60.0
+"""How long the canary waits for an unhealthy workload, which may just be recovering from the last undone version."""
 
 
 def needs_restart(record: Record) -> bool:
@@ -36,158 +39,126 @@ def needs_restart(record: Record) -> bool:
     return not (record.trying.contents == "step" and record.rotation is not None and record.rotation.step == NEXT)
 
 
+def restartable_workloads(secret: str, reports: Collection[CanaryReport], listing: Listing) -> set[str]:
+    """Return the workloads that use the secret, and whose new pods would try it.
+
+    A pod's sidecar knows that best. Its spec decides while it does not run, or if its node names only service accounts.
+    """
+    uids = {uid for report in reports for uid in report.restartable or ()}
+    accounts = {account for report in reports if report.restartable is None for account in report.candidates}
+    may_restart = dict(listing.may_restart)
+
+    def tries(pod: Pod) -> bool:
+        is_unreported = pod.account in accounts or not (pod.status and pod.status.is_up)
+        uses = not pod.variables or secret in pod.variables or any(named for _, named in pod.sidecars)
+        facts = PodFacts(
+            notify=pod.notify_kind,
+            pinned=True,
+            tries_at_startup=pod.uid in uids or (is_unreported and uses),
+            kind=pod.kind,
+            may_restart=may_restart.get(pod.namespace, False),
+        )
+        return proof_of(facts).tries
+
+    return {pod.group for pod in listing.pods if pod.restarts and pod.workload and tries(pod)}
+
+
 class StartupStage:
     """What one leader has seen of this stage. Times are monotonic seconds."""
 
     def __init__(self) -> None:
+        self.updates: dict[str, Update] = {}
+        """The workloads that take part, by namespace/Kind/name. One stays here while it has no pod."""
+        self._had_new_pods = False
+        self._began: float | None = None
         self._progress: object = None
-        """The admitted service account and the states of its pods, as last seen. Only compared for equality."""
+        """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
         self._progress_at = 0.0
-        """When `_progress` last changed."""
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether some workload has tried the version, and stayed healthy."""
+        return any(update.phase is Phase.PASSED for update in self.updates.values())
+
+    def follow(self, record: Record, workloads: Set[str], health: PodHealth, listing: Listing, now: float) -> None:
+        """Take in a pod list. `workloads` is the result of `restartable_workloads`."""
+        assert record.trying is not None
+        for name in sorted(workloads - self.updates.keys()):
+            self.updates[name] = Update(dict(record.skipped).get(name, ""))
+        states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
+        self._had_new_pods |= bool(states)
+        by_workload = listing.by_workload() if self.updates else {}
+        for name, update in self.updates.items():
+            pods = [pod for pod in by_workload.get(name, ()) if pod.restarts]
+            update.follow(record.trying, pods, states, listing, now)
+
+    def unfinished(self, excused: Set[str]) -> dict[str, Update]:
+        """Return the workloads that have still to try the version. Those in `excused` were already unhealthy."""
+        return {
+            name: update
+            for name, update in self.updates.items()
+            if update.phase not in (Phase.PASSED, Phase.GONE) and not update.skipped_as and name not in excused
+        }
 
     def decide(
-        self, canary: Canary, end: Admission, candidates: Collection[str], health: PodHealth, pods: Listing, now: float
+        self, canary: Canary, excused: Set[str], error: str, now: float, *, tried: bool, together: bool
     ) -> Admission | Rollback | None:
-        """Return the next step once the waves are done: admit a service account, end the canary, undo it, or None to
-        wait.
+        """Return the next step once the waves are done, or None to wait.
 
-        `end` is how the canary would end without this stage. `candidates` are the service accounts that the nodes
-        report.
+        `error` is why the API server does not list the pods, if so. `tried` is whether any pod has tried the version,
+        and `together` whether the storage level allows admitting all service accounts.
         """
-        if not canary.restarting and not candidates:
-            # No pod reads the secret only at startup, so there is no such stage.
-            return end
-        account_pods = [pod for pod in pods.pods if pod.account == canary.restarting and _is_replaceable(pod)]
-        idle_seconds = self._idle_seconds(canary, account_pods, health, pods, now)
-        if pods.error:
-            # A version that has passed its waves does not wait for the API server, unless restarts have already begun.
-            if not canary.restarting and not end.untried:
-                return end
-            return (
-                Rollback(f"the API server does not list the pods: {pods.error}")
-                if idle_seconds >= PROGRESS_TIMEOUT_SECONDS
-                else None
-            )
-        next_accounts = _admissible_accounts(canary, candidates, pods)
-        if next_accounts is None:
-            return None
-        if not canary.restarting:
-            return _admit_first(canary, next_accounts) or end
-        return self._await_update(canary, end, account_pods, next_accounts, health, idle_seconds)
-
-    def _await_update(
-        self,
-        canary: Canary,
-        end: Admission,
-        account_pods: Sequence[Pod],
-        next_accounts: list[str],
-        health: PodHealth,
-        idle_seconds: float,
-    ) -> Admission | Rollback | None:
-        """Decide from the rolling update of the admitted service account. Return None while it is still in progress.
-
-        `next_accounts` could be admitted instead, if no pod of this service account gets the version.
-        """
-        holders = health.startup_holders
-        states = {pod.uid: health.states.get(pod.uid) for pod in account_pods if pod.uid in holders}
-        if any(state in (HolderState.STARTING, HolderState.OBSERVED) for state in states.values()):
-            return None
-        if HolderState.HEALTHY in states.values():
-            return Admission(Wave.OVER) if _has_passed(account_pods, states, idle_seconds) else None
-        # A pod that is Pending, terminating or on a NotReady Kubernetes node says nothing about the version.
-        if states or any(_is_pending_replacement(pod, canary) for pod in account_pods):
-            return None
-        return _decide_without_holder(
-            canary, end, next_accounts, idle_seconds, is_vacant=not account_pods and not holders
-        )
-
-    def _idle_seconds(
-        self, canary: Canary, account_pods: Sequence[Pod], health: PodHealth, pods: Listing, now: float
-    ) -> float:
-        """Return for how long no pod of the service account has been created, deleted, or changed its state."""
-        states = {(pod.uid, health.states.get(pod.uid), _is_leaving(pod)) for pod in account_pods}
-        if (progress := (canary.restarting, bool(pods.error), states)) != self._progress:
+        self._began = now if self._began is None else self._began
+        unfinished = self.unfinished(excused)
+        admitted = {name: update.phase for name, update in unfinished.items() if canary.restarts(update.account)}
+        if (progress := (canary.accounts, canary.restart_stage, bool(error), admitted)) != self._progress:
             self._progress, self._progress_at = progress, now
-        return now - self._progress_at
-
-
-def _admissible_accounts(canary: Canary, candidates: Collection[str], pods: Listing) -> list[str] | None:
-    """Return the service accounts that can be admitted, best first; None until the API server has answered.
-
-    One whose pods would all survive a restart is left out. The best one has readiness probes, is Ready, and has
-    the fewest pods."""
-    may_restart, tried = dict(pods.may_restart), dict(canary.accounts)
-    if any(account.partition("/")[0] not in may_restart for account in candidates):
+        is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS
+        if error:
+            return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None
+        if not unfinished:
+            may_recover = now - self._began < RECOVERY_SECONDS and not excused.isdisjoint(self.updates)
+            return None if may_recover else self._finish(canary, tried, is_overdue)
+        admit_all = Admission(canary.wave, restart_stage="all") if together and canary.restart_stage != "all" else None
+        if admit_all and self.has_passed:
+            return admit_all
+        admit_next = _admit_next(canary, list(unfinished.values()), together)
+        if not admitted:
+            return admit_next or admit_all or self._finish(canary, tried, is_overdue)
+        if is_overdue and set(admitted.values()) == {Phase.NOT_RESTARTED}:
+            return admit_next or _not_restarted(canary, min(admitted))
         return None
-    replaceable = list(filter(_is_replaceable, pods.pods))
-    eligible = {pod.account for pod in replaceable if pod.uid not in pods.kept}.intersection(candidates) - tried.keys()
-    by_account = defaultdict(list)
-    for pod in replaceable:
-        if pod.account in eligible and may_restart[pod.namespace] and pod.status is not None:
-            by_account[pod.account].append(pod.status)
 
-    def rank(account: str) -> tuple[bool, bool, int, str]:
-        statuses = by_account[account]
-        lacks_probe = not all(status.has_readiness_probe for status in statuses)
-        return not all(status.ready for status in statuses), lacks_probe, len(statuses), account
-
-    return sorted(by_account, key=rank)
+    def _finish(self, canary: Canary, tried: bool, is_overdue: bool) -> Admission | Rollback | None:
+        """Decide once no workload is left to wait for. After restarts have begun, the version needs evidence."""
+        phases = {update.phase for update in self.updates.values()} - {Phase.GONE}
+        if tried or not canary.accounts or not (phases or self._had_new_pods):
+            return Admission(Wave.OVER)
+        return _not_restarted(canary) if is_overdue and Phase.PENDING not in phases else None
 
 
-def _admit_first(canary: Canary, accounts: Sequence[str]) -> Admission | None:
-    """Return the admission of the first of `accounts`, or None if there is none or too many were admitted already."""
-    return Admission(canary.wave, account=accounts[0]) if accounts and len(canary.accounts) < MAX_ACCOUNTS else None
-
-
-def _has_passed(pods: Sequence[Pod], states: Mapping[str, HolderState | None], idle_seconds: float) -> bool:
-    """Return whether some workload has only healthy pods with the version, or has stopped replacing its other pods.
-
-    `states` has the state of each pod with the version, by UID. `idle_seconds` is the time since the last progress. A
-    workload that still has terminating or Pending pods gets more time.
-    """
-    for workload in {pod.workload for pod in pods if states.get(pod.uid) is HolderState.HEALTHY}:
-        others = [pod for pod in pods if pod.workload == workload and states.get(pod.uid) is not HolderState.HEALTHY]
-        is_updating = any(_is_leaving(pod) or _is_pending(pod) for pod in others)
-        if not others or idle_seconds >= (PROGRESS_TIMEOUT_SECONDS if is_updating else STALLED_SECONDS):
-            return True
-    return False
-
-
-def _decide_without_holder(
-    canary: Canary, end: Admission, accounts: Sequence[str], idle_seconds: float, is_vacant: bool
-) -> Admission | Rollback | None:
-    """Decide what to do while no pod has the version: wait, then try another service account, and finally give up.
-
-    `is_vacant` means that no pod has ever had it, and that the service account has no pod left to restart.
-    """
-    if idle_seconds < (POD_GONE_SECONDS if is_vacant else PROGRESS_TIMEOUT_SECONDS):
+def _admit_next(canary: Canary, unfinished: Sequence[Update], together: bool) -> Admission | None:
+    """Admit the service account of the best workload that is not admitted yet, if there is one and there is room."""
+    waiting = [update for update in unfinished if not canary.account_index(update.account)]
+    if not waiting or len(canary.accounts) >= MAX_ACCOUNTS:
         return None
-    if admission := _admit_first(canary, accounts):
-        return admission
-    # No pod was there to try the version, so the canary ends as it would without this stage.
-    if is_vacant and len(canary.accounts) == 1:
-        return end
+    return Admission(canary.wave, account=min(waiting, key=_rank).account, restart_stage="first" if together else "")
+
+
+def _rank(update: Update) -> tuple[bool, bool, int, str]:
+    """Return a sort key that puts first a workload that is Ready, has readiness probes, and has few pods."""
+    statuses = [pod.status for pod in update.pods if pod.status is not None]
+    is_ready = bool(statuses) and all(status.ready for status in statuses)
+    return not is_ready, not all(status.has_readiness_probe for status in statuses), len(statuses), update.account
+
+
+def _not_restarted(canary: Canary, workload: str = "") -> Rollback:
+    """Blame the admitted service account, or the workload if all are admitted."""
+    subject = f"{canary.restarting}: no pod of this service account"
+    if workload and canary.restart_stage == "all":
+        namespace, kind, name = workload.split("/")
+        subject = f"{namespace}/{name}: no pod of this {kind}"
     return Rollback(
-        f"{canary.restarting}: no pod of this service account was restarted with the version within "
-        f"{PROGRESS_TIMEOUT_SECONDS / 60:g} minutes; check that safe-control is running, and the Events of the pods"
+        f"{subject} was restarted with the version within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes; check that "
+        "safe-control is running, and the Events of the pods"
     )
-
-
-def _is_replaceable(pod: Pod) -> bool:
-    """Return whether the pod has `notify: restart` and a workload that would replace it."""
-    return pod.restarts and bool(pod.workload)
-
-
-def _is_leaving(pod: Pod) -> bool:
-    return pod.status is not None and pod.status.leaving
-
-
-def _is_pending(pod: Pod) -> bool:
-    """Return whether the pod's containers have not started yet, and it is not terminating."""
-    return pod.status is not None and not (pod.status.running or pod.status.leaving or pod.status.crashes)
-
-
-def _is_pending_replacement(pod: Pod, canary: Canary) -> bool:
-    """Whether the pod was created for the canary, and waits for a Kubernetes node, an image or a volume."""
-    # The time of the admission is rounded down, because Kubernetes' timestamps have whole seconds.
-    return _is_pending(pod) and pod.created_ms >= canary.since_ms - canary.since_ms % 1000

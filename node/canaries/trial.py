@@ -2,18 +2,27 @@
 
 A canary gives a new version to running pods in waves (progress.py), while their status in Kubernetes is checked
 (health.py). In the final startup stage, pods that read the secret only at startup are restarted with it (startup.py).
+
+The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py).
+A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
+for it nor waits for it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from node.canaries.health import Listing, PodHealth
+from node.canaries.health import Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
-from node.canaries.report import CanaryReport, WaitingPod
-from node.canaries.startup import StartupStage, needs_restart
-from node.store.canary import Wave
+from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, WaitingPod
+from node.canaries.startup import StartupStage, needs_restart, restartable_workloads
+from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
+from node.canaries.updates import Phase
+from node.model.answers import CanaryWorkload
+from node.model.evidence import proof_of
+from node.rotations.census import Pod
+from node.store.canary import MAX_SKIPPED, Skipped, Wave
 from node.store.records import Record
 from sidecar.wire.reasons import is_absence
 
@@ -28,63 +37,178 @@ class Trial:
 
     def __init__(self) -> None:
         self._progress = CanaryProgress()
-        self._health, self._startup = PodHealth(), StartupStage()
-        # The log index of the write that is on trial, and when this leader first saw it.
-        self._put_index, self._began = 0, 0.0
+        self._begin_version(0, (), 0.0)
+
+    def _begin_version(self, put_index: int, skipped: Skipped, now: float) -> None:
+        """Forget what was observed of the previous version. `put_index` is the log index of the write on trial."""
+        self._put_index, self._began = put_index, now
+        self._health, self._startup, self._unhealthy = PodHealth(), StartupStage(), AlreadyUnhealthy(skipped)
+        self._tried = self._excuses = False
+        self._excused_pods: dict[str, str] = {}
+        """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
+        self._failing_since: dict[str, float] = {}
+        """When each pod that reports a failure began to, by namespace/name."""
         self.candidates: set[str] = set()
         """The service accounts whose new pods could try the version."""
 
     def decide(
-        self, record: Record, by_node: Mapping[str, CanaryReport | None], pods: Listing, now: float, *, restarts: bool
+        self,
+        record: Record,
+        by_node: Mapping[str, CanaryReport | None],
+        pods: Listing,
+        now: float,
+        *,
+        restarts: bool,
+        together: bool = False,
     ) -> Admission | Rollback | None:
         """Return the next step of the canary, or None to wait. A failure comes first, and the startup stage comes last.
 
         `by_node` has each store node's report, or None. `restarts` is whether the storage level allows the startup
-        stage.
+        stage, and `together` whether it allows admitting all service accounts.
         """
         canary = record.trying
         assert canary is not None
-        # Another version is on trial, so forget what was observed of the previous one.
         if canary.index != self._put_index:
-            self._health, self._startup = PodHealth(), StartupStage()
-            self._put_index, self._began = canary.index, now
+            self._begin_version(canary.index, record.skipped, now)
+        self._tried |= canary.tried
         reports = [report for report in by_node.values() if report is not None and report.index == record.index]
-        self._health.update(record, (holder for report in reports for holder in report.holders), pods, now)
-        if restarts and needs_restart(record):
-            self.candidates = {account for report in reports for account in report.candidates}
-        else:
-            self.candidates = set()
-        by_node = {node: report and self._await_starting_pods(report, now) for node, report in by_node.items()}
+        is_complete = len(reports) == len(by_node)
+        self._judge_pods(record, reports, pods, now, is_complete)
+        if is_complete and restarts and needs_restart(record):
+            self._follow_restarts(record, reports, pods, now)
+        if pods.is_pending and self._unhealthy.workloads:
+            return None  # a new leader cannot tell yet whose failures count
+        by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
         step = self._progress.decide(record, by_node, now, self._health.evidence(now))
         if isinstance(step, Rollback):
             return step
         if self._health.failure:
             return Rollback(self._health.failure)
-        if step is None or self._must_wait(reports, pods, now):
+        if step is None or self._awaits_list(pods, now):
             return None
-        # The step admits another wave. Only the end of the waves leads to the startup stage.
-        if step.wave != Wave.OVER:
+        if any(report.admitted_count for report in reports):  # so the step follows a healthy wave
+            self._take_proof(record, reports, pods)
+        if step.wave == Wave.OVER:
+            step = self._decide_startup(record, pods, now, together)
+        return self._with_findings(record, step)
+
+    def waiting(self, record: Record) -> list[CanaryWorkload]:
+        """Return the first few workloads that the canary waited for at the last decision."""
+        canary = record.trying
+        if canary is None or canary.index != self._put_index:
+            return []
+        remaining = self._health.remaining_seconds()
+        phases = {name: Phase.OBSERVED if seconds else Phase.STARTING for name, seconds in remaining.items()}
+        unfinished = self._startup.unfinished(self._excused_workloads)
+        for name, update in self._startup.updates.items():
+            is_last_hope = not (unfinished or self._tried) and update.skipped_as
+            if is_last_hope or (name in unfinished and canary.restarts(update.account)):
+                phases[name] = update.phase
+        return [
+            CanaryWorkload(workload=name, reason=phase.value, seconds=remaining.get(name, 0))
+            for name, phase in sorted(phases.items())[:MAX_SKIPPED]
+        ]
+
+    @property
+    def _excused_workloads(self) -> set[str]:
+        return self._unhealthy.workloads if self._excuses else set()
+
+    def _awaits_list(self, pods: Listing, now: float) -> bool:
+        """Return whether the next step needs the first pod list, or one that can explain a reported failure."""
+        if pods.is_pending and now - self._began < FIRST_LIST_SECONDS:
+            return True
+        return not pods.error and any(since > pods.began for since in self._failing_since.values())
+
+    def _judge_pods(
+        self, record: Record, reports: Sequence[CanaryReport], pods: Listing, now: float, is_complete: bool
+    ) -> None:
+        """Find out which pods are excused, and judge the others. `is_complete` means that every node has reported."""
+        failures = (failure.pod for report in reports for failure in report.failures)
+        self._failing_since = {pod: self._failing_since.get(pod, now) for pod in failures}
+        holders = [holder for report in reports for holder in report.holders]
+        if is_complete:
+            failing = {uid for report in reports for uid in report.failing}
+            self._unhealthy.update(record, pods, self._health.holders | {holder.uid for holder in holders}, failing)
+        self._excuses = self._tried or any(self._can_try(record, pod) for pod in pods.pods)
+        for pod in pods.pods:
+            if self._excuses and self._unhealthy.includes(pod):
+                self._excused_pods[pod.full_name] = pod.uid
+            else:
+                self._excused_pods.pop(pod.full_name, None)
+        self._health.update(record, holders, pods, now, frozenset(self._excused_pods.values()))
+        for pod in self._health.started_well():
+            self._tried |= proof_of(facts_of(record.name, pod)._replace(started_with_value=True)).tries
+            self._unhealthy.acquit(pod)
+
+    def _can_try(self, record: Record, pod: Pod) -> bool:
+        """Return whether the pod was healthy, and it or its replacement is expected to try the version."""
+        if self._unhealthy.includes(pod):
+            return False
+        if update := self._startup.updates.get(pod.group):
+            return not update.skipped_as
+        if pod.restarts:  # a new leader does not know yet which workloads take part
+            return not self._startup.updates and bool(record.trying and record.trying.accounts)
+        return pod.scheduled and proof_of(facts_of(record.name, pod)).tries
+
+    def _follow_restarts(self, record: Record, reports: Sequence[CanaryReport], pods: Listing, now: float) -> None:
+        self.candidates = {account for report in reports for account in report.candidates}
+        if not pods.error:
+            self._startup.follow(record, restartable_workloads(record.name, reports, pods), self._health, pods, now)
+
+    def _take_proof(self, record: Record, reports: Sequence[CanaryReport], pods: Listing) -> None:
+        """Note whether a pod of the wave that has just passed was notified of the version, or passed `verify`.
+
+        A pod's spec stands in for a sidecar or a node before 0.5.0. A pod that is not Ready proves nothing.
+        """
+        proving = {pod for report in reports for pod in report.proving}
+        confirmed = {holder.uid for report in reports for holder in report.holders if holder.confirmed}
+        for pod in pods.pods:
+            if pod.status is not None and not (pod.status.is_stable(pods.wall_ms) and pod.status.is_up):
+                proving.discard(pod.full_name)
+            elif pod.full_name in proving or (pod.uid in confirmed and proof_of(facts_of(record.name, pod)).tries):
+                proving.add(pod.full_name)
+                self._unhealthy.acquit(pod)
+        self._tried |= bool(proving)
+
+    def _decide_startup(self, record: Record, pods: Listing, now: float, together: bool) -> Admission | Rollback | None:
+        """Return the next step after the waves."""
+        canary = record.trying
+        assert canary is not None
+        if not (canary.accounts or self.candidates or self._startup.updates):
+            return Admission(Wave.OVER)
+        if pods.is_pending:
+            return None
+        return self._startup.decide(
+            canary, self._excused_workloads, pods.error, now, tried=self._tried, together=together
+        )
+
+    def _with_findings(self, record: Record, step: Admission | Rollback | None) -> Admission | Rollback | None:
+        """Add to an admission what the next leader and the user must know.
+
+        While workloads restart, a change in that is committed by itself, because safe-control acts on it.
+        """
+        canary = record.trying
+        assert canary is not None
+        reasons = {name: update.skipped_as for name, update in self._startup.updates.items() if update.skipped_as}
+        reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
+        skipped = tuple(sorted(reasons.items())[:MAX_SKIPPED])
+        has_news = (skipped, self._tried) != (record.skipped, canary.tried)
+        if step is None and has_news and canary.restart_stage and self._startup.updates:
+            step = Admission(canary.wave, restart_stage=canary.restart_stage)
+        if not isinstance(step, Admission):
             return step
-        return self._startup.decide(canary, step, self.candidates, self._health, pods, now)
+        return step._replace(untried=step.wave == Wave.OVER and not self._tried, tried=self._tried, skipped=skipped)
 
-    def _must_wait(self, reports: Iterable[CanaryReport], pods: Listing, now: float) -> bool:
-        """Return whether the first pod list is still awaited, or an application that is starting is still unreachable.
+    def _weigh_failures(self, report: CanaryReport, now: float) -> CanaryReport:
+        """Return a copy of the report without the failures that say nothing about the version.
 
-        Any other failure has already caused a rollback, so each failure that remains in `reports` is such an
-        application.
+        A pod of a wave that is only unreachable while it starts counts as waiting instead.
         """
-        awaits_first_list = pods.is_pending and now - self._began < FIRST_LIST_SECONDS
-        return awaits_first_list or any(report.failures for report in reports)
-
-    def _await_starting_pods(self, report: CanaryReport, now: float) -> CanaryReport:
-        """Return a copy of the report in which pods that are only unreachable while they start count as waiting.
-
-        If any other pod has failed, the copy names that pod in its `failure_message` instead.
-        """
+        report = self._without_excused(report)
         if not report.failures:
             return report
         for failure in report.failures:
-            if not (is_absence(failure.why) and self._health.may_be_starting(failure.pod, now)):
+            if not self._is_explained(failure, now):
                 return report._replace(failure_message=failure.message)
         starting = [WaitingPod(failure.pod, "starting") for failure in report.failures if failure.in_wave]
         return report._replace(
@@ -92,3 +216,16 @@ class Trial:
             waiting_count=report.waiting_count + len(starting),
             oldest_waiting=starting[0] if starting else report.oldest_waiting,
         )
+
+    def _is_explained(self, failure: Failure, now: float) -> bool:
+        """Return whether an application fails only because it is starting or shutting down."""
+        is_starting = is_absence(failure.why) and self._health.may_be_starting(failure.pod, now)
+        return is_starting or self._health.may_be_shutting_down(failure.pod, self._failing_since.get(failure.pod, now))
+
+    def _without_excused(self, report: CanaryReport) -> CanaryReport:
+        """Return a copy of the report in which no excused pod fails or is waited for."""
+        if 0 < len(report.failures) < MAX_REPORTED_PODS:  # a full list may hide the failure of another pod
+            failures = tuple(failure for failure in report.failures if failure.pod not in self._excused_pods)
+            report = report._replace(failures=failures, failure_message="")
+        waiting = report.waiting_count - sum(pod in self._excused_pods for pod in report.waiting_pods)
+        return report._replace(waiting_count=waiting, oldest_waiting=report.oldest_waiting if waiting else None)

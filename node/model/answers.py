@@ -87,7 +87,7 @@ WORKLOAD_STATES: Final = {
     "updating": "is replacing its pods",
     "starting": "has a new pod that is not healthy yet",
     "observed": "is being observed",
-    "pending": "has a pod that is Pending",
+    "pending": "has a pod that is Pending, terminating or on a NotReady Kubernetes node",
     "stalled": "has not replaced its pods",
     "paused": "is paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",

@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 Metadata = Mapping[str, Any]
+RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
+"""The pod template annotation that `kubectl rollout restart` sets."""
+
+
+def restarted_at(pod: Mapping[str, Any]) -> str | None:
+    """Return the restart annotation of a pod or a pod template, or None if it has none."""
+    return ((pod.get("metadata") or {}).get("annotations") or {}).get(RESTARTED_AT)
 
 
 def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tuple[list[Metadata], str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import urlencode
@@ -12,6 +13,8 @@ import msgspec
 from node.clock import Clock
 from node.delivery import policy
 from node.model import pods
+from node.model.evidence import JOB_KINDS
+from node.model.workloads import restarted_at
 from node.rotations import pod_status
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -22,6 +25,9 @@ MAX_PAGE_BYTES: Final = 32 << 20
 MAX_LISTED_NAMESPACES: Final = 8
 """For a secret that is granted to more namespaces, all pods of the cluster are listed at once."""
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
+_CRON_RUN: Final = re.compile(r"Job/(.+)-\d{8}")
+"""A CronJob names its Jobs after itself and the scheduled minute."""
+_OWNER: Final = re.compile(r"[A-Za-z0-9.-]{1,80}/[a-z0-9.-]{1,253}")
 Item = TypeVar("Item")
 Scope = tuple[str, str]
 """A namespace and a service account; either may be *."""
@@ -53,6 +59,21 @@ class Pod(NamedTuple):
     """Kind/name of its controller, or ""."""
     has_probe: bool = False
     """Its application has a readiness or startup probe."""
+    group: str = ""
+    """namespace/Kind/name of its workload of any kind, or of the pod itself if it has none."""
+    revision: str = ""
+    """Identifies the template that it was created from."""
+    restarted_at: str | None = None
+    """The restart annotation of that template."""
+
+    @property
+    def kind(self) -> str:
+        """The kind in `group`."""
+        return self.group.partition("/")[2].partition("/")[0]
+
+    @property
+    def is_job(self) -> bool:
+        return self.kind in JOB_KINDS
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -115,10 +136,22 @@ async def list_objects(
             return listed
 
 
+def _group(pod: Mapping[str, Any]) -> str:
+    """Return `Pod.group`. A pod can name any owner, so one with an impossible name counts as none."""
+    metadata = pod["metadata"]
+    owner = pod_status.workload(metadata) or pods.owner(pod)
+    if run := _CRON_RUN.fullmatch(owner):
+        owner = f"CronJob/{run[1]}"
+    if not _OWNER.fullmatch(owner):
+        owner = f"Pod/{metadata['name']}"
+    return f"{metadata['namespace']}/{owner}"
+
+
 class Census:
     """Lists the pods that use a secret. `store` is the store's own namespace, or "" outside Kubernetes."""
 
-    def __init__(self, api: KubeApi, store: str, clock: Clock) -> None:
+    def __init__(self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False) -> None:
+        self._phases = [] if with_finished else [LIVE_PODS_SELECTOR]
         self._api, self._store, self._clock = api, store, clock
         self._list_lock = asyncio.Lock()
         """Allows one list at a time, so that the callers who wait for it can share the next."""
@@ -147,8 +180,8 @@ class Census:
         return pods_using(record, (pod for pod in listed if pod.scheduled or with_unscheduled))
 
     async def _list(self, namespace: str, account: str) -> list[Pod]:
-        """List the live pods with a sidecar in one scope, page by page. Raises ApiUnavailable."""
-        selector = LIVE_PODS_SELECTOR + ("" if account == "*" else f",spec.serviceAccountName={account}")
+        """List the pods with a sidecar in one scope, page by page. Raises ApiUnavailable."""
+        selector = ",".join(self._phases + ([] if account == "*" else [f"spec.serviceAccountName={account}"]))
         return await list_objects(self._api, "/api/v1", "pods", namespace, self._parse_pod, selector)
 
     def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
@@ -156,6 +189,7 @@ class Census:
         metadata, spec = pod["metadata"], pod["spec"]
         if not (sidecars := pods.requests(pod, self._store)):
             return None
+        labels = metadata.get("labels") or {}
         return Pod(
             namespace=metadata["namespace"],
             serviceaccount=spec.get("serviceAccountName") or "default",
@@ -172,4 +206,7 @@ class Census:
             notify_kind=pods.notify_kind(pod, self._store),
             owner=pods.owner(pod),
             has_probe=pods.has_probe(pod),
+            group=_group(pod),
+            revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
+            restarted_at=restarted_at(pod),
         )

@@ -10,10 +10,18 @@ Object = Mapping[str, Any]
 
 LOST_WITH_NODE: Final = ("Unknown", "ContainerStatusUnknown")
 """The reasons that the kubelet gives for a container that ended because its Kubernetes node did."""
+ENDED_BY_KUBERNETES: Final = ("Evicted", "Terminated", "NodeShutdown", "Shutdown", "NodeLost", "Preempting")
+"""The reasons in the status of a pod that has failed through no fault of its application."""
+CRASH_LOOP_MS: Final = 600_000
+"""A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
+CRASH_JITTER_MS: Final = 10_000
+"""How much longer than its last run a container in a crash loop may last."""
 
 
 class PodStatus(NamedTuple):
-    """What Kubernetes reports about the application of a pod. The containers of raftsafe are left out."""
+    """What Kubernetes reports about the application of a pod. Its native sidecars count as containers, and the
+    containers of raftsafe are left out.
+    """
 
     ready: bool = False
     """Its containers are ready, and so is the pod."""
@@ -44,6 +52,21 @@ class PodStatus(NamedTuple):
     """How long its probes allow a container to start."""
     is_starting: bool = False
     """It has never been ready, and no container has crashed."""
+    finished: bool = False
+    """Its phase is Succeeded or Failed."""
+    succeeded: bool = False
+    """It ran to completion, without being stopped."""
+    looping_until_ms: int = 0
+    """Until when a container that has crashed repeatedly can be expected to crash again."""
+
+    def is_stable(self, wall_ms: int) -> bool:
+        """Return whether it is ready, and not just between two crashes."""
+        return self.ready and wall_ms >= self.looping_until_ms
+
+    @property
+    def is_up(self) -> bool:
+        """Whether all its containers run, and nothing is taking it away."""
+        return self.containers_started and not self.is_disrupted
 
     @property
     def is_disrupted(self) -> bool:
@@ -77,17 +100,21 @@ def parse(pod: Object) -> PodStatus | None:
     if not (status := pod.get("status")):
         return None
     spec = pod["spec"]
-    containers, inits = _applications(spec.get("containers")), _applications(spec.get("initContainers"))
-    states = _statuses_of(status.get("containerStatuses"), containers)
+    mains, natives, inits = _containers_by_role(spec)
+    main_states = _statuses_of(status.get("containerStatuses"), mains)
+    native_states = _statuses_of(status.get("initContainerStatuses"), natives)
     init_states = _statuses_of(status.get("initContainerStatuses"), inits)
+    finished = status.get("phase") in ("Succeeded", "Failed")
+    # The kubelet kills the native sidecars of a finished pod, so their exit codes mean nothing.
+    containers, states = mains + natives, main_states + ([] if finished else native_states)
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
     # A readiness gate is an extra condition that a pod declares. While one is false, the containers do not count as
     # ready.
     gate_is_closed = conditions.get("Ready", {}).get("reason") == "ReadinessGatesNotReady"
-    containers_ready = bool(states) and all(state.get("ready") for state in states) and not gate_is_closed
+    containers_ready = bool(main_states) and all(state.get("ready") for state in states) and not gate_is_closed
     ready = containers_ready and _is_true(conditions, "Ready")
     changed_ms = milliseconds(conditions.get("Ready", {}).get("lastTransitionTime"))
-    started = bool(states) and all(_in_state(state, "running") is not None for state in states)
+    started = bool(main_states) and all(_in_state(state, "running") is not None for state in states)
     # The tuples start with their time, so this is the most recent crash of any container.
     crashed_ms, last_crash, reason = max(map(_last_crash, states + init_states), default=(0, "", ""))
     crashes = sum(map(_crashes, states + init_states))
@@ -95,9 +122,9 @@ def parse(pod: Object) -> PodStatus | None:
         ready=ready,
         containers_ready=containers_ready,
         ready_changed_ms=changed_ms,
-        running=started or _runs_init_container(init_states, inits),
+        running=started or _is_initializing(init_states, native_states),
         containers_started=started,
-        leaving=_is_leaving(pod, conditions, states),
+        leaving=_is_stopped(pod, conditions) or _has_completed(spec, main_states),
         node_restarted=reason in LOST_WITH_NODE,
         crashes=crashes,
         crashed_ms=crashed_ms,
@@ -107,7 +134,17 @@ def parse(pod: Object) -> PodStatus | None:
         detection_seconds=max(map(_detection_seconds, containers), default=0.0),
         allowed_startup_seconds=max(map(_allowed_startup_seconds, containers), default=0.0),
         is_starting=not (containers_ready or crashes or _changed_while_running(states, changed_ms)),
+        finished=finished,
+        succeeded=status.get("phase") == "Succeeded" and not _is_stopped(pod, conditions),
+        looping_until_ms=max(map(_looping_until_ms, states), default=0),
     )
+
+
+def _containers_by_role(spec: Object) -> tuple[list[Object], list[Object], list[Object]]:
+    """Return the application's main containers, its native sidecars, and its other init containers."""
+    inits = _applications(spec.get("initContainers"))
+    natives = [container for container in inits if container.get("restartPolicy") == "Always"]
+    return _applications(spec.get("containers")), natives, [each for each in inits if each not in natives]
 
 
 def _applications(containers: Sequence[Object] | None) -> list[Object]:
@@ -135,19 +172,32 @@ def _in_state(container: Object, state: str) -> Object | None:
     return details
 
 
-def _runs_init_container(init_states: Sequence[Object], inits: Sequence[Object]) -> bool:
-    """Return whether an init container is running. Native sidecars, which never finish, do not count."""
-    finite = [container for container in inits if container.get("restartPolicy") != "Always"]
-    return any(_in_state(state, "running") is not None for state in _statuses_of(init_states, finite))
+def _is_initializing(init_states: Sequence[Object], native_states: Sequence[Object]) -> bool:
+    """Return whether an init container is running, or a native sidecar that has not passed its startup probe."""
+    blocking = [*init_states, *(state for state in native_states if state.get("started") is False)]
+    return any(_in_state(state, "running") is not None for state in blocking)
 
 
-def _is_leaving(pod: Object, conditions: Mapping[str, Object], states: Sequence[Object]) -> bool:
-    """Return whether the pod is being deleted or evicted, or a container has completed and will not be restarted."""
-    if pod["metadata"].get("deletionTimestamp") or _is_true(conditions, "DisruptionTarget"):
-        return True
-    # With the restart policies Never and OnFailure, a container that exits with code 0 stays stopped.
+def _is_stopped(pod: Object, conditions: Mapping[str, Object]) -> bool:
+    """Return whether the pod is being deleted, or is or was evicted."""
+    was_ended = pod["status"].get("reason") in ENDED_BY_KUBERNETES
+    return was_ended or bool(pod["metadata"].get("deletionTimestamp")) or _is_true(conditions, "DisruptionTarget")
+
+
+def _has_completed(spec: Object, states: Sequence[Object]) -> bool:
+    """Return whether a container has completed and will not be restarted, and no other has failed."""
     exit_codes = [(_in_state(state, "terminated") or {}).get("exitCode") for state in states]
-    return pod["spec"].get("restartPolicy", "Always") != "Always" and 0 in exit_codes
+    return spec.get("restartPolicy", "Always") != "Always" and 0 in exit_codes and not any(exit_codes)
+
+
+def _looping_until_ms(container: Object) -> int:
+    """Return when a container that has crashed repeatedly will have outlived its last run, or 0 for any other."""
+    last = (container.get("lastState") or {}).get("terminated")
+    if not last or container.get("restartCount", 0) <= 1:
+        return 0
+    lasted_ms = milliseconds(last.get("finishedAt")) - milliseconds(last.get("startedAt") or last.get("finishedAt"))
+    started_ms = milliseconds((_in_state(container, "running") or {}).get("startedAt"))
+    return started_ms + lasted_ms + CRASH_JITTER_MS if lasted_ms < CRASH_LOOP_MS else 0
 
 
 def _crashes(container: Object) -> int:

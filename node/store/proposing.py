@@ -51,8 +51,9 @@ def promotion(record: Record, origin: c.Origin, if_version: int | None, level: i
     if origin["t"] < (start or 0) or (end is not None and end <= origin["t"]):
         message = f"version {version} of {name} is outside its validity window, so all pods would lose the secret"
         raise Rejected(message, code="conflict", hint="change the window with `safe patch`, or undo the canary")
-    # The version is marked as untried if no pod or service account has been admitted to its canary.
-    untried = level >= Level.MARKS and canary.wave == Wave.ONE_POD and not canary.pods and not canary.accounts
+    # Below EVIDENCE, the store knows only whether any pod or service account has been admitted.
+    has_admitted = canary.wave > Wave.ONE_POD or bool(canary.pods or canary.accounts)
+    untried = level >= Level.MARKS and not (canary.tried if level >= Level.EVIDENCE else has_admitted)
     return c.Admit(**origin, name=name, index=record.index, wave=Wave.OVER, untried=untried)
 
 

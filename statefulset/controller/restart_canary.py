@@ -1,8 +1,8 @@
-"""Chooses the workload that is restarted next to try a version. Pure.
+"""Chooses the workloads that are restarted next to try a version. Pure.
 
-The store names a service account, and gives the version to its new pods. Its workloads are restarted one at a time, so
-that each one's rolling update serves as the waves. The choice depends only on the cluster and the store, so another
-replica of safe-control continues where one has stopped.
+The store names a service account, and gives the version to its new pods. One of its workloads goes first. When the
+store admits all service accounts, the others restart together. The choice depends only on the cluster and the store,
+so another replica of safe-control continues where one has stopped.
 
 A *canary* tries a new version of a secret on a growing share of its pods, in *waves*. A *receipt* is what a pod's
 sidecar last reported.
@@ -32,6 +32,10 @@ class Candidate:
     document: Mapping[str, Any]
     waiting: Sequence[Metadata]
     """Its pods that use another version, and that a restart would replace."""
+    has_new_pods: bool = False
+    """Some of its pods have started with the version."""
+    skipped_as: str = ""
+    """Why the store does not wait for it, or "" if it does."""
 
     @property
     def is_rolled_out(self) -> bool:
@@ -50,6 +54,32 @@ def waits_for(receipt: Sidecar, secret: str, version: int) -> bool:
         return False
     # `started` has the version in use if the secret has changed since startup. Otherwise it is the one in the files.
     return (receipt.started or {}).get(secret, receipt.placed.get(secret)) != version
+
+
+def started_with(receipt: Sidecar, secret: str, version: int) -> bool:
+    """Return whether a pod's application uses the secret, and has started with this version."""
+    return merge.uses(receipt, secret) and (receipt.started or {}).get(secret, receipt.placed.get(secret)) == version
+
+
+def due(candidates: Sequence[Candidate], canary: Canary) -> list[Candidate]:
+    """Return the workloads to restart now. A store without restart stages gets one after the other."""
+    if canary.restart_stage == "all":
+        return [each for each in candidates if each.needs_restart and each.skipped_as != "unhealthy"]
+    if canary.restart_stage:
+        candidates = _may_go_first(candidates)
+    chosen = choose(candidates, canary)
+    return [chosen] if chosen else []
+
+
+def _may_go_first(candidates: Sequence[Candidate]) -> list[Candidate]:
+    """Return the workloads from which the first is chosen, or none while the store observes the first.
+
+    An unhealthy one goes first only if there is no other. The version may be what repairs it.
+    """
+    counted = [each for each in candidates if not each.skipped_as]
+    if not any(each.waiting or each.has_new_pods for each in counted):
+        counted += [each for each in candidates if each.skipped_as == "unhealthy"]
+    return [] if any(each.has_new_pods and not each.waiting for each in counted) else counted
 
 
 def choose(candidates: Sequence[Candidate], canary: Canary) -> Candidate | None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from node.model import workloads as workload_rules
 from node.model.answers import Sidecar
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import reasons
@@ -19,8 +20,7 @@ from statefulset.client import merge
 from statefulset.injector.restart import NOTIFY, WORKLOADS, owner
 from statefulset.kube.pod_summary import pick
 
-RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
-"""The pod template annotation that `kubectl rollout restart` sets."""
+RESTARTED_AT: Final = workload_rules.RESTARTED_AT
 POD: Final = "Pod"
 """The workload kind used for a pod that has no controller."""
 MAX_NAMED_SECRETS: Final = 3
@@ -117,7 +117,7 @@ def unsupported(kind: str, name: str) -> str:
 
 def restarted_at(spec: Mapping[str, Any]) -> str | None:
     """Return the annotation of a workload's pod template, or None if it was never restarted."""
-    return ((spec["template"].get("metadata") or {}).get("annotations") or {}).get(RESTARTED_AT)
+    return workload_rules.restarted_at(spec["template"])
 
 
 def all_differ_from(moment: str | None, pods: Iterable[Metadata]) -> bool:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.model import routes
+from node.model import grants, routes
 from node.model.answers import Canary, Secret, Sidecar
 from statefulset.client.errors import ClientError
 from statefulset.controller.store import Store
@@ -66,6 +66,18 @@ class Versions:
         """Return whether the newest version is withheld from applications until the secret's applier has applied it."""
         secret = self._secret(name)
         return bool(secret and secret.applying and secret.applying.released < secret.version)
+
+    def is_admitted(self, name: str, canary: Canary, account: str) -> bool:
+        """Return whether the new pods of a service account (namespace/name) try the version of a canary."""
+        if canary.restart_stage != "all":
+            return account == canary.restarting
+        secret = self._secret(name)
+        return secret is not None and account != secret.applier and grants.cover(secret.grants, account)
+
+    def skipped(self, name: str) -> dict[str, str]:
+        """Return why the canary of a secret does not wait for a workload, by namespace/Kind/name."""
+        secret = self._secret(name)
+        return {} if secret is None else {entry.workload: entry.reason for entry in secret.skipped or ()}
 
     def is_paced(self, name: str, version: int, account: str) -> bool:
         """Return whether a version is one step of a change that continues only when the pods have it.

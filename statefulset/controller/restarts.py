@@ -7,7 +7,7 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 
 - A change. Sidecars report that their files have changed. The restart waits until the pods have the versions that a new
   pod would get, and for the workload's pause (restart_pauses.py).
-- A canary. The store names a service account whose new pods get the version on trial (restart_canary.py).
+- A canary. The store names the service accounts whose new pods get the version on trial (restart_canary.py).
 - An undone canary. Pods that started with its version are replaced at once.
 
 Whatever prevents a restart (restart_plan.py) is logged, and recorded as an Event on the pods.
@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
 from node.model.answers import Canary, Sidecar
@@ -100,9 +100,11 @@ class Restarts:
 
     def _reconcile_namespaces(self) -> None:
         """Handle canaries and outdated pods in each namespace that has some and in which restarts are allowed."""
-        affected = {receipt.namespace for receipt in self._store.sidecars().receipts if _may_need_restart(receipt)}
+        receipts = self._store.sidecars().receipts
+        affected = {receipt.namespace for receipt in receipts if _may_need_restart(receipt)}
         canaries = {name: canary for name, canary in self._versions.refresh().items() if canary.restarting}
-        affected |= {canary.restarting.partition("/")[0] for canary in canaries.values()}
+        admitted = {secret: self._admitted_accounts(receipts, secret, canary) for secret, canary in canaries.items()}
+        affected = affected.union(*admitted.values())
         # If the permission is missing, an Event on each pod reports that (trouble.py).
         allowed = (name for name in sorted(affected) if name in self._served and may_restart(self._api, name))
         namespaces = [Namespace(self._api, name) for name in allowed]
@@ -116,51 +118,77 @@ class Restarts:
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
             for secret, canary in canaries.items():
-                # `restarting` is the service account, as namespace/name, whose pods are to try the version. A version
-                # is held, and cannot be tried, until it has been applied to the secret's external system.
-                if canary.restarting.startswith(f"{namespace.name}/") and not self._versions.is_held(secret):
-                    self._try_version(namespace, connected, secret, canary)
+                # A version is held, and cannot be tried, until it has been applied to the secret's external system.
+                if (accounts := admitted[secret].get(namespace.name)) and not self._versions.is_held(secret):
+                    candidates = list(self._candidates(namespace, accounts, connected, secret, canary))
+                    self._try_version(namespace, candidates, secret, canary)
             self._replace_outdated(namespace, connected)
 
     # -- a canary --------------------------------------------------------------------------------------------------
 
-    def _try_version(self, namespace: Namespace, receipts: Receipts, secret: str, canary: Canary) -> None:
-        """Restart the next workload that is to try the canary's version, if one is due, and remember that restart."""
-        self._active_until = self._clock() + ACTIVE_SECONDS
-        chosen = restart_canary.choose(list(self._candidates(namespace, receipts, secret, canary)), canary)
-        if chosen is None:
-            return
-        trial, previous = (secret, canary.version), restart_plan.restarted_at(chosen.document["spec"])
-        cause = f"to try version {canary.version} of {secret}"
-        if moment := self._restart(namespace, chosen.workload, chosen.document, chosen.waiting, {trial}, cause):
-            restart = TrialRestart(namespace.name, chosen.workload, trial, moment, previous)
-            self._trials[namespace.path(chosen.workload)] = restart
+    def _admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:
+        """Return the names of the service accounts whose workloads may be due for a canary, by namespace."""
+        waiting = {
+            f"{receipt.namespace}/{receipt.serviceaccount}"
+            for receipt in receipts
+            if receipt.connected and restart_canary.waits_for(receipt, secret, canary.version)
+        }
+        accounts: dict[str, set[str]] = {}
+        for account in waiting | {canary.restarting}:
+            if self._versions.is_admitted(secret, canary, account):
+                namespace, _, name = account.partition("/")
+                accounts.setdefault(namespace, set()).add(name)
+        return accounts
 
-    def _candidates(self, namespace: Namespace, receipts: Receipts, secret: str, canary: Canary) -> Iterator[Candidate]:
-        """Yield the workloads of the canary's service account, each with the pods that a restart would replace."""
-        account = canary.restarting.partition("/")[2]
+    def _try_version(self, namespace: Namespace, candidates: list[Candidate], secret: str, canary: Canary) -> None:
+        """Restart the workloads that are due to try the canary's version, and remember those restarts."""
+        self._active_until = self._clock() + ACTIVE_SECONDS
+        trial, cause = (secret, canary.version), f"to try version {canary.version} of {secret}"
+        for chosen in restart_canary.due(candidates, canary):
+            previous = restart_plan.restarted_at(chosen.document["spec"])
+            if moment := self._restart(namespace, chosen.workload, chosen.document, chosen.waiting, {trial}, cause):
+                restart = TrialRestart(namespace.name, chosen.workload, trial, moment, previous)
+                self._trials[namespace.path(chosen.workload)] = restart
+
+    def _candidates(
+        self, namespace: Namespace, accounts: Set[str], receipts: Receipts, secret: str, canary: Canary
+    ) -> Iterator[Candidate]:
+        """Yield the workloads of these service accounts, each with the pods that a restart would replace."""
+        skipped = self._versions.skipped(secret)
+        started = {
+            pod for pod, receipt in receipts.items() if restart_canary.started_with(receipt, secret, canary.version)
+        }
         waiting = {
             pod for pod, receipt in receipts.items() if restart_canary.waits_for(receipt, secret, canary.version)
         }
         listed_first = {pod["uid"] for pod in namespace.pods}  # only these pods are older than the receipts
-        # In the middle of its restart, a workload may have no pod at all.
-        workloads: dict[Workload, list[Metadata]] = {
-            restart.workload: []
-            for restart in self._trials.values()
-            if (restart.namespace, restart.trial) == (namespace.name, (secret, canary.version))
-        }
-        for pod in namespace.pods_of_account(account):
-            if wants_restart(pod.get("annotations")):
-                pods = workloads.setdefault(namespace.workload_of(pod), [])
-                if pod["name"] in waiting and pod["uid"] in listed_first and not pod.get("deletionTimestamp"):
-                    pods.append(pod)
-        for workload, pods in workloads.items():
+        for workload, owned in self._workloads_of(namespace, accounts, (secret, canary.version)).items():
+            pods = [pod for pod in owned if pod["name"] in waiting and pod["uid"] in listed_first]
             # If the secret was deleted before the canary, the old pods lack what a new one gets.
             obstacles = [restart_plan.cannot_start(receipts[pod["name"]]) for pod in pods if not canary.absent]
             prevented = self._is_prevented(namespace, workload, pods, max(obstacles, default=""))
             if workload[0] in WORKLOADS and (document := self._read(namespace, workload, pods)) is not None:
                 replaceable = [] if prevented else self._replaceable(namespace, workload, document, pods)
-                yield Candidate(workload, document, replaceable)
+                has_new_pods = any(pod["name"] in started for pod in owned)
+                skipped_as = skipped.get("/".join((namespace.name, *workload)), "")
+                yield Candidate(workload, document, replaceable, has_new_pods, skipped_as)
+
+    def _workloads_of(
+        self, namespace: Namespace, accounts: Set[str], trial: SecretVersion
+    ) -> dict[Workload, list[Metadata]]:
+        """Return the workloads of these service accounts that ask for restarts, without their terminating pods."""
+        # In the middle of its restart, a workload may have no pod at all.
+        workloads: dict[Workload, list[Metadata]] = {
+            restart.workload: []
+            for restart in self._trials.values()
+            if (restart.namespace, restart.trial) == (namespace.name, trial)
+        }
+        for pod in (pod for account in sorted(accounts) for pod in namespace.pods_of_account(account)):
+            if wants_restart(pod.get("annotations")):
+                pods = workloads.setdefault(namespace.workload_of(pod), [])
+                if not pod.get("deletionTimestamp"):
+                    pods.append(pod)
+        return workloads
 
     # -- a change, or an undone canary -----------------------------------------------------------------------------
 

@@ -286,7 +286,15 @@ async def next_wave(world, intent):
 async def admit_account(world, intent):
     """The store lets new pods of the application start with the version on trial."""
     record = world.record
-    step = Admission(record.trying.wave, account=f"shop/{APPLICATION}")
+    step = Admission(record.trying.wave, account=f"shop/{APPLICATION}", restart_stage="first")
+    await world.commit(*audited_command(step, record, world.origin(), world.store.level))
+    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
+
+
+async def admit_all_accounts(world, intent):
+    """The first workload has passed, and another is skipped."""
+    record = world.record
+    step = Admission(record.trying.wave, restart_stage="all", tried=True, skipped=(("shop/Deployment/old", "paused"),))
     await world.commit(*audited_command(step, record, world.origin(), world.store.level))
     return Done(intent, Action.NEXT_WAVE, world.audit[-1])
 

@@ -24,6 +24,7 @@ SETUP = {
     "put --not-before": functools.partial(commands.put, settings=OVERLAP, starts_in=FAR_MS),
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
     "admit a service account": commands.admit_account,
+    "admit all service accounts": commands.admit_all_accounts,
 }
 """Commands that only lead to a starting state."""
 BACKUP = "take a backup"
@@ -41,6 +42,7 @@ STATES = {
     "canary in wave 3": [*_CANARY, WAVE, WAVE, WAVE],
     "canary at startup": [*_CANARY, "admit a service account"],
     "canary at startup, after its waves": [*_CANARY, WAVE, WAVE, "admit a service account"],
+    "canary at startup, in all workloads": [*_CANARY, "admit a service account", "admit all service accounts"],
     "canary at startup that was undone": [*_CANARY, "admit a service account", "rollout undo"],
     "rotation step in a canary at startup": [*_PROMOTING, "admit a service account"],
     "canary of a written value": ["put", "put --canary", WAVE],

@@ -55,6 +55,11 @@ class Rotator:
             return commands.Undo(**origin, name=NAME, if_version=record.version, why="not well")
         if not record.trying.pods:
             return commands.Admit(**origin, name=NAME, index=record.index, wave=1, pod=f"sim/{rng.choice(PODS)}")
+        if record.trying.restart_stage != "all" and rng.random() < 0.3:
+            first = {"account": "sim/web", "restart_stage": "first"}
+            others = {"restart_stage": "all", "tried": True, "skipped": (("sim/Deployment/old", "paused"),)}
+            stage: dict[str, Any] = others if record.trying.accounts else first
+            return commands.Admit(**origin, name=NAME, index=record.index, wave=record.trying.wave, **stage)
         return commands.Admit(
             **origin, name=NAME, index=record.index, wave=record.trying.wave + 1, bound=rng.randrange(POD_NUMBERS)
         )

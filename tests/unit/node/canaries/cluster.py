@@ -61,9 +61,10 @@ class Pod:
             "status": {"conditions": [self.condition], "containerStatuses": [self.container]},
         }
 
-    def start(self, ready: bool = True, tries: bool = True) -> Pod:
+    def start(self, ready: bool = True, tries: bool = True, notify: str = "http") -> Pod:
         self.object["spec"]["nodeName"] = "worker"
         asked = Subscription("shop", self.account, self.name, self.uid, want=frozenset({NAME}), pod_uid=self.uid)
+        asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify)
         if self.restart:
             asked = dataclasses.replace(asked, pinned=frozenset(names.ALL_PINNED), tries_at_startup=tries)
         self.sidecar = Subscriber(1, dataclasses.replace(asked, is_new=True), {}, 1, False)
@@ -83,6 +84,13 @@ class Pod:
         sidecar.is_new, sidecar.index, sidecar.at_ms = False, record.index, wall_ms
         sidecar.report = m.Report(**{"told": record.index, **self.report})
         return sidecar.receipt(self.node)
+
+    def add_init_container(self, **spec: str) -> dict[str, Any]:
+        """Add a running init container to the application, and return its status."""
+        status = {"name": "proxy", "ready": True, "state": {"running": {"startedAt": timestamp(self.cluster.now)}}}
+        self.object["spec"]["initContainers"].append({"name": "proxy", **spec})
+        self.object["status"]["initContainerStatuses"] = [status]
+        return status
 
     def set_ready(self, ready: bool) -> None:
         self.container["ready"] = ready
@@ -108,6 +116,8 @@ class Pod:
 
 
 class Cluster(World):
+    grants: tuple[str, ...] = ("shop/web", "shop/api")
+
     def __init__(self, level: int = NEWEST) -> None:
         self.listed: list[Pod] = []
         self.uids = itertools.count()
@@ -121,7 +131,7 @@ class Cluster(World):
 
     def put(self, value: bytes, canary: bool = False) -> None:
         content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": value}
-        self.do(c.Put, name=NAME, grants=("shop/web", "shop/api"), canary=canary, **content)
+        self.do(c.Put, name=NAME, grants=self.grants, canary=canary, **content)
 
     def do(self, kind: Any, **more: Any) -> dict[str, Any]:
         return super().do(kind, **{"t": int(self.now * 1000), **more})
@@ -136,6 +146,13 @@ class Cluster(World):
     def run(self, seconds: int) -> None:
         for _ in range(seconds):
             self.step()
+
+    def finish(self) -> str:
+        """Run until the canary ends, for at most 15 minutes, and return its outcome."""
+        for _ in range(300):
+            if self.outcome == "running":
+                self.step(3)
+        return self.outcome
 
     def step(self, seconds: float = 1.0) -> None:
         async def all_drivers() -> None:
@@ -171,7 +188,8 @@ class Cluster(World):
             if workload not in self.workloads:
                 return 404, {}, b"{}"
             return self.workload_status, {}, json.dumps({"spec": self.workloads[workload]}).encode()
-        return 200, {}, json.dumps({"metadata": {}, "items": [pod.object for pod in self.listed]}).encode()
+        items = [pod.object for pod in self.listed if f"%21%3D{pod.object['status'].get('phase')}" not in path]
+        return 200, {}, json.dumps({"metadata": {}, "items": items}).encode()
 
     async def _may_restart(self, account_namespace: str, account: str, namespace: str) -> bool:
         return self.restarts_allowed and (account_namespace, account) == ("raftsafe", "safe-control")

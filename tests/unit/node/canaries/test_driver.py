@@ -87,6 +87,7 @@ class World:
     def receipt(self, record: Record, pod: str, node: str) -> Receipt:
         pinned = frozenset({NAME} if pod in self.pinned else ())
         receipt = Receipt(pod, "shop", "web", node, 1, record.index, {NAME: 99}, "", "run", "", at_ms=1, pinned=pinned)
+        receipt = dataclasses.replace(receipt, notify_kind="http")
         due = standing_of(record, receipt, int(self.now * 1000), False, 0)
         version = record.version if due.in_canary or record.trying is None else record.trying.before
         self.had[pod].add(version)

@@ -47,13 +47,13 @@ def test_report_names_the_failure_of_an_admitted_pod_only(make_record: Any) -> N
 
 def test_next_pod_is_the_healthy_pod_with_the_lowest_number(make_record: Any) -> None:
     record = make_record()
-    pods = [pod(f"web-{each}") for each in range(9)]
+    pods = [pod(f"web-{each}", verifies=True) for each in range(9)]
     lowest = min(pod_number("shop/db", record.canary, f"shop/web-{each}") for each in range(9))
     state, first, name = build_report(record, pods).next_pod
     assert (state, first) == (0, lowest) and pod_number("shop/db", record.canary, name) == lowest
     worse = [pod(one.pod, well=False if f"shop/{one.pod}" == name else None) for one in pods]
     assert build_report(record, worse).next_pod[2] != name
-    assert build_report(record, [pod("late", reason="behind")]).next_pod[0] == 1
+    assert build_report(record, [pod("late", reason="behind")]).next_pod.has_problem
     assert build_report(record, [pod("in", in_canary=True), pod("no pod's name")]).next_pod is None
 
 
@@ -101,7 +101,7 @@ def test_encoded_report_keeps_the_bytes_of_release_0_3(make_record: Any) -> None
     a, b = (pod_number("shop/db", record.canary, name) for name in ("shop/a", "shop/b"))
     released = [10, 1, [a], 1, 1, "shop/a (behind)", "", None, [b], [["shop/b", 1, "unable", ""]]]
     assert msgpack.packb(encode_report(report)[: len(released)]) == msgpack.packb(released)
-    assert parse_report(released) == report
+    assert parse_report(released) == report._replace(waiting_pods=())
     assert report.oldest_waiting == WaitingPod("shop/a", "behind")
 
 

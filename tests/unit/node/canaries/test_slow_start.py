@@ -114,5 +114,4 @@ def test_restarted_pod_may_refuse_its_health_check_until_it_has_started() -> Non
     new.set_ready(True)
     new.report = {}
     old.delete()
-    cluster.run(15)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"

@@ -41,7 +41,7 @@ def admitted(replicas: int = 2, kind: str = "ReplicaSet") -> tuple[Cluster, list
     return cluster, old
 
 
-def test_good_value_passes_when_the_first_workload_is_replaced() -> None:
+def test_good_value_passes_when_the_only_workload_is_replaced() -> None:
     cluster, old = admitted()
     other = cluster.create("worker-0").start(tries=False)
     for number, pod in enumerate(old):
@@ -49,8 +49,7 @@ def test_good_value_passes_when_the_first_workload_is_replaced() -> None:
         cluster.run(20)
         assert (cluster.outcome, pod.versions, other.versions) == ("running", [1], [1])
         pod.delete()
-    cluster.run(4)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 def test_crash_of_a_new_pod_undoes_the_value_and_old_pods_never_get_it() -> None:
@@ -146,8 +145,7 @@ def test_pending_replacement_undoes_nothing() -> None:
     assert cluster.outcome == "running"
     new.start()
     old.delete()
-    cluster.run(12)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 def test_partitioned_update_passes_with_the_pods_that_were_replaced() -> None:
@@ -156,8 +154,7 @@ def test_partitioned_update_passes_with_the_pods_that_were_replaced() -> None:
     cluster.create("web-2", kind="StatefulSet").start()
     cluster.run(int(STALLED_SECONDS))
     assert cluster.outcome == "running"
-    cluster.run(15)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 def test_stateful_set_pod_is_not_judged_by_its_predecessor_of_the_same_name() -> None:
@@ -168,8 +165,7 @@ def test_stateful_set_pod_is_not_judged_by_its_predecessor_of_the_same_name() ->
     old.delete()
     cluster.run(2)
     cluster.create("web-0", kind="StatefulSet").start()
-    cluster.run(12)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 @pytest.mark.extended
@@ -183,8 +179,7 @@ def test_slow_update_passes_across_leader_changes() -> None:
         pod.delete()
         if number == 2:
             cluster.leader = "safe-1"
-    cluster.run(15)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 def test_new_leader_sees_a_crash_from_before_its_election() -> None:
@@ -211,8 +206,7 @@ def test_pods_that_read_files_go_first() -> None:
     assert [pod.versions for pod in readers] == [[1, 2]] * 3 and old.versions == [1]
     cluster.create("web-new").start()
     old.delete()
-    cluster.run(15)
-    assert cluster.outcome == "passed"
+    assert cluster.finish() == "passed"
 
 
 def test_new_canary_first_undoes_the_version_that_pods_started_with() -> None:

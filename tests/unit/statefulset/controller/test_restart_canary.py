@@ -162,6 +162,23 @@ def test_workloads_are_restarted_one_at_a_time_and_the_safest_first(api, server,
     assert api.cluster.get(recreated.key)["spec"]["strategy"] == {"type": "Recreate"}
 
 
+def test_other_workloads_restart_together_once_the_store_admits_them(api, server, start_control, put, admit):
+    broken, first, shared = (Workload(api, server, name=name) for name in ("a", "b", "c"))
+    others = [Workload(api, server, kind, name=kind.lower(), account=kind.lower()) for kind in KINDS]
+    put("dHdv", canary=True)
+    admit(1, account="shop/web", restart_stage="first", skipped=(("shop/Deployment/a", "unhealthy"),))
+    start_control().reconcile()
+    first.roll_out(2)
+    start_control().reconcile()
+    moment = first.restarted
+    assert moment and not any(each.restarted for each in (broken, shared, *others))
+    admit(1, restart_stage="all")
+    start_control().reconcile()
+    moments = [each.restarted for each in (shared, *others)]
+    start_control().reconcile()
+    assert all(moments) and [each.restarted for each in (broken, first, shared, *others)] == [None, moment, *moments]
+
+
 def test_consecutive_canaries_need_no_pause(api, server, start_control, try_version, admit):
     web, control, moments = Workload(api, server), start_control(), set()
     for version, value in enumerate(("dHdv", "YWJj", "eHl6"), 2):

@@ -1,0 +1,101 @@
+"""Finds the pods and workloads that were unhealthy before they got the version on trial. Pure.
+
+Their failures say nothing about the version. A workload is unhealthy if all pods of one of its templates are, because
+its new pods would then fail with any value. For a Job or CronJob, the last run decides.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence, Set
+from typing import Final
+
+from node.canaries.health import MIN_STARTUP_SECONDS, Listing
+from node.rotations.census import Pod
+from node.store.canary import Skipped, admission_index
+from node.store.records import Record
+
+UNHEALTHY: Final = "unhealthy"
+JOB_RETRY_MS: Final = 600_000
+"""How long after a failure a Job may start another pod. Kubernetes backs off for up to six minutes."""
+
+
+class AlreadyUnhealthy:
+    """What one leader knows about the health of pods without the version. It begins with what the record has."""
+
+    def __init__(self, skipped: Skipped) -> None:
+        self.workloads = {workload for workload, reason in skipped if reason == UNHEALTHY}
+        self._uids: set[str] = set()
+
+    def includes(self, pod: Pod) -> bool:
+        return pod.uid in self._uids or pod.group in self.workloads
+
+    def acquit(self, pod: Pod) -> None:
+        """Let a pod that is healthy with the version count again, and its workload too."""
+        self._uids.discard(pod.uid)
+        self.workloads.discard(pod.group)
+
+    def update(self, record: Record, listing: Listing, holders: Set[str], failing: Set[str]) -> None:
+        """Take in a pod list. `holders` have had the version, and the sidecars of `failing` report a problem (UIDs)."""
+        for name, pods in listing.by_workload().items():
+            health = {pod.uid: _is_healthy(pod, listing.wall_ms, pod.uid in failing) for pod in pods}
+            if False not in health.values() and not any(map(self.includes, pods)):
+                continue
+            judged = [pod for pod in pods if health[pod.uid] is not None]
+            self._update_pods(record, judged, health, holders)
+            if not holders.isdisjoint(health):
+                continue
+            if without_version := [pod for pod in judged if not _may_have_version(record, pod)]:
+                self.workloads.discard(name)
+                if self._is_failing(without_version, was_listed=(name, UNHEALTHY) in record.skipped, health=health):
+                    self.workloads.add(name)
+
+    def _update_pods(
+        self, record: Record, pods: Sequence[Pod], health: dict[str, bool | None], holders: Set[str]
+    ) -> None:
+        """Add the pods whose failure began before any pod had the version, and remove those that have recovered."""
+        for pod in pods:
+            if health[pod.uid]:
+                if pod.uid not in holders:
+                    self._uids.discard(pod.uid)
+            elif _was_unready_at(pod, record.written_ms) or not (holders or _may_have_version(record, pod)):
+                self._uids.add(pod.uid)
+
+    def _is_failing(self, pods: Sequence[Pod], *, was_listed: bool, health: dict[str, bool | None]) -> bool:
+        """Return whether all pods of some template fail. If the record lists the workload, they have from the start."""
+        if pods[0].is_job:
+            pods = [max(pods, key=lambda pod: pod.created_ms)]
+        by_revision = defaultdict(list)
+        for pod in pods:
+            by_revision[pod.revision].append(not health[pod.uid] and (was_listed or pod.uid in self._uids))
+        return any(map(all, by_revision.values()))
+
+
+def _is_healthy(pod: Pod, wall_ms: int, reports_problem: bool) -> bool | None:
+    """Return whether a pod is healthy, or None if it shows nothing about its workload, as while it starts."""
+    status = pod.status
+    if status is None or not pod.scheduled:
+        return None
+    if status.succeeded:
+        return True
+    is_over = status.finished and pod.kind != "CronJob" and wall_ms - status.crashed_ms > JOB_RETRY_MS
+    is_young = wall_ms - pod.created_ms < 1000 * max(MIN_STARTUP_SECONDS, status.allowed_startup_seconds)
+    if is_over or status.is_disrupted or (status.is_starting and is_young):
+        return None
+    return status.is_stable(wall_ms) and not reports_problem
+
+
+def _was_unready_at(pod: Pod, at_ms: int) -> bool:
+    """Return whether the pod has not been Ready since before a time. Kubernetes' timestamps have whole seconds."""
+    status = pod.status
+    if status is None or status.ready:
+        return False
+    return pod.created_ms <= at_ms if status.is_starting else status.ready_changed_ms + 1000 <= at_ms
+
+
+def _may_have_version(record: Record, pod: Pod) -> bool:
+    """Return whether the canary has admitted the pod, even if no node has reported that it has the version."""
+    assert record.trying is not None
+    if pod.restarts:
+        return pod.created_ms > record.written_ms and record.trying.account_index(pod.account) > 0
+    return admission_index(record.name, record.trying, pod.full_name) > 0
