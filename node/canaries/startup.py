@@ -10,7 +10,7 @@ Below the storage level EVIDENCE, service accounts can only be admitted one afte
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Final
 
 from node.canaries import updates
@@ -39,17 +39,18 @@ def needs_restart(record: Record) -> bool:
     return not (record.trying.contents == "step" and record.rotation is not None and record.rotation.step == NEXT)
 
 
-def restartable_workloads(secret: str, reports: Collection[CanaryReport], listing: Listing) -> set[str]:
-    """Return the workloads that use the secret, and whose new pods would try it.
+def restartable_workloads(secret: str, reports: Collection[CanaryReport], listing: Listing) -> dict[str, bool]:
+    """Return the workloads whose new pods would try the secret, each with whether a sidecar has confirmed that.
 
-    A pod's sidecar knows that best. Its spec decides while it does not run, or if its node names only service accounts.
+    The spec decides while no pod of a workload is Ready, or if a node names only service accounts.
     """
+    running = {pod.group for pod in listing.pods if pod.status and pod.status.ready and pod.status.is_up}
     uids = {uid for report in reports for uid in report.restartable or ()}
     accounts = {account for report in reports if report.restartable is None for account in report.candidates}
     may_restart = dict(listing.may_restart)
 
     def tries(pod: Pod) -> bool:
-        is_unreported = pod.account in accounts or not (pod.status and pod.status.is_up)
+        is_unreported = pod.account in accounts or pod.group not in running
         uses = not pod.variables or secret in pod.variables or any(named for _, named in pod.sidecars)
         facts = PodFacts(
             notify=pod.notify_kind,
@@ -60,7 +61,8 @@ def restartable_workloads(secret: str, reports: Collection[CanaryReport], listin
         )
         return proof_of(facts).tries
 
-    return {pod.group for pod in listing.pods if pod.restarts and pod.workload and tries(pod)}
+    trying = [pod for pod in listing.pods if pod.restarts and pod.workload and tries(pod)]
+    return {pod.group: False for pod in trying} | {pod.group: True for pod in trying if pod.uid in uids}
 
 
 class StartupStage:
@@ -68,7 +70,9 @@ class StartupStage:
 
     def __init__(self) -> None:
         self.updates: dict[str, Update] = {}
-        """The workloads that take part, by namespace/Kind/name. One stays here while it has no pod."""
+        """The workloads that take part, by namespace/Kind/name."""
+        self._confirmed: set[str] = set()
+        """Those that keep taking part while they have no connected pod."""
         self._had_new_pods = False
         self._began: float | None = None
         self._progress: object = None
@@ -80,10 +84,15 @@ class StartupStage:
         """Whether some workload has tried the version, and stayed healthy."""
         return any(update.phase is Phase.PASSED for update in self.updates.values())
 
-    def follow(self, record: Record, workloads: Set[str], health: PodHealth, listing: Listing, now: float) -> None:
+    def follow(
+        self, record: Record, workloads: Mapping[str, bool], health: PodHealth, listing: Listing, now: float
+    ) -> None:
         """Take in a pod list. `workloads` is the result of `restartable_workloads`."""
         assert record.trying is not None
-        for name in sorted(workloads - self.updates.keys()):
+        self._confirmed.update(name for name, is_confirmed in workloads.items() if is_confirmed)
+        for name in self.updates.keys() - workloads.keys() - self._confirmed:
+            del self.updates[name]
+        for name in sorted(workloads.keys() - self.updates.keys()):
             self.updates[name] = Update(dict(record.skipped).get(name, ""))
         states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
         self._had_new_pods |= bool(states)

@@ -47,7 +47,9 @@ class Outdated:
 def summary(pod: Metadata) -> Metadata:
     """Reduce a pod's metadata to what restarts depend on, so that all pods fit in memory."""
     annotations = pick(pod.get("annotations"), (NOTIFY, RESTARTED_AT))
-    return pick(pod, ("name", "uid", "deletionTimestamp", "ownerReferences")) | {"annotations": annotations}
+    return pick(pod, ("name", "uid", "creationTimestamp", "deletionTimestamp", "ownerReferences")) | {
+        "annotations": annotations
+    }
 
 
 def without(pods: Iterable[Metadata], excluded: Iterable[Metadata]) -> list[Metadata]:

@@ -8,7 +8,10 @@ reported.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
+
+from msgspec.structs import replace
 
 from node.model import grants, routes
 from node.model.answers import Canary, Secret, Sidecar
@@ -99,6 +102,14 @@ class Versions:
         """Return the secrets and versions that a pod's application started with, and that never passed their canary."""
         started = (receipt.started or {}).items()
         return {(name, version) for name, version in started if version and version in self._rejected_versions(name)}
+
+    def stranded(self, receipts: Iterable[Sidecar]) -> list[Sidecar]:
+        """Return the receipts of classic pods whose init container wrote a version that never passed, with `started`.
+
+        An init container of the application may be failing with it. The sidecar then never starts to replace it.
+        """
+        exited = (each for each in receipts if each.mode == "init" and each.tries_at_startup and not each.connected)
+        return list(filter(self.rejected_in, (replace(each, started=each.placed) for each in exited)))
 
     def _secret(self, name: str) -> Secret | None:
         """Return the secret's metadata, or None if it does not exist."""

@@ -38,7 +38,7 @@ from statefulset.controller.restart_reverts import Reverts
 from statefulset.controller.restart_versions import Versions
 from statefulset.controller.store import Store
 from statefulset.injector.restart import WORKLOADS, wants_restart
-from statefulset.kube import rolling_update
+from statefulset.kube import pod_status, rolling_update
 from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
@@ -101,19 +101,17 @@ class Restarts:
     def _reconcile_namespaces(self) -> None:
         """Handle canaries and outdated pods in each namespace that has some and in which restarts are allowed."""
         receipts = self._store.sidecars().receipts
-        affected = {receipt.namespace for receipt in receipts if _may_need_restart(receipt)}
+        affected = {receipt.namespace for receipt in receipts if receipt.connected and _may_need_restart(receipt)}
         canaries = {name: canary for name, canary in self._versions.refresh().items() if canary.restarting}
         admitted = {secret: self._admitted_accounts(receipts, secret, canary) for secret, canary in canaries.items()}
-        affected = affected.union(*admitted.values())
+        stranded = self._versions.stranded(receipts)
+        affected = affected.union(*admitted.values(), (receipt.namespace for receipt in stranded))
         # If the permission is missing, an Event on each pod reports that (trouble.py).
         allowed = (name for name in sorted(affected) if name in self._served and may_restart(self._api, name))
         namespaces = [Namespace(self._api, name) for name in allowed]
         # Read the receipts again after listing the pods. A StatefulSet's new pod has the name of the old one, whose
         # receipt would otherwise cause another restart.
-        by_namespace: dict[str, dict[str, Sidecar]] = {}
-        for receipt in self._store.sidecars().receipts if namespaces else ():
-            if receipt.connected:
-                by_namespace.setdefault(receipt.namespace, {})[receipt.pod] = receipt
+        by_namespace = _connected_by_namespace(self._store.sidecars().receipts if namespaces else ())
         self._obstacles.refresh()
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
@@ -122,7 +120,7 @@ class Restarts:
                 if (accounts := admitted[secret].get(namespace.name)) and not self._versions.is_held(secret):
                     candidates = list(self._candidates(namespace, accounts, connected, secret, canary))
                     self._try_version(namespace, candidates, secret, canary)
-            self._replace_outdated(namespace, connected)
+            self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected)
 
     # -- a canary --------------------------------------------------------------------------------------------------
 
@@ -361,8 +359,26 @@ class Restarts:
         return moment
 
 
+def _connected_by_namespace(receipts: Iterable[Sidecar]) -> dict[str, dict[str, Sidecar]]:
+    by_namespace: dict[str, dict[str, Sidecar]] = {}
+    for receipt in receipts:
+        if receipt.connected:
+            by_namespace.setdefault(receipt.namespace, {})[receipt.pod] = receipt
+    return by_namespace
+
+
+def _of_listed_pods(namespace: Namespace, departed: Iterable[Sidecar]) -> dict[str, Sidecar]:
+    """Return the receipts by pod, without those from an earlier pod of the same name."""
+    by_name = {receipt.pod: receipt for receipt in departed if receipt.namespace == namespace.name}
+    return {
+        pod["name"]: receipt
+        for pod in namespace.pods
+        if (receipt := by_name.get(pod["name"])) and pod_status.ms(pod.get("creationTimestamp")) <= receipt.since_ms
+    }
+
+
 def _may_need_restart(receipt: Sidecar) -> bool:
-    """Return whether a connected sidecar asks for a restart, or may have started with an undone version. Such a pod is
+    """Return whether a sidecar asks for a restart, or may have started with an undone version. Such a pod is
     replaced without waiting for its sidecar's debounce.
     """
-    return receipt.connected and (receipt.notify == RESTART_DUE or bool(receipt.tries_at_startup and receipt.started))
+    return receipt.notify == RESTART_DUE or bool(receipt.tries_at_startup and receipt.started)

@@ -88,10 +88,11 @@ async def test_retried_request_gets_the_same_response(tried: Any) -> None:
     assert (await tried.call("POST", f"{PATH}/undo", {"why": "y"}, Idempotency_Key="k")).code == "key_reused"
 
 
-@pytest.mark.parametrize("first", [None, "payments/first"])
-async def test_canary_can_be_promoted_manually(tried: Any, audited: Any, first: str | None) -> None:
-    if first:
-        await admit(tried, 1, pod=first)
+@pytest.mark.parametrize("proven", [False, True])
+async def test_canary_can_be_promoted_manually(tried: Any, audited: Any, proven: bool) -> None:
+    await admit(tried, 1, pod="payments/first")
+    if proven:
+        await admit(tried, 2, tried=True)
     one, repeat = [await tried.call("PATCH", PATH, {"promote": True}, Idempotency_Key="k") for _ in range(2)]
     assert one.json == repeat.json and one.json["version"] == 2 and tried.node.value("payments/db") == {"value": b"two"}
     line = audited[0]
@@ -99,10 +100,10 @@ async def test_canary_can_be_promoted_manually(tried: Any, audited: Any, first: 
         "admin.secret.patch",
         2,
         True,
-        not first,
+        not proven,
     )
     shown = (await tried.call("GET", PATH)).json
-    assert (shown["canary"], shown["untried"]) == (None, not first)
+    assert (shown["canary"], shown["untried"]) == (None, not proven)
     assert (await tried.call("PATCH", PATH, {"promote": True})).code == "conflict"
     assert (audited[-1]["result"], audited[-1]["promoted"]) == ("conflict", True)
 

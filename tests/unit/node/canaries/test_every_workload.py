@@ -167,6 +167,16 @@ def test_workload_that_recovers_takes_part() -> None:
     assert shop.finish().startswith("undone: shop/api-1")
 
 
+def test_scaling_a_workload_that_cannot_try_the_value_does_not_make_it_take_part() -> None:
+    shop = Shop()
+    Workload(shop, "web")
+    other = shop.create("other-0")
+    shop.begin()
+    shop.run(20)
+    other.start(tries=False)
+    assert shop.finish() == "passed"
+
+
 def test_value_does_not_pass_while_a_healthy_workload_is_not_restarted() -> None:
     shop = Shop()
     Workload(shop, "api")

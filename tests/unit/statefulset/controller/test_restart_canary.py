@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import dataclasses
 import os
 import time
 
@@ -177,6 +178,22 @@ def test_other_workloads_restart_together_once_the_store_admits_them(api, server
     moments = [each.restarted for each in (shared, *others)]
     start_control().reconcile()
     assert all(moments) and [each.restarted for each in (broken, first, shared, *others)] == [None, moment, *moments]
+
+
+@pytest.mark.parametrize("is_same_pod", [True, False])
+def test_undo_replaces_a_classic_pod_whose_sidecar_never_started(
+    api, server, store, start_control, try_version, is_same_pod
+):
+    web, control = Workload(api, server), start_control()
+    try_version()
+    control.reconcile()
+    undo(store, web)
+    web.report(1, 2)
+    api.cluster.patch(("", "pods", "shop", "web-1"), {"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}})
+    exited_ms = int(time.time() * 1000) if is_same_pod else 1
+    web.sidecars.all[-1] = dataclasses.replace(web.sidecars.all[-1], mode="init").departed(exited_ms)
+    control.reconcile()
+    assert (web.restarted is None) == is_same_pod
 
 
 def test_consecutive_canaries_need_no_pause(api, server, start_control, try_version, admit):
