@@ -20,7 +20,7 @@ from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
 from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, CanaryWorkload, Secret, Standing
-from node.model.answers_consumers import Consumer
+from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
 from node.store.records import Record
@@ -79,8 +79,8 @@ class PodFilter:
             namespace=HIDDEN,
             pod=consumer.pod and self._pseudonym(secret, consumer.namespace, consumer.pod),
             kind=consumer.kind if consumer.kind in (*RESTARTABLE_KINDS, *JOB_KINDS) else "Pod",
-            workload="",
-            not_replaced=consumer.not_replaced and "it is paused, or its update strategy keeps its pods",
+            workload=self._pseudonym(secret, consumer.namespace, consumer.kind, consumer.workload),
+            not_replaced=consumer.not_replaced and HIDDEN_NOT_REPLACED,
         )
 
     def canary(self, record: Record) -> Canary | None:

@@ -46,7 +46,8 @@ class ConsumerFinder:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 listed = await self._census.of(record, with_unscheduled=True)
-                found += await self._describe_pods(record, [pod for pod in listed if _takes_part(record, pod)])
+                applications = [pod for pod in listed if pod.account != record.attributes.applier]
+                found += await self._describe_pods(record, applications)
                 cron_jobs = await self._list_cron_jobs(record)
         except ApiUnavailable as error:
             return Consumers(consumers=tuple(found), error=f"the API server does not list them: {error.reason}")
@@ -84,11 +85,6 @@ class ConsumerFinder:
         return sorted(found)
 
 
-def _takes_part(record: Record, pod: Pod) -> bool:
-    is_leaving = pod.status is not None and pod.status.leaving
-    return not is_leaving and not policy.is_applier(record, pod.namespace, pod.serviceaccount)
-
-
 def _describe(record: Record, pod: Pod, may_restart: bool, not_replaced: str) -> Consumer:
     kind, _, name = (pod.workload or pod.owner or f"Pod/{pod.name}").partition("/")
     if kind == "Job" and _SCHEDULED_TIME.search(name):
@@ -108,5 +104,6 @@ def _describe(record: Record, pod: Pod, may_restart: bool, not_replaced: str) ->
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.not_before_ms or 0),
+        leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
     )

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from node.model.answers import HIDDEN, Answer, doc
+
+HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
+"""Replaces `not_replaced`, which can name the workload."""
 
 
 class Consumer(Answer, frozen=True, kw_only=True):
     """A pod that is granted a secret and requests it, or a CronJob whose pods would."""
 
-    namespace: Annotated[str, doc(f"{HIDDEN} if you may not see it; its names are then placeholders or empty.")]
+    namespace: Annotated[str, doc(f"{HIDDEN} if you may not see it; its names are then placeholders.")]
     pod: Annotated[str, doc("Empty for a CronJob itself.")] = ""
     kind: Annotated[str, doc("The kind of its workload; Pod if it has none.")]
     workload: str
@@ -22,6 +25,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     may_restart: Annotated[bool, doc("false: it asks for restarts, but safe-control lacks the permission.")] = True
     not_replaced: Annotated[str, doc("Why a restart of its workload would keep it; empty if it would not.")] = ""
     started_with_value: Annotated[bool, doc("It was created after the newest version became that of all pods.")] = False
+    leaving: Annotated[bool, doc("It is terminating, or has completed.")] = False
     ready: Annotated[bool | None, doc("null if it has no status.")] = None
 
 

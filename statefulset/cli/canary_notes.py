@@ -1,6 +1,6 @@
-"""Reports after `safe put --canary` and `safe apply` which pods will try a value, and what prevents others from it.
+"""Reports after a write with a canary which pods will try a value, and what prevents others from it.
 
-The write has already succeeded, so information that the user may not read, or that does not arrive in time, is omitted.
+The write has already succeeded, so a check that fails or takes too long causes only a warning.
 
 A *canary* gives a new value to a few pods first. Pods that reload the secret get it in *waves*. For pods that read it
 only at startup, safe-control restarts a workload. `HIDDEN` replaces the namespace of a pod that the user may not see.
@@ -15,11 +15,12 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model.answers import HIDDEN
+from node.model.answers_consumers import Consumers
 from sidecar.wire import reasons
 from statefulset import installation, output
 from statefulset.cli import answers, canary_advice
 from statefulset.cli.canary_advice import Advice, ClusterView, PodDetails
-from statefulset.client import rollouts
+from statefulset.client import evidence, rollouts
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout
 from statefulset.client.together import BackgroundCall
@@ -32,17 +33,19 @@ from statefulset.kube.session import Session
 if TYPE_CHECKING:
     from statefulset.client.http import Client
 
-TIMEOUT_SECONDS: Final = 3.0
-"""How long all requests together may delay the command."""
-RESTART_PLAN: Final = "one workload is restarted to try it first"
+TIMEOUT_SECONDS: Final = 8.0
+"""How long the requests about one secret may delay the command."""
+APPLY_TIMEOUT_SECONDS: Final = 30.0
+"""How long those about all secrets of a file may."""
+RESTART_PLAN: Final = "one workload is restarted to try it"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets that one message names."""
 
 
-def note_put(client: Client, name: str) -> None:
-    """Report how the canary of one secret will proceed, with any warnings."""
+def note_put(client: Client, name: str, *, with_plan: bool = True) -> None:
+    """Warn of the ways in which a wrong value could pass the canary of a secret, after saying how that proceeds."""
     advice = _fetch_advice(client, name, time.monotonic() + TIMEOUT_SECONDS)
-    if plan := _describe_plan(advice):
+    if with_plan and (plan := _describe_plan(advice)):
         output.note(f"{plan}; follow it: safe rollout status {name} --wait")
     for warning in advice.warnings:
         output.note(warning)
@@ -50,48 +53,47 @@ def note_put(client: Client, name: str) -> None:
 
 def note_applied(client: Client, names: Sequence[str]) -> None:
     """Report how the canaries of these secrets will proceed. Secrets with the same plan share one line."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    advice = {name: _fetch_advice(client, name, deadline) for name in names}
+    deadline = time.monotonic() + APPLY_TIMEOUT_SECONDS
+    advice = {name: _fetch_advice(client, name, min(deadline, time.monotonic() + TIMEOUT_SECONDS)) for name in names}
     for plan in dict.fromkeys(filter(None, map(_describe_plan, advice.values()))):
         output.note(
             f"{output.few([name for name in names if _describe_plan(advice[name]) == plan], MAX_NAMES_SHOWN)}: {plan}"
         )
     for warning in dict.fromkeys(warning for secret_advice in advice.values() for warning in secret_advice.warnings):
-        output.note(warning)
+        concerned = output.few([name for name in names if warning in advice[name].warnings], MAX_NAMES_SHOWN)
+        output.note(f"{concerned}: {warning}" if len(names) > 1 else warning)
 
 
 def _describe_plan(advice: Advice) -> str:
-    """Describe the steps of the canary; "" if no pod can try the value."""
-    if advice.has_waves:
-        return (
-            f"{answers.CANARY_WAVES}; then a workload is restarted to try it"
-            if advice.restarts
-            else answers.CANARY_WAVES
-        )
-    return RESTART_PLAN if advice.restarts else ""
+    """Describe the steps of the canary; "" if no pod gets the value during it."""
+    first = "one running pod gets it" if advice.restarts else "its only pod gets it"
+    waves = {0: "", 1: first, 2: "one pod gets it first, then the other"}.get(advice.wave_pods, answers.CANARY_WAVES)
+    restarts = {0: "", 1: RESTART_PLAN}.get(advice.restarted_workloads, f"{RESTART_PLAN} first, then the rest")
+    return "; then ".join(filter(None, (waves, restarts)))
 
 
 def _fetch_advice(client: Client, name: str, deadline: float) -> Advice:
-    """Query the nodes and the API server for advice on a canary. Return the default if the nodes miss the deadline.
+    """Query the nodes and the API server for advice on a canary.
 
     `deadline` is in monotonic seconds. The API server is queried only if the store is reached through it (`tunnel`).
     """
-    if time.monotonic() >= deadline:
-        return Advice()
+    rollout, why = None, "the store did not respond in time"
     try:
-        rollout_request: BackgroundCall[Rollout | None] = BackgroundCall(functools.partial(rollouts.ask, client, name))
-        rollout = rollout_request.result_by(deadline, None)
-    except ClientError:
-        return Advice()
+        if time.monotonic() < deadline:
+            request: BackgroundCall[Rollout | None] = BackgroundCall(functools.partial(rollouts.ask, client, name))
+            rollout = request.result_by(deadline, None)
+    except ClientError as error:
+        why = error.message
     if rollout is None:
-        return Advice()
+        return Advice([f"warning: no workload was checked, so a wrong value may pass: {why}"])
+    consumers = BackgroundCall(functools.partial(evidence.ask_consumers, client, name))
     cluster, tunnel = ClusterView(), client.connection.tunnel
     if tunnel is not None:
         cluster_request = BackgroundCall(
             functools.partial(view_cluster, tunnel.user.session, tunnel.namespace, rollout)
         )
         cluster = cluster_request.result_by(deadline, cluster)
-    return canary_advice.advise(rollout, cluster)
+    return canary_advice.advise(rollout, cluster, consumers.result_by(deadline, Consumers(error=why)))
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:

@@ -7,14 +7,17 @@ must restart to try the version. `absent` means that the secret was deleted befo
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes
-from node.model.answers import HIDDEN, Canary
+from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload
+from statefulset import output
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
 
+MAX_WORKLOADS_SHOWN: Final = 5
 MAX_PAGES: Final = 20
 """How many pages of 100 canaries are read in order.
 
@@ -51,6 +54,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
             why = "the cause is visible in the secret's namespace"
         outcome = why if why.startswith("undone by ") else f"undone: {why}"
         return f"the canary of version {canary.version} was {outcome}"
+    if canary.restart_stage == "all":
+        return f"version {canary.version} is in a canary; the remaining workloads restart with it"
     if canary.restarting:
         is_hidden = namespace and not canary.restarting.startswith(f"{namespace}/")
         account = "a service account in another namespace" if is_hidden else canary.restarting
@@ -69,6 +74,17 @@ def pending_hint(secret: str, canary: Canary) -> str:
         f"the canary has no time limit while its new pods are Pending, terminating or on a NotReady Kubernetes node"
         f"{check}; to end it: `safe rollout undo {secret}`"
     )
+
+
+def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "") -> str:
+    """Say why a canary waits for workloads, or has skipped them. With `namespace`, others' are not named."""
+    phrases = (
+        f"a workload in another namespace {WORKLOAD_STATES.get(workload.reason, workload.reason)}"
+        if workload.namespace == HIDDEN or namespace not in ("", workload.namespace)
+        else workload.description
+        for workload in workloads
+    )
+    return output.few(list(dict.fromkeys(phrases)), MAX_WORKLOADS_SHOWN)
 
 
 def describe_untried(version: int) -> str:

@@ -15,8 +15,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from node.model.answers import Sidecar, Standing
+from node.model.answers_consumers import Consumer, Consumers
+from node.model.evidence import Gap, PodFacts, proof_of
 from statefulset import output
-from statefulset.client import merge
+from statefulset.client import evidence, merge
 from statefulset.client.merge import Rollout, full_name
 
 MAX_HISTORY_VERSIONS: Final = 11
@@ -43,6 +45,10 @@ class Holders:
     """When the last pod reported the newest version, or None if no pod has."""
     stranded: dict[str, list[str]] = field(default_factory=dict)
     """For each NotReady Kubernetes node, its pods that may still use an older value."""
+    grounds: set[str] = field(default_factory=set)
+    """Phrases that say how applications are known to have the newest version, such as "were notified"."""
+    only_signalled: list[str] = field(default_factory=list)
+    """The pods whose application got a signal, after which no check would see a failed reload."""
 
     @property
     def may_go(self) -> bool:
@@ -65,34 +71,70 @@ class Holders:
         )
 
 
-def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None) -> Holders:
+def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Consumers | None = None) -> Holders:
     """Determine which version each pod uses, and what still depends on older versions.
 
     `receipts` are the sidecar reports of every node that responded, or None if the user may not list sidecars.
     """
     result = Holders(rollout.version)
     by_pod = None if receipts is None else {full_name(receipt): receipt for receipt in merge.sidecars(receipts)}
-    notifications_unknown = False
-    for pod in _pods_with_current_reports(result, rollout, by_pod or {}):
-        has_newest = _record_version(result, pod, rollout.name, by_pod)
-        # Whether the application was notified matters only if it has the newest version, and reloads it while it runs.
-        if not has_newest or pod.pinned:
-            continue
-        if by_pod is None:
-            notifications_unknown = True
-        else:
-            _record_notification_state(result, full_name(pod), by_pod.get(full_name(pod)))
+    if rollout.tried:
+        result.needed.append(f"version {rollout.version} is in a canary, which can still be undone")
+    reporting = _pods_with_current_reports(result, rollout, by_pod or {})
+    updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]
+    _record_applications(result, updated, by_pod, evidence.by_pod(consumers or Consumers()))
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))
         else:
             result.since_ms = max(result.since_ms or 0, pod.at_ms)
-    if notifications_unknown:
-        result.unknown.append("whether applications were notified, because you may not list sidecars")
     # With fewer failures than absent members, the client has no address for some of the members.
     silence = "did not respond" if len(rollout.failures) >= len(rollout.absent) else "was not queried"
     result.unknown += [f"{node} {silence}, and may serve pods with an older value" for node in rollout.unasked]
     return result
+
+
+def _record_applications(
+    result: Holders, pods: Sequence[Standing], receipts: Mapping[str, Sidecar] | None, consumers: Mapping[str, Consumer]
+) -> None:
+    """For the pods that have the newest version, record what shows that their applications work with it."""
+    if receipts is None and not all(pod.pinned for pod in pods):
+        result.unknown.append("whether applications were notified, because you may not list sidecars")
+    unproven = []
+    for pod in pods:
+        name = full_name(pod)
+        consumer, receipt = consumers.get(name), (receipts or {}).get(name)
+        if receipts is not None and not pod.pinned:
+            _record_notification_state(result, name, receipt)
+        if (consumer is not None and consumer.ready is False) or (pod.pinned and pod.well is False):
+            result.unknown.append(f"whether {name} works with version {result.newest}: it is not healthy")
+        if not _record_proof(result, name, _facts_with_newest(pod, receipt, consumer)) and (receipt or pod.notify_kind):
+            unproven.append(name)
+    if unproven and result.newest > 1:
+        result.unknown.append(
+            f"whether {merge.few_pods(unproven, evidence.MAX_NAMES_SHOWN)} read version {result.newest}: only the file "
+            "is known to have changed (restart the workload, or add `raftsafe.io/verify`)"
+        )
+
+
+def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> PodFacts:
+    """Return the facts of a pod that has the newest version. If it is pinned, it has started with that."""
+    facts = evidence.facts_of(pod, consumer)
+    if not facts.notify and receipt is not None and receipt.notified:  # from a store node before 0.5.0
+        facts = facts._replace(notify="sent")
+    return facts._replace(started_with_value=pod.pinned or (consumer is not None and consumer.started_with_value))
+
+
+def _record_proof(result: Holders, name: str, facts: PodFacts) -> bool:
+    """Record how a pod's application has tried the newest version. Return False if it has not."""
+    proof = proof_of(facts)
+    if proof.gap is Gap.UNCHECKED_SIGNAL:
+        result.only_signalled.append(name)
+    if facts.started_with_value:
+        result.grounds.add("started with it")
+    elif proof.tries:
+        result.grounds.add("passed their health check" if facts.verifies else "were notified")
+    return proof.tries
 
 
 def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None) -> bool:
@@ -159,7 +201,7 @@ def _used_newest_before_loss(pod: Standing, receipt: Sidecar | None, newest: int
     # Use a temporary result to find out whether anything shows that the application was not notified.
     scratch = Holders(newest)
     _record_notification_state(scratch, full_name(pod), receipt)
-    return (pod.version or 0) >= newest and scratch.may_go
+    return (pod.version or 0) >= newest and scratch.may_go and proof_of(_facts_with_newest(pod, receipt, None)).tries
 
 
 def _describe_init_pod(pod: Standing) -> str:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from node.model.answers import HIDDEN, Canary, LostMember, Pod, Secret, Sidecar, Standing
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, LostMember, Pod, Secret, Sidecar, Standing
 from node.model.answers import Rollout as NodeRollout
 from sidecar.wire import reasons
 from statefulset import output
@@ -135,6 +135,10 @@ class Rollout:
     """The absent members whose last pod list is known. Those pods are included in `pods` until they reconnect."""
     away: Mapping[Key, str] = field(default_factory=dict)
     """The NotReady Kubernetes node of each disconnected pod that is on one. Such a pod is *stranded*."""
+    waiting: Sequence[CanaryWorkload] = ()
+    """The workloads that the running canary waits for."""
+    skipped: Sequence[CanaryWorkload] = ()
+    """The workloads that the canary of this version has left out."""
 
     def stranded_on(self, pod: Standing) -> str:
         """Return the NotReady Kubernetes node of a disconnected pod, or "" for any other pod."""
@@ -221,6 +225,8 @@ class Rollout:
             "pods": [pod_json(pod, self.stranded_on(pod)) for pod in self.pods],
             "init_pods": [to_json(pod) for pod in self.init_pods],
             "untried": self.untried,
+            "waiting": [to_json(workload) for workload in self.waiting],
+            "skipped": [to_json(workload) for workload in self.skipped],
             "absent": self.absent,
             "unaccounted": self.unasked,
             "stranded": [full_name(pod) for pod in self.stranded],
@@ -256,6 +262,9 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         canary=newest.canary,
         init_pods=sidecars(init_pods),
         untried=newest.untried,
+        # Only the leader knows what a canary waits for.
+        waiting=next((answer.waiting for answer in answers if answer.waiting and answer.canary == newest.canary), ()),
+        skipped=newest.skipped,
         stale=all(answer.stale for answer in answers),
         listed=sorted(last_pod_lists),
     )

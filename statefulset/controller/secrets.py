@@ -11,6 +11,7 @@ store's data format.
 from __future__ import annotations
 
 import logging
+import textwrap
 import time
 from collections.abc import Callable
 from typing import Any, Final
@@ -55,6 +56,8 @@ SAFE_SECRETS_PATH: Final = f"/apis/{GROUP}/{VERSION}/{PLURAL}"
 MARKS_LEVEL: Final = Level.MARKS  # the name in earlier releases
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
+WARNING: Final = "; warning: "
+"""Precedes each warning in the message of a condition."""
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
@@ -206,6 +209,8 @@ class SecretReconciler:
     def _report_canary(self, resource: Document, stored: Secret | None, marks: Marks) -> float:
         """Report the progress of the canary, which the store's nodes drive. Return the seconds until the next check."""
         status = reconcile.trial_status(resource, stored, self._now(), marks)
+        if stored is not None and not stored.deleted and stored.version > 1:
+            status = self._with_gaps(resource, status)
         self._report_progress(resource, status, stored)
         if stored is not None and stored.untried and stored.version == status["version"]:
             name, uid = reconcile.name_of(resource), resource["metadata"].get("uid") or ""
@@ -217,6 +222,17 @@ class SecretReconciler:
         is_undone = reconcile.ready_condition(status)["reason"] == reconcile.UNDONE
         # An undone canary is final, unless the applier has yet to confirm a version.
         return RESYNC_SECONDS if is_undone and not (stored and stored.applying) else POLL_SECONDS
+
+    def _with_gaps(self, resource: Document, status: dict[str, Any]) -> dict[str, Any]:
+        """Add to the Ready condition how a wrong value could pass. The store is asked once for each step."""
+        ready, *others = status["conditions"]
+        if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
+            return status
+        message = reconcile.ready_condition(resource["status"]).get("message", "")
+        if message.partition(WARNING)[0] != ready["message"]:
+            message = WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
+        message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
+        return status | {"conditions": [ready | {"message": message}, *others]}
 
     def _report_delivery(self, resource: Document, stored: Secret | None) -> float:
         """Report how many pods have the newest version, and return the seconds until the next check."""

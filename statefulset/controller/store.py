@@ -16,7 +16,7 @@ from node.model.answers import Canary, Secret, Sidecar
 from node.model.answers_cluster import Status
 from node.model.requests import Declared, Nothing
 from node.model.routes import Route
-from statefulset.client import canaries, merge, pattern_level, rotations
+from statefulset.client import canaries, evidence, merge, pattern_level, rotations
 from statefulset.client.connection import Connection
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Body, Client, Data, Query
@@ -121,6 +121,14 @@ class Store:
         """Return the rollout of a secret, merged from all nodes."""
         answers, failures = self._get_from_all(routes.ROLLOUT, name)
         return merge.rollout([answer.data for answer in answers], failures)
+
+    def canary_gaps(self, name: str) -> list[str]:
+        """Describe how a wrong value of a secret could pass a canary, without naming other namespaces' workloads."""
+        consumers = evidence.ask_consumers(self._client, name)
+        rollout, namespace = self.rollout(name), name.partition("/")[0]
+        gaps = evidence.describe_gaps(rollout, consumers, namespace)
+        skipped = canaries.describe_workloads(rollout.skipped, namespace)
+        return [f"did not try it: {skipped}", *gaps] if skipped else gaps
 
     def sidecars(self) -> Sidecars:
         """Return the receipts from all nodes. This also works without a quorum."""

@@ -126,6 +126,8 @@ class Facts:
     """For each (workload, secret) that a pod waits for, why it is not delivered."""
     canaries: Mapping[str, Canary] | Unknown = Unknown("no node was queried")
     """The canaries that are in progress or were undone, by secret."""
+    canary_gaps: Mapping[str, list[str]] | Unknown = Unknown("no node was queried")
+    """For the first few canaries in progress, the ways in which a wrong value could pass."""
     quotas: Quotas | Unknown = Unknown("no node was queried")
     generated: Sequence[Secret] | Unknown = Unknown("no node was queried")
     """The secrets with generated fields."""

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from node.model import queries, routes
-from node.model.answers import Sidecar
+from node.model.answers import Canary, Sidecar
 from node.model.answers_cluster import Status
 from statefulset import VERSION, manifests, output
 from statefulset.client import (
@@ -28,10 +28,12 @@ from statefulset.client import (
     canaries,
     connection,
     discovery,
+    evidence,
     expiries,
     gather_crashes,
     merge,
     quotas,
+    rollouts,
     rotations,
 )
 from statefulset.client.connection import ClusterOptions, Connection
@@ -199,6 +201,7 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         facts["sidecars"] = _or_unknown(lambda: _sidecars(client, responding))
         facts["versions"] = _or_unknown(lambda: _versions(client))
         facts["canaries"] = _or_unknown(lambda: canaries.list_canaries(client))
+        facts["canary_gaps"] = _or_unknown(lambda: _canary_gaps(client, facts["canaries"]))
         facts["generated"] = _or_unknown(lambda: rotations.list_secrets(client))
         facts["with_applier"] = _or_unknown(lambda: appliers.list_secrets(client))
         facts["expiring"] = _or_unknown(lambda: expiries.list_secrets(client))
@@ -208,6 +211,15 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         if not isinstance(facts["sidecars"], Unknown):
             facts["crashes"] = gather_crashes.find(client, gather_crashes.uses_by_pod(facts["sidecars"]))
         return facts
+
+
+def _canary_gaps(client: Client, listed: dict[str, Canary] | Unknown) -> dict[str, list[str]]:
+    """Find out how a wrong value could pass each of the first few canaries in progress. Raises ClientError."""
+    running = [] if isinstance(listed, Unknown) else [name for name in listed if listed[name].state == "running"]
+    return {
+        name: evidence.describe_gaps(rollouts.ask(client, name), evidence.ask_consumers(client, name))
+        for name in running[: evidence.MAX_NAMES_SHOWN]
+    }
 
 
 def _or_unknown(query: Callable[[], Result]) -> Result | Unknown:

@@ -404,11 +404,20 @@ def _namespaced_name(resource: Any) -> str:
     return f"{resource['metadata']['namespace']}/{resource['metadata']['name']}"
 
 
+def _canary_gaps(facts: Facts) -> Iterator[Finding]:
+    """Warn about workloads in which a wrong value could pass a canary that is in progress."""
+    for name, gaps in () if isinstance(facts.canary_gaps, Unknown) else facts.canary_gaps.items():
+        for gap in gaps:
+            problem, _, remedy = gap.partition("; ")
+            yield Finding("canaries", "warn", f"{name}: {problem}", remedy or "keep the old value valid")
+
+
 def canaries(facts: Facts) -> Iterator[Finding]:
     """Warn about canaries that were undone recently, or that have waited long for pods to restart."""
     if isinstance(facts.canaries, Unknown):
         yield Finding("canaries", "skipped", facts.canaries.why)
         return
+    yield from _canary_gaps(facts)
     # Warn for one day only, because the user may have decided to keep the old value.
     undone = [
         (name, canary)

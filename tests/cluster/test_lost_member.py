@@ -40,4 +40,6 @@ def test_the_pods_of_a_lost_member_are_waited_for_until_they_reconnect(
     assert "has not reconnected" in cluster.safe("history", "demo/lost", "--pods").out
     sidecar.signal(signal.SIGCONT)
     assert cluster.safe("rollout", "status", "demo/lost", "--wait").code == 0
-    assert until(lambda: "you can revoke" in cluster.safe("history", "demo/lost", "--pods").out)
+    assert until(
+        lambda: "\nnot known: whether demo/web read version 2" in cluster.safe("history", "demo/lost", "--pods").out
+    )

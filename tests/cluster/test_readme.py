@@ -135,7 +135,7 @@ def cluster(pods: dict[str, Pod], backend_port: int, until: Until) -> Iterator[C
             assert until((mount / "login.conf").exists)
             servers.enter_context(pod.running(mount, backend_port))
         assert until(lambda: all(pod.request() == OK for pod in pods.values()))
-        assert until(lambda: "applications were notified" in store.safe("history", "demo/password", "--pods").out)
+        assert until(lambda: "you can revoke" in store.safe("history", "demo/password", "--pods").out)
         yield store
 
 

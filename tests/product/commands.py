@@ -160,7 +160,7 @@ class Commands:
         said = self.change(name, words, lambda one: model.put(one, fields, **options), dict(fields), named=not canary)
         if said and canary:
             tried = bool(self.state[name].trial)
-            require(("one pod gets it first" in said) == tried, "result", f"it does not say who gets it: {said}")
+            require(("no canary:" not in said) == tried, "result", f"it does not say who gets it: {said}")
             self.seen["canary " + ("begun" if tried else "untried")] += 1
 
     def canary(self, name, **options):

@@ -98,8 +98,8 @@ def _note_removed_fields(name: str, versions: Sequence[Version]) -> None:
         output.note(f"note: put replaces all fields, so {what}; to go back: safe rollback {name}")
 
 
-def _note_canary(client: Client, name: str, answer: Written, history: History | None) -> None:
-    """Report how the canary of a put proceeds, or that it was skipped because the secret was new or deleted.
+def _note_canary(client: Client, name: str, answer: Written, history: History | None, *, with_plan: bool) -> None:
+    """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted.
 
     Nodes before 0.3.0 do not report `untried`, so that is also inferred from the version and the history.
     """
@@ -108,7 +108,7 @@ def _note_canary(client: Client, name: str, answer: Written, history: History | 
     else:
         from statefulset.cli import canary_notes  # slow to import, and only a canary needs it
 
-        canary_notes.note_put(client, name)
+        canary_notes.note_put(client, name, with_plan=with_plan)
 
 
 def _note_new_fields(name: str, stored_fields: Sequence[str], written: Sequence[str]) -> None:
@@ -237,8 +237,8 @@ def put(
     history = _history_after_put(client, name, answer.version) if answer.version > 1 and not as_json else None
     if history is not None:
         _note_removed_fields(name, history.versions)
-    if canary and not as_json and not answer.undone:
-        _note_canary(client, name, answer, history)
+    if canary and not answer.undone:
+        _note_canary(client, name, answer, history, with_plan=not as_json)
     if answer.version == 1 and not grants and not as_json:
         output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
 
@@ -302,6 +302,13 @@ def patch(
     else:
         effects.warn(answer)
         answers.show(answer, as_json, text)
+    _note_joined_canary(client, name, body, answer)
+
+
+def _note_joined_canary(client: Client, name: str, body: requests.Patch, answer: Written) -> None:
+    """Warn as a put does, if the patched fields are now on trial."""
+    if body.fields and answer.in_progress and answer.in_progress.canary == "joined" and not answer.undone:
+        _note_canary(client, name, answer, None, with_plan=False)
 
 
 def _read_patch_values(name: str, stored: Secret | None, sources: dict[str, Any], *, in_store: bool) -> FieldValues:

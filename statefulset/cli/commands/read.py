@@ -211,7 +211,7 @@ def _print_table(records: Sequence[Secret]) -> None:
 def _version_label(record: Secret) -> str:
     """Return the label beside the version in the table, or "" if there is none.
 
-    It says that the secret is deleted, that a few pods are trying the version in a canary (`tried`), or which version's
+    It says that the secret is deleted, that a few pods are trying the version in a canary, or which version's
     canary was rolled back (`undone`).
     """
     if record.deleted:
@@ -219,7 +219,7 @@ def _version_label(record: Secret) -> str:
     canary = record.canary
     if not canary:
         return ""
-    return "tried" if canary.state == "running" else f"({canary.version} undone)"
+    return "canary" if canary.state == "running" else f"({canary.version} undone)"
 
 
 def _matches_workload(grants: Sequence[str], workload: str) -> bool:

@@ -18,12 +18,14 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from node.model import requests, routes
-from node.model.answers import HIDDEN, Standing
+from node.model.answers import HIDDEN, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.cli import answers, options, parsing, spellings
+from statefulset.cli.patience import Patience
 from statefulset.client import canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 
@@ -39,17 +41,20 @@ CENSUS_INTERVAL_SECONDS = 2.0
 MAX_NAMES_SHOWN = 5
 
 
-def watch(client: Client, name: str, deadline: float) -> Rollout:
+def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = False) -> Rollout:
     """Poll the rollout until it completes, expires or is undone, and return its last state. Raises ClientError.
 
     It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
     Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
+    With `follows_canary`, the deadline moves while a canary makes progress.
     """
     from statefulset.client import rollouts
 
-    last_printed = ""
+    last_printed, patience = "", Patience(deadline)
     while True:
         progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
+        if follows_canary:
+            deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
         behind = progress.tried or any(pod.reason and pod.connected for pod in progress.counted)
@@ -66,7 +71,12 @@ def watch(client: Client, name: str, deadline: float) -> Rollout:
 
 
 def _summarize(progress: Rollout) -> str:
-    """Summarize the rollout in one line."""
+    """Summarize the rollout in one line, with what its canary waits for."""
+    waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
+    return _summarize_pods(progress) + waiting
+
+
+def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
     if progress.unused:
         return f"{subject}: no pod uses this secret; check its grants"
@@ -76,18 +86,26 @@ def _summarize(progress: Rollout) -> str:
     failures = f"; notification failed in {output.counted(failed, 'pod')}" if failed else ""
     if canary is not None and canary.restarting:
         started = sum(1 for pod in pods if pod.started_on_trial)
-        return f"{subject}, restarting the pods of {canary.restarting}: {started} of {total} started with it{failures}"
+        whom = "the remaining workloads" if canary.restart_stage == "all" else f"the pods of {canary.restarting}"
+        return f"{subject}, restarting {whom}: {started} of {total} started with it{failures}"
     if progress.tried and canary is not None:
-        canary_pods = [pod for pod in pods if _is_live_canary(pod)]
-        healthy = sum(1 for pod in canary_pods if pod.well)
-        verb = "is" if len(pods) == 1 else "are"
-        return (
-            f"{subject}, wave {canary.wave} of {canary.waves}: {len(canary_pods)} of {total} {verb} in the canary, "
-            f"healthy: {healthy}{failures}"
-        )
+        return f"{subject}, {_describe_wave(canary, pods)}{failures}"
     verb = "has" if len(pods) == 1 else "have"
     summary = f"{subject}: {progress.current} of {total} {verb} it{failures}"
     return "; ".join([summary, *_describe_uncounted(progress)])
+
+
+def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
+    """Describe the present wave of a canary. It ends early once all pods are in it, so few pods have fewer waves."""
+    running = [pod for pod in pods if not pod.pinned]
+    if not running:
+        return "in a canary: no running pod can take it, and no workload has been restarted"
+    members = [pod for pod in pods if _is_live_canary(pod)]
+    healthy = sum(1 for pod in members if pod.well)
+    waves = max(canary.wave, min(canary.waves, len(running)))
+    total = output.counted(len(pods), "pod is", "pods are")
+    summary = f"wave {canary.wave} of {waves}: {len(members)} of {total} in the canary, healthy: {healthy}"
+    return f"{summary}; watching for failed probes and crashes" if 0 < healthy == len(members) else summary
 
 
 def _describe_uncounted(progress: Rollout) -> list[str]:
@@ -200,6 +218,8 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     if progress.untried:
         skipped = "its canary was skipped, so pods will get this version untested"
         output.say(skipped if progress.unused else canaries.describe_untried(progress.version))
+    if progress.skipped:
+        output.say(f"did not try it: {canaries.describe_workloads(progress.skipped)}")
     if progress.outdated:
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _table_rows(progress):
@@ -223,8 +243,8 @@ def rollout() -> None:
 
 @rollout.command(short_help="Show which pods have the newest version.")
 @options.secret_argument
-@click.option("--wait", is_flag=True, help="Wait until every pod has it, at most for --timeout.")
-@options.custom_timeout_option("How long --wait waits.")
+@click.option("--wait", is_flag=True, help="Wait until every pod has it.")
+@options.custom_timeout_option("How long --wait waits. By default, it also follows a canary while that makes progress.")
 @options.json_option
 @click.pass_context
 def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: bool) -> None:
@@ -244,7 +264,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     from statefulset.client import gather_crashes
 
     with options.client(10.0) as client:
-        progress = watch(client, name, time.monotonic() + timeout if wait else 0.0)
+        follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
+        progress = watch(client, name, time.monotonic() + timeout if wait else 0.0, follows_canary=follows_canary)
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())

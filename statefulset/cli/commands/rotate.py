@@ -8,6 +8,7 @@ import click
 
 from node.model import requests, routes
 from node.model.answers import Secret
+from node.model.answers_changes import Written
 from statefulset import output
 from statefulset.cli import answers, options, parsing
 from statefulset.client.errors import ClientError, usage
@@ -72,7 +73,16 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
-        secret = _read_after_rotation(client, name) if now or not as_json else None
+        secret = _read_after_rotation(client, name)
+        _report(name, answer, secret, force=force, now=now, as_json=as_json)
+        if secret is not None and secret.rotate_canary and not now:
+            from statefulset.cli import canary_notes  # slow to import, and only a canary needs it
+
+            canary_notes.note_put(client, name, with_plan=False)
+
+
+def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:
+    """Print the result of a rotation, and what follows from it."""
     answers.show(answer, as_json, f"{answer.name} is at version {answer.version}")
     if force and not as_json and answer.in_progress and answer.in_progress.applier == "finished":
         output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
@@ -82,5 +92,5 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         output.note("the old values remain in its history")
     if now:
         _note_kept_fields(name, secret)
-    elif _is_rotating(secret):
+    elif _is_rotating(secret) and not as_json:
         output.note(f"follow the rotation: safe get {name}")

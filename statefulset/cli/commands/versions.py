@@ -92,19 +92,20 @@ def _find_holders(client: Client, name: str, as_json: bool) -> Holders:
     The sidecars' reports show whether applications were notified. If the user may not list them, the result marks that
     as unknown.
     """
-    from statefulset.client import merge, rollouts
+    from statefulset.client import evidence, merge, rollouts
     from statefulset.client.holders import holders
 
     rollout = rollouts.account(client, rollouts.ask(client, name), thorough=True)
     if rollout.unasked and not as_json:
         output.note(f"hint: {rollouts.absent_hint(rollout, client.connection)}")
+    consumers = evidence.ask_consumers(client, name)
     try:
         replies, _ = merge.split(client.get_each(routes.SIDECARS))
     except ClientError as error:
         if error.code != "forbidden":
             raise
-        return holders(rollout, None)
-    return holders(rollout, [item for reply in replies for item in reply.data])
+        return holders(rollout, None, consumers)
+    return holders(rollout, [item for reply in replies for item in reply.data], consumers)
 
 
 def _not_ready_nodes(client: Client) -> list[str]:
@@ -137,23 +138,31 @@ def _describe_older_versions(usage: Holders) -> str:
     """
     if usage.may_go and usage.since_ms is None:
         return "no pod has it"
+    grounds = f", and their applications {' or '.join(sorted(usage.grounds))}" if usage.grounds else ""
     if usage.may_go:
-        return (
-            f"all pods have version {usage.newest}, since {output.when(usage.since_ms)} at the latest, and their "
-            "applications were notified: you can revoke any other value, unless an application keeps one in memory"
-            " or its pod is in mode init"
-        )
+        since = f"since {output.when(usage.since_ms)} at the latest"
+        return f"all pods have version {usage.newest}, {since}{grounds}: {_advise_on_revoking(usage)}"
     lines = [f"an older value is still needed: {output.few(usage.needed, MAX_NAMES_SHOWN)}"] if usage.needed else []
     lines += [f"not known: {output.few(usage.unknown, MAX_NAMES_SHOWN)}"] if usage.unknown else []
     if not lines and usage.since_ms is not None:
-        lines = [
-            f"all pods on Ready Kubernetes nodes have version {usage.newest}, and their applications were notified"
-        ]
+        lines = [f"all pods on Ready Kubernetes nodes have version {usage.newest}{grounds}"]
     lines += usage.stranded_in_words(MAX_NAMES_SHOWN)
     if usage.stranded:
         taint = f"kubectl taint node {' '.join(sorted(usage.stranded))} {OUT_OF_SERVICE_TAINT}"
         lines.append(f"once you know that it is powered off, `{taint}` removes its pods")
     return "\n".join(lines)
+
+
+def _advise_on_revoking(usage: Holders) -> str:
+    """Say what to do about other values, once all pods have the newest version."""
+    from statefulset.client.merge import few_pods
+
+    if usage.only_signalled:
+        pods = few_pods(usage.only_signalled, MAX_NAMES_SHOWN)
+        return f"before you revoke another value, check that the reload worked in {pods}"
+    if not usage.grounds and usage.pods:
+        return "the store has no older value"
+    return "you can revoke any other value, unless an application keeps one in memory or its pod is in mode init"
 
 
 def _describe_state(position: int, version: Version, secret_history: History) -> str:
@@ -162,7 +171,7 @@ def _describe_state(position: int, version: Version, secret_history: History) ->
         return "undone, deleted" if version.mark == "undone" else "deleted"
     canary, mark = secret_history.canary, version.mark
     if canary and version.version == canary.version:
-        return "undone" if canary.state == "undone" else "tried"
+        return "undone" if canary.state == "undone" else "canary"
     if position:  # an older version
         return mark or "kept"
     return f"current, {mark}" if mark else "current"

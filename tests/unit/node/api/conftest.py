@@ -206,6 +206,7 @@ class Connected:
             "error": "",
             "mode": "run",
             "agent": "test",
+            "notify_kind": "http",
             **more,
         }
         self.all.append(Receipt(**values))

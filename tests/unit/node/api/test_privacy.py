@@ -12,6 +12,7 @@ from node.api import privacy
 from node.delivery.rollout import standing_of
 from node.errors import Retry
 from node.model.answers import HIDDEN, Rollout
+from node.model.answers_consumers import Consumer, Consumers
 from sidecar.wire.messages import Report
 from statefulset.client import merge
 
@@ -129,3 +130,15 @@ async def test_restarting_service_account_of_another_namespace_is_hidden(shared)
     assert (await seen(shared, PATH)).json["canary"]["restarting"].startswith(f"{HIDDEN}/")
     shared.node.authorizer.rights[TEAM].add(("list", "safeclusters/sidecars", "", ""))
     assert (await seen(shared, PATH)).json["canary"]["restarting"] == "bank/teller"
+
+
+async def test_consumers_of_another_namespace_have_the_pseudonyms_of_the_rollout(shared):
+    async def find(record):
+        names = {"namespace": "bank", "pod": "vault-0", "kind": "Ledger.bank.example", "workload": "vault"}
+        return Consumers(consumers=(Consumer(**names, not_replaced="resume deployment/vault"),))
+
+    vars(shared.node.services)["find_consumers"] = find
+    assert FOREIGN.search((await shared.call("GET", f"{PATH}/consumers")).body)
+    answer = await seen(shared, f"{PATH}/consumers")
+    assert not FOREIGN.search(answer.body)
+    assert answer.json["consumers"][0]["pod"] == (await seen(shared)).json["pods"][1]["pod"]

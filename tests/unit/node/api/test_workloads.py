@@ -130,6 +130,8 @@ async def test_sidecars_are_listed(api):
             "unwell": None,
             "notify_check": None,
             "pinned": [],
+            "notify_kind": "http",
+            "verifies": False,
             "tries_at_startup": False,
             "named": [],
             "left_out": 0,

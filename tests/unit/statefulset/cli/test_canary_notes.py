@@ -31,11 +31,15 @@ def cluster(kind="Deployment", annotations=RESTART, container=PROBED, without_pe
     ("fields", "view", "remedy"),
     [
         ({"tries_at_startup": False}, cluster(annotations={}), "add `raftsafe.io/notify: restart`"),
-        ({"tries_at_startup": False}, ClusterView(), "Pod shop/web-0: it reads the secret only at startup; add"),
-        ({"tries_at_startup": False}, cluster(), "Deployment shop/web: it needs a sidecar of 0.4.0"),
+        (
+            {"tries_at_startup": False},
+            ClusterView(),
+            "Pod shop/web-0 will not try the value: it reads the secret only at startup; add",
+        ),
+        ({"tries_at_startup": False}, cluster(), "it needs a sidecar of 0.4.0"),
         ({"tries_at_startup": None}, cluster(), "store nodes of 0.4.0"),
         ({}, cluster(without_permission=["shop"]), "--restart-workloads"),
-        ({}, cluster("Job"), "run to completion"),
+        ({}, cluster("Job"), "starts no Job"),
         ({}, cluster("StatefulSet", updateStrategy={"type": "OnDelete"}), "OnDelete"),
         ({}, cluster(paused=True), "kubectl rollout resume"),
     ],
@@ -60,10 +64,9 @@ def test_workload_that_cannot_limit_the_damage_gets_a_warning(view, risk):
     assert risk in warning
 
 
-def test_no_warning_if_a_pod_can_try_the_value_or_a_node_is_silent():
-    unable = standing(pod="old", tries_at_startup=False)
-    for pods, absent in (([unable, standing()], []), ([unable, standing(pinned=False)], []), ([unable], ["safe-1"])):
-        assert advise(Rollout("shop/db", 2, pods, absent), cluster()).warnings == []
+def test_silent_node_may_serve_a_pod_that_tries_the_value():
+    rollout = Rollout("shop/db", 2, [standing(tries_at_startup=False)], ["safe-1"])
+    assert "may stay untried" in advise(rollout, ClusterView()).warnings[0]
 
 
 def test_applier_does_not_count_as_a_pod_that_tries_the_value():
@@ -101,9 +104,7 @@ def test_put_reads_the_strategy_and_the_permission_from_the_cluster(tmp_path, tl
         kubeconfig = api.kubeconfig("k", {"token": "good-token"})
         safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(kubeconfig), **safe.alone}
         done = safe("put", "payments/db", "--canary", stdin=b"two")
-        assert done.code == 0 and "StatefulSet payments/api: safe-control lacks the permission" in done.error, (
-            done.error
-        )
+        assert done.code == 0 and "will not try the value: safe-control lacks the permission" in done.error, done.error
         api.cluster.rights += manifests.load(manifests.RESTARTS)
         done = safe("put", "payments/db", "--canary", stdin=b"three")
         assert "one workload is restarted" in done.error and "stops its only pod" in done.error, done.error

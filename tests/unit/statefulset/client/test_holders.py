@@ -14,7 +14,9 @@ from .test_merge import NODES, answer, pod
 
 
 def sidecar(name="p", told=9, unwell="", **more):
-    return made(Sidecar, pod=name, namespace="a", connected=True, index=9, told=told, unwell=unwell, **more)
+    return made(
+        Sidecar, pod=name, namespace="a", connected=True, index=9, told=told, unwell=unwell, **{"notified": 1} | more
+    )
 
 
 def found(*pods, nodes=NODES):

@@ -162,6 +162,19 @@ def test_resource_is_ready_after_its_canary_passes_and_repairs_drift_again(
     assert server.node.value("shop/db") == {"pw": b"two"}
 
 
+def test_status_names_the_workloads_of_its_namespace_that_do_not_try_the_value(
+    look: Any, admit: Any, server: Any
+) -> None:
+    for namespace in ("shop", "bank"):
+        server.node.sidecars.add("web-0", {"shop/db": 1}, namespace=namespace, notify_kind="none")
+    look(b"three", grants=["shop/api", "bank/api"])
+    for wave, start in ((3, "Unknown Canary"), (4, "True Stored")):
+        admit(wave)
+        message = look()
+        assert message.startswith(start) and "bank" not in message and look() == message
+        assert "; warning: Pod shop/web-0, a workload in another namespace will not try the value" in message
+
+
 def test_undone_value_is_not_applied_until_the_spec_changes(look: Any, server: Any, store: Store) -> None:
     store.change("POST", "/v1/secrets/shop/db/undo", {"why": "orders have stopped"})
     said = look()

@@ -17,11 +17,7 @@ def tried(safe, server):
 
     assert safe("put", "payments/db", "--for", "payments/api", stdin=b"one").code == 0
     result = safe("put", "payments/db", "--canary", stdin=b"two")
-    assert (
-        result.code == 0
-        and "one pod gets it first" in result.error
-        and "safe rollout status payments/db" in result.error
-    )
+    assert result.code == 0 and "no running pod uses payments/db" in result.error
     store = server.node.store
     admitted = commands.Admit(
         rid=b"a" * 16, t=1, actor="node safe-0", name="payments/db", index=store.get("payments/db").index, wave=1,
@@ -48,7 +44,11 @@ def test_rollout_status_shows_canary_pods_and_their_health(safe, tried):
     says(tried)
     result = safe("rollout", "status", "payments/db")
     first, _, row = result.text.splitlines()
-    assert result.code == 3 and first == "payments/db version 2, wave 1 of 3: 1 of 2 pods are in the canary, healthy: 1"
+    assert (
+        result.code == 3
+        and first
+        == "payments/db version 2, wave 1 of 2: 1 of 2 pods are in the canary, healthy: 1; watching for failed probes and crashes"
+    )
     assert row.startswith("payments/api-0 ") and row.endswith("in the canary and healthy")
     tried.node.sidecars.all.pop()
     says(tried, "the answer was 503")
@@ -116,12 +116,12 @@ def test_output_does_not_mention_a_canary_if_there_is_none(safe, server):
 
 def test_read_commands_mark_a_version_in_its_canary(safe, tried):
     """They showed version 2 like one that all pods have."""
-    assert "payments/db  2 tried " in safe("list").text
+    assert "payments/db  2 canary " in safe("list").text
     assert (
         "canary:      version 2 is in a canary, wave 1 of 3; the others have version 1"
         in safe("get", "payments/db").text
     )
-    assert [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()] == ["STATE", "tried", "kept"]
+    assert [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()] == ["STATE", "canary", "kept"]
     safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
     assert "payments/db  3 (2 undone) " in safe("list").text
     assert "canary:      the canary of version 2 was undone: the orders stopped" in safe("get", "payments/db").text
@@ -157,13 +157,13 @@ def test_apply_names_the_secrets_whose_canary_was_skipped(safe, tried):
     error = safe("apply", "-f", "-", stdin=both).error
     assert (
         "no canary: there is no earlier value of payments/new," in error
-        and "payments/db: one pod gets it first" in error
+        and "payments/db: its only pod gets it" in error
     )
 
 
 def test_put_reports_a_canary_after_a_deleted_canary(safe, tried):
     assert safe("delete", "payments/db").code == 0
-    assert "one pod gets it first" in safe("put", "payments/db", "--canary", stdin=b"two").error
+    assert "its only pod gets it" in safe("put", "payments/db", "--canary", stdin=b"two").error
     assert tried.node.store.get("payments/db").trying.before == 1
 
 
@@ -172,9 +172,9 @@ def test_expired_secret_gets_a_canary_like_any_other(safe, tried):
     safe("patch", "payments/db", "--expires", "2001-01-01T00:00:00Z")
     safe("rollout", "undo", "payments/db")
     result = safe("put", "payments/db", "--canary", stdin=b"three")
-    assert "one pod gets it first" in result.error
+    assert "its only pod gets it" in result.error
     result = safe("rollout", "status", "payments/db")
-    assert result.code == 3 and "wave 1 of 3" in result.text and "no pod gets it" not in result.error
+    assert result.code == 3 and "wave 1 of 1" in result.text and "no pod gets it" not in result.error
 
 
 def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
@@ -185,7 +185,7 @@ def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
     sidecars.all.clear()
     sidecars.add("api-0", {"payments/db": 1}, pinned=frozenset("*"), report=Report(told=1, started={}))
     waiting = safe("rollout", "status", "payments/db").text
-    assert "0 of 1 pod is in the canary" in waiting and "cannot join the canary" in waiting
+    assert "no running pod can take it" in waiting and "cannot join the canary" in waiting
     origin = {"rid": b"b" * 16, "t": 1, "actor": "node safe-0", "name": "payments/db"}
     over = commands.Admit(**origin, index=store.get("payments/db").index, wave=4, untried=True)
     tried.node.raft.index += 1

@@ -46,7 +46,7 @@ def test_write_of_a_mismatched_pair_prints_a_warning(command, line):
 
 def test_rollout_status_fails_with_the_reason_after_a_mismatched_canary(command):
     output = command("put shop/tls --from-file tls.crt=two.crt --from-file tls.key=one.key --canary")
-    assert "version 2 was stored and undone by version 3" in output and "one pod gets it first" not in output
+    assert "version 2 was stored and undone by version 3" in output and "no running pod uses" not in output
     assert WHY in command("rollout status shop/tls", code=1)
 
 

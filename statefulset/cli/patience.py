@@ -1,0 +1,32 @@
+"""Decides for how long `safe rollout status --wait` follows a canary if it has no --timeout. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from statefulset.client.merge import Rollout
+
+STALLED_SECONDS: Final = 360.0
+"""Longer than the store waits for progress, so that the command sees the undo that follows."""
+DELIVERY_SECONDS: Final = 60.0
+"""How long the remaining pods may take to get the version after the canary."""
+
+
+class Patience:
+    """A deadline, in monotonic seconds, that moves while a canary makes progress."""
+
+    def __init__(self, deadline: float) -> None:
+        self._deadline = deadline
+        self._canary_state: object = None
+        """As last seen, or None if no canary was running. Only compared for equality."""
+
+    def deadline_after(self, rollout: Rollout, now: float) -> float:
+        """Take in the latest state of the rollout, and return the deadline."""
+        pods = {(pod.namespace, pod.pod, pod.version, pod.well) for pod in rollout.pods if pod.in_canary}
+        state = (rollout.canary, tuple(rollout.waiting), pods) if rollout.tried else None
+        # The store ends every wait itself, however long, except that for a Pending pod.
+        if state != self._canary_state or any(workload.reason != "pending" for workload in rollout.waiting):
+            self._deadline = now + (STALLED_SECONDS if rollout.tried else DELIVERY_SECONDS)
+        self._canary_state = state
+        return self._deadline

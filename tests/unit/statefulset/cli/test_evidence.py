@@ -1,0 +1,188 @@
+"""What a user without a kubeconfig is told about workloads in which a wrong value could pass a canary."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from node.canaries.consumers import ConsumerFinder
+from sidecar.wire.messages import Report
+
+NAME = "payments/db"
+
+
+class Kubernetes:
+    """The API server as a store node sees it. Adding a pod also connects its sidecar to the node."""
+
+    def __init__(self, node):
+        self.node, self.lists, self.spec = node, {"pods": [], "cronjobs": []}, {}
+        self.status, self.permits_restarts = 200, True
+
+    async def request(self, method, path, most):
+        items = self.lists.get(path.partition("?")[0].rpartition("/")[2])
+        return self.status, {}, json.dumps({"metadata": {}, "items": items, "spec": self.spec}).encode()
+
+    async def may_restart(self, *_):
+        return self.permits_restarts
+
+    def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
+            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970):  # fmt: skip
+        pod = f"{name}-{len(self.lists['pods'])}"
+        env = {"SAFE_TARGET": "/run", "SAFE_NOTIFY": notify, "SAFE_VERIFY": "http" if verify else "none"}
+        sidecar = {"name": "safe", "env": [{"name": key, "value": value} for key, value in env.items()]}
+        sidecar |= {"restartPolicy": "Always", "startupProbe": {"exec": {}}} if mode == "run" else {}
+        metadata = {"name": pod, "uid": pod, "namespace": namespace, "creationTimestamp": f"{year}-01-01T00:00:00Z"}
+        metadata["ownerReferences"] = [{"kind": kind, "name": name, "controller": True}] if kind else []
+        application = {"name": "app", "readinessProbe": {"tcpSocket": {}} if probe else None}
+        spec = {"serviceAccountName": "api", "initContainers": [sidecar], "containers": [application]}
+        status = {
+            "conditions": [{"type": "Ready", "status": str(ready)}],
+            "containerStatuses": [{"name": "app", "ready": ready}],
+        }
+        self.lists["pods"].append({"metadata": metadata, "spec": spec, "status": status})
+        if mode == "run":
+            self.node.sidecars.add(
+                pod,
+                {NAME: version},
+                namespace=namespace,
+                at_ms=1,
+                report=Report(told=1, started={}),
+                notify_kind="" if old else notify,
+                verifies=verify and not old,
+                tries_at_startup=notify == "restart",
+                pinned=frozenset([NAME] if variable or notify == "restart" else []),
+            )
+
+    def add_cron_job(self, name, secrets, namespace="payments"):
+        annotations = {"raftsafe.io/inject": "true", "raftsafe.io/secrets": secrets}
+        template = {"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": "api"}}
+        spec = {"jobTemplate": {"spec": {"template": template}}}
+        self.lists["cronjobs"].append({"metadata": {"name": name, "namespace": namespace}, "spec": spec})
+
+
+@pytest.fixture
+def kubernetes(server, safe):
+    api = Kubernetes(server.node)
+    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0))
+    vars(server.node.services)["find_consumers"] = finder.find
+    assert safe("put", NAME, "--for", "*/api", stdin=b"one").code == 0
+    return api
+
+
+def put(safe, *options):
+    done = safe("put", NAME, "--canary", *options, stdin=b"two")
+    assert done.code == 0, done.error
+    return done.error.splitlines()
+
+
+@pytest.mark.parametrize(
+    ("pod", "start", "remedy"),
+    [
+        ({}, "StatefulSet payments/web will not try", "only receives the file; add `raftsafe.io/notify: restart`"),
+        ({"old": True}, "StatefulSet payments/web will not try", "only receives the file"),
+        ({"variable": True, "verify": True}, "StatefulSet payments/web will not", "add `raftsafe.io/notify: restart`"),
+        ({"mode": "init"}, "StatefulSet payments/web will not try", "remove `raftsafe.io/mode: init`"),
+        ({"kind": "Job", "mode": "init"}, "Job payments/web will not try", "keep the old value valid"),
+        ({"kind": "", "notify": "restart"}, "Pod payments/web-0 will not try", "use a Deployment"),
+        ({"notify": "signal"}, "StatefulSet payments/web may not notice", "add `raftsafe.io/verify: http GET"),
+        ({"notify": "http"}, "StatefulSet payments/web may not notice", "add `raftsafe.io/verify: http GET"),
+        ({"notify": "restart", "probe": False}, "StatefulSet payments/web may not notice", "`readinessProbe`"),
+        ({"notify": "restart", "ready": False}, "StatefulSet payments/web may not try", "none of its pods is Ready"),
+    ],
+)
+def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, pod, start, remedy):
+    kubernetes.add(**pod)
+    kubernetes.add("good", "signal", verify=True)
+    _, warning = put(safe)
+    assert warning.startswith(f"warning: {start}") and remedy in warning
+
+
+@pytest.mark.parametrize(
+    ("pods", "plan"),
+    [
+        ([{"verify": True, "old": True}], "its only pod gets it"),
+        ([{"verify": True}] * 2, "one pod gets it first, then the other"),
+        ([{"verify": True, "notify": "http"}] * 3, "one pod gets it first, then a quarter, then all"),
+        ([{"notify": "restart"}, {"notify": "restart", "ready": False}], "one workload is restarted to try it"),
+        (
+            [{"notify": "restart", "name": name} for name in "ab"],
+            "one workload is restarted to try it first, then the rest",
+        ),
+    ],
+)
+def test_well_configured_workloads_get_only_the_plan(safe, kubernetes, pods, plan):
+    for pod in pods:
+        kubernetes.add(**pod)
+    assert put(safe) == [f"{plan}; follow it: safe rollout status {NAME} --wait"]
+
+
+def test_workload_that_is_not_restarted_leaves_the_value_untried(safe, kubernetes):
+    kubernetes.add(notify="restart")
+    kubernetes.spec = {"paused": True}
+    untried, why = put(safe)
+    assert "stays untried" in untried and "kubectl rollout resume" in why
+    kubernetes.permits_restarts = False
+    assert "--restart-workloads" in put(safe)[-1]
+
+
+def test_cron_jobs_and_service_accounts_without_pods_are_named(safe, kubernetes):
+    kubernetes.add("report-29000000", kind="Job")
+    for name, secrets in (("report", "db"), ("nightly", "key, db"), ("unrelated", "key")):
+        kubernetes.add_cron_job(name, secrets)
+    assert safe("grant", NAME, "payments/migrate").code == 0
+    *_, jobs, idle = put(safe)
+    assert jobs.startswith("warning: CronJob payments/nightly, CronJob payments/report will not try")
+    assert idle.startswith("warning: ServiceAccount payments/migrate will not try")
+
+
+def test_put_says_that_it_could_not_check(safe, kubernetes):
+    kubernetes.add(notify="signal")
+    kubernetes.status = 503
+    _, gap, unchecked = put(safe)
+    assert "Pod payments/web-0 may not notice" in gap and "not all workloads were checked" in unchecked
+
+
+def test_doctor_names_the_gaps_of_a_running_canary(safe, kubernetes):
+    kubernetes.add()
+    assert "will not try" not in safe("doctor").text
+    put(safe)
+    assert "payments/db: StatefulSet payments/web will not try the value" in safe("doctor").text
+
+
+def test_every_write_with_a_canary_warns(safe, kubernetes):
+    kubernetes.add()
+    declared = b"secrets: {payments/db: {fields: {value: three}, canary: true}}"
+    results = [
+        safe("put", NAME, "--canary", "--json", stdin=b"two"),
+        safe("patch", NAME, stdin=b"joins"),
+        safe("apply", "-f", "-", stdin=declared),
+        safe("put", NAME, "--canary", "--generate", "key=bytes:32", "--rotate-every", "30d"),
+    ]
+    assert safe("rollout", "promote", NAME).code == 0
+    for done in (*results, safe("rotate", NAME)):
+        assert done.code == 0 and "payments/web will not try the value" in done.error, done
+
+
+@pytest.mark.parametrize(
+    ("pod", "expected"),
+    [
+        ({}, "not known: whether payments/web-0 read version 2"),
+        ({"year": 2999}, "started with it: you can revoke"),
+        ({"notify": "restart"}, "started with it: you can revoke"),
+        ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 works with version 2"),
+        ({"notify": "signal"}, "were notified: before you revoke another value, check that the reload worked"),
+        ({"verify": True, "old": True}, "passed their health check: you can revoke"),
+    ],
+)
+def test_history_claims_only_what_the_pods_prove(safe, kubernetes, pod, expected):
+    assert safe("put", NAME, stdin=b"two").code == 0
+    kubernetes.add(version=2, **pod)
+    assert expected in safe("history", NAME, "--pods").text.splitlines()[-1]
+
+
+def test_old_value_is_needed_while_the_canary_can_be_undone(safe, kubernetes):
+    put(safe)
+    kubernetes.add(version=2, verify=True)
+    assert safe("history", NAME, "--pods").text.endswith("version 2 is in a canary, which can still be undone\n")
