@@ -115,6 +115,9 @@ async def apply(world, intent, settings, canary=False, repeat=False):
 
 
 def truncated_certificate(world: World) -> dict[str, bytes]:
+    settled = world.record and world.record.settled()
+    if settled and not settled.deleted and world.fields_of(settled).get("password", b"").startswith(TRUNCATED):
+        raise NotApplicable  # a defect that pods have already undoes nothing
     return {"password": TRUNCATED + world.new_value().hex().encode()}
 
 
