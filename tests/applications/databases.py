@@ -141,8 +141,8 @@ class PostgreSQL(Database):
         super().finish()
         owner = self._query("SELECT tableowner FROM pg_tables WHERE tablename = 'visits'")
         self.require(owner == ["shop"], f"the application's table belongs to {owner}")
-        roles = self._query("SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_' AND NOT rolsuper")
-        self.require(set(roles) == {"applier", "shop", self._login()["user"]}, f"the database has the roles {roles}")
+        roles = self._query("SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolsuper")
+        self.require(set(roles) == {"applier", self._login()["user"]}, f"these roles can log in: {roles}")
 
     def _query(self, statement: str) -> list[str]:
         return self.in_database("psql --no-align --tuples-only --set ON_ERROR_STOP=1 shop", statement).split()

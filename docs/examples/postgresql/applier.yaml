@@ -20,7 +20,7 @@ spec:
       serviceAccountName: applier
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 2
-      securityContext: {runAsUser: 65534, runAsGroup: 65534}
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: applier
           image: localhost/raftsafe/examples:1
@@ -30,7 +30,9 @@ spec:
             - {name: PGDATABASE, value: shop}
             - {name: PGUSER, value: applier}
             - {name: OWNER, value: shop}
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true}
+          resources:
+            requests: {cpu: 10m, memory: 48Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: code, mountPath: /code}]
       volumes:
         - name: code

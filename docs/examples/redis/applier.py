@@ -1,18 +1,19 @@
 """Makes Redis accept exactly the passwords in a secret for one user. raftsafe calls it through `verify`.
 
-Redis does not replicate users, so REDIS_HOSTS must list every server. Run one replica.
+Redis does not replicate users, so REDIS_HOSTS must list every server, as HOST or HOST:PORT. Run one replica.
 """
 
 import hashlib
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import redis
 
 SECRETS = Path("/run/secrets/raftsafe")
-HOSTS = os.environ["REDIS_HOSTS"].split(",")
+HOSTS = [host.strip() for host in os.environ["REDIS_HOSTS"].split(",")]
 USER = os.environ["REDIS_USER"]
 
 
@@ -30,19 +31,28 @@ def read_passwords() -> set[bytes]:
 
 
 def connect(host: str, user: str, password: bytes) -> redis.Redis:
-    """Log in, or raise RedisError."""
-    return redis.Redis(host, username=user, password=password, socket_timeout=3, single_connection_client=True)
+    """Log in, or raise RedisError. For TLS, use rediss://."""
+    limits = {"socket_connect_timeout": 3, "socket_timeout": 3}
+    return redis.from_url(f"redis://{host}", username=user, password=password, single_connection_client=True, **limits)
+
+
+def apply_to(host: str, passwords: set[bytes]) -> None:
+    hashes = [f"#{hashlib.sha256(password).hexdigest()}" for password in passwords]
+    with connect(host, "applier", (SECRETS / "applier").read_bytes()) as server:
+        server.execute_command("ACL SETUSER", USER, "resetpass", *hashes)  # atomic; the permissions stay
+        server.acl_save()  # so that a restart keeps the passwords
+    for password in passwords:
+        connect(host, USER, password).close()
 
 
 def apply() -> None:
+    """Change all servers at once, so that one that is down does not keep a replaced password valid on the others."""
     passwords = read_passwords()
-    hashes = [f"#{hashlib.sha256(password).hexdigest()}" for password in passwords]
-    for host in HOSTS:
-        with connect(host, "applier", (SECRETS / "applier").read_bytes()) as server:
-            server.execute_command("ACL SETUSER", USER, "resetpass", *hashes)  # atomic; the permissions stay
-            server.acl_save()  # so that a restart keeps the passwords
-        for password in passwords:
-            connect(host, USER, password).close()
+    with ThreadPoolExecutor(len(HOSTS)) as pool:
+        attempts = {host: pool.submit(apply_to, host, passwords) for host in HOSTS}
+    failures = [f"{host}: {type(error).__name__}" for host, each in attempts.items() if (error := each.exception())]
+    if failures:
+        raise RefusedError(", ".join(failures))
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -20,7 +20,7 @@ spec:
       serviceAccountName: applier
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 2
-      securityContext: {runAsUser: 65534, runAsGroup: 65534}
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: applier
           image: localhost/raftsafe/examples:1
@@ -28,7 +28,9 @@ spec:
           env:
             - {name: REDIS_HOSTS, value: database}
             - {name: REDIS_USER, value: shop}
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true}
+          resources:
+            requests: {cpu: 10m, memory: 48Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: code, mountPath: /code}]
       volumes:
         - name: code
