@@ -23,6 +23,7 @@ from node.rotations.census import Pod
 from node.store.canary import MAX_ACCOUNTS, Canary, Wave
 from node.store.records import Record
 from node.store.rotation import NEXT
+from sidecar.wire import names
 
 STALLED_SECONDS: Final = updates.STALLED_SECONDS
 RECOVERY_SECONDS: Final = 60.0
@@ -59,7 +60,8 @@ def restartable_workloads(secret: str, reports: Collection[CanaryReport], listin
             kind=pod.kind,
             may_restart=may_restart.get(pod.namespace, False),
         )
-        return proof_of(facts).tries
+        # The log stores a service account only if its name has the form of a secret's name.
+        return proof_of(facts).tries and names.is_secret(pod.account)
 
     trying = [pod for pod in listing.pods if pod.restarts and pod.workload and tries(pod)]
     return {pod.group: False for pod in trying} | {pod.group: True for pod in trying if pod.uid in uids}

@@ -30,6 +30,12 @@ FIRST_LIST_SECONDS: Final = 3.0
 """How long the choice of the first pod waits for the first list of pods."""
 
 
+def _unscheduled_readers(secret: str, listing: Listing) -> set[str]:
+    """Return the workloads that would try the version in a wave, but have no pod on a Kubernetes node."""
+    waiting = {pod.group for pod in listing.pods if not pod.scheduled and proof_of(facts_of(secret, pod)).tries}
+    return waiting.difference(pod.group for pod in listing.pods if pod.scheduled)
+
+
 class Trial:
     """Combines the waves, the pods' health and the startup stage for one secret, on one leader. Times are monotonic
     seconds.
@@ -90,7 +96,7 @@ class Trial:
             self._take_proof(record, reports, pods)
         if step.wave == Wave.OVER:
             step = self._decide_startup(record, pods, now, together)
-        return self._with_findings(record, step)
+        return self._with_findings(record, pods, step)
 
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the first few workloads that the canary waited for at the last decision."""
@@ -182,7 +188,9 @@ class Trial:
             canary, self._excused_workloads, pods.error, now, tried=self._tried, together=together
         )
 
-    def _with_findings(self, record: Record, step: Admission | Rollback | None) -> Admission | Rollback | None:
+    def _with_findings(
+        self, record: Record, pods: Listing, step: Admission | Rollback | None
+    ) -> Admission | Rollback | None:
         """Add to an admission what the next leader and the user must know.
 
         While workloads restart, a change in that is committed by itself, because safe-control acts on it.
@@ -190,6 +198,7 @@ class Trial:
         canary = record.trying
         assert canary is not None
         reasons = {name: update.skipped_as for name, update in self._startup.updates.items() if update.skipped_as}
+        reasons |= dict.fromkeys(_unscheduled_readers(record.name, pods), Phase.PENDING.value)
         reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
         skipped = tuple(sorted(reasons.items())[:MAX_SKIPPED])
         has_news = (skipped, self._tried) != (record.skipped, canary.tried)

@@ -198,8 +198,8 @@ class Commands:
         there = self.state.get(name)
         words = ["rollout", "promote", name]
         if self.change(name, words, lambda one: model.promote(one, checks.now()), named=True, free=True):
-            untried, shown = there.trial.wave == 1 and not there.trial.pods, self.world.listed()[name]
-            require(shown.get("untried") == untried, "result", f"{len(there.trial.pods)} pods had it, and: {shown}")
+            shown = self.world.listed()[name]
+            require(shown.get("untried"), "result", f"no pod is notified, and: {shown}")
             self.seen[f"canary promoted in wave {there.trial.wave}"] += 1
 
     def rollback(self, name, back=None, with_grants=False):
@@ -306,7 +306,7 @@ class Commands:
         world.typed.append(f"# the canary of {name} advances")
         trial, everybody = secret.trial, secret.trial.wave == 3 or granted <= secret.trial.pods
         if everybody:
-            require(after.get("untried") == (not granted), "result", f"{len(granted)} pods had it, and: {after}")
+            require(after.get("untried"), "result", f"no pod is notified, and: {after}")
             self.seen["canary " + ("passed" if granted else "passed untried")] += 1
             self.settle({name: dataclasses.replace(secret, canary=None)}, [secret.current.fields])
             return

@@ -60,6 +60,8 @@ class Rotations:
         end = self._canary()
         if end.get("state") != ("undone" if bad else None) or (bad and "503" not in end["why"]):
             yield f"write {number} ended as {end or 'good'}"
+        if self._client.read(PATH, patient=True).data["untried"]:
+            yield f"write {number} lost its evidence, and ended as untried"
         self._good = self._good if end else number
         if not until(self._settled):
             yield f"write {number}: not all pods have and use write {self._good}"

@@ -124,6 +124,16 @@ async def test_a_hidden_pod_shows_that_its_notification_failed_but_not_why(share
     assert [pod["detail"] for pod in (await seen(shared)).json["pods"]] == ["", "notify: failed", "notify: failed"]
 
 
+async def test_skipped_workload_of_another_namespace_is_hidden(shared):
+    await shared.put("payments/db", b"three", canary=True)
+    await admit(shared, 4, skipped=(("bank/Deployment/teller", "paused"),))
+    for response in (await seen(shared, PATH), await seen(shared)):
+        (skipped,) = response.json["skipped"]
+        assert skipped["workload"].startswith(f"{HIDDEN}/") and "teller" not in skipped["workload"]
+    shared.node.authorizer.rights[TEAM].add(("list", "safeclusters/sidecars", "", ""))
+    assert (await seen(shared, PATH)).json["skipped"][0]["workload"] == "bank/Deployment/teller"
+
+
 async def test_restarting_service_account_of_another_namespace_is_hidden(shared):
     await shared.put("payments/db", b"three", canary=True)
     await admit(shared, 1, account="bank/teller")

@@ -40,6 +40,14 @@ def test_spec_stands_in_for_an_older_sidecar() -> None:
     assert cluster.finish() == "passed"
 
 
+def test_reloading_workload_that_cannot_be_scheduled_is_named() -> None:
+    cluster = Cluster()
+    readers(cluster, 1)
+    cluster.create("big-0", restart=False).object["spec"]["initContainers"][0]["env"][1]["value"] = "signal HUP"
+    begin(cluster)
+    assert (cluster.finish(), cluster.record.skipped) == ("passed", (("shop/Deployment/big", "pending"),))
+
+
 def test_notified_pod_that_is_not_ready_proves_nothing() -> None:
     cluster = Cluster()
     readers(cluster, 1)[0].set_ready(False)

@@ -37,7 +37,7 @@ def start_control(api, store):
     """Returns a function that starts a safe-control without any memory. Its clock stands still."""
     api.cluster.rights += manifests.load(manifests.RESTARTS)
     moments = (f"2100-01-01T00:00:{second:02}Z" for second in range(60))
-    return lambda: Restarts(Api(in_cluster(*api.found)), store, {"shop"}, lambda: next(moments), lambda: 1000.0)
+    return lambda: Restarts(Api(in_cluster(*api.found)), store, {"shop", "bank"}, lambda: next(moments), lambda: 1000.0)
 
 
 @pytest.fixture
@@ -53,12 +53,16 @@ def put(store, admit):
 class Workload:
     """A rolled out workload of two Ready pods with version 1."""
 
-    def __init__(self, api, server, kind="Deployment", name="web", account="web", **spec):
+    def __init__(self, api, server, kind="Deployment", name="web", account="web", namespace="shop", **spec):
+        self.namespace = namespace
         self.cluster, self.sidecars = api.cluster, server.node.sidecars
         self.kind, self.name, self.account = kind, name, account
-        self.key = ("apps", f"{kind.lower()}s", "shop", name)
+        self.key = ("apps", f"{kind.lower()}s", self.namespace, name)
         template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}}
-        document = {"metadata": {"name": name, "namespace": "shop"}, "spec": {"replicas": 2, "template": template}}
+        document = {
+            "metadata": {"name": name, "namespace": self.namespace},
+            "spec": {"replicas": 2, "template": template},
+        }
         document["spec"] |= spec
         self.cluster.put(*self.key[:2], document)
         self.set_status(available=2)
@@ -78,14 +82,14 @@ class Workload:
     def create_pod(self, number, version, ready=True):
         owner = {"kind": self.kind, "name": self.name, "controller": True}
         if self.kind == "Deployment":
-            replica_set = {"name": f"{self.name}-set", "namespace": "shop", "ownerReferences": [owner]}
+            replica_set = {"name": f"{self.name}-set", "namespace": self.namespace, "ownerReferences": [owner]}
             self.cluster.put("apps", "replicasets", {"metadata": replica_set})
             owner = {"kind": "ReplicaSet", "name": replica_set["name"], "controller": True}
-        key = ("", "pods", "shop", f"{self.name}-{number}")
+        key = ("", "pods", self.namespace, f"{self.name}-{number}")
         if self.cluster.read(*key):
             self.cluster.delete(key)
         metadata = self.cluster.get(self.key)["spec"]["template"]["metadata"]
-        metadata |= {"name": key[3], "namespace": "shop", "labels": {"raftsafe.io/injected": "true"}}
+        metadata |= {"name": key[3], "namespace": self.namespace, "labels": {"raftsafe.io/injected": "true"}}
         pod = {"metadata": metadata | {"ownerReferences": [owner]}, "spec": {"serviceAccountName": self.account}}
         self.cluster.put("", "pods", pod)
         self.cluster.patch(key, {"status": {"conditions": [{"type": "Ready", "status": str(ready)}]}}, "status")
@@ -96,7 +100,12 @@ class Workload:
         pod = f"{self.name}-{number}"
         self.sidecars.all[:] = [each for each in self.sidecars.all if each.pod != pod]
         self.sidecars.add(
-            pod, {SECRET: version}, namespace="shop", serviceaccount=self.account, report=report, tries_at_startup=True
+            pod,
+            {SECRET: version},
+            namespace=self.namespace,
+            serviceaccount=self.account,
+            report=report,
+            tries_at_startup=True,
         )
 
     def roll_out(self, version):
@@ -105,7 +114,7 @@ class Workload:
         self.set_status(available=2)
 
     def pods(self):
-        return [pod["metadata"]["name"] for pod in self.cluster.list("", "pods", "shop")]
+        return [pod["metadata"]["name"] for pod in self.cluster.list("", "pods", self.namespace)]
 
 
 @pytest.fixture
@@ -194,6 +203,17 @@ def test_undo_replaces_a_classic_pod_whose_sidecar_never_started(
     web.sidecars.all[-1] = dataclasses.replace(web.sidecars.all[-1], mode="init").departed(exited_ms)
     control.reconcile()
     assert (web.restarted is None) == is_same_pod
+
+
+def test_only_granted_workloads_of_other_namespaces_restart(api, server, start_control, put, admit):
+    granted, other = (Workload(api, server, name=name, account=name, namespace="bank") for name in ("teller", "other"))
+    put("dHdv", canary=True, grants=["shop/*", "bank/teller"])
+    admit(1, account="shop/web", restart_stage="first")
+    start_control().reconcile()
+    assert granted.restarted is None
+    admit(1, restart_stage="all")
+    start_control().reconcile()
+    assert granted.restarted and other.restarted is None
 
 
 def test_consecutive_canaries_need_no_pause(api, server, start_control, try_version, admit):
