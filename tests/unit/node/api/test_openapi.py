@@ -91,6 +91,7 @@ async def test_responses_have_the_documented_keys(api):
         "expiring",
         "delivered",
         "misgenerated",
+        "skipped",
     }
     assert set((await api.call("GET", "/v1/secrets")).json) == set(schemas["Page"]["properties"])
     assert set((await api.call("GET", "/v1/status")).json) == set(schemas["Status"]["properties"]) - {"kms"}
