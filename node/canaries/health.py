@@ -345,7 +345,7 @@ class PodHealth:
         if held.confirmed_at is not None:
             since = max(held.confirmed_at, baseline.ready_since) if baseline.is_new else held.confirmed_at
             held.observed_until = since + _observation_seconds(status)
-            if baseline.started_with_it:
+            if baseline.is_new:
                 seconds = max(OBSERVATION_SECONDS, self._listing.min_ready_seconds.get(pod.group, 0))
                 held.observed_until = max(held.observed_until, self._ready_at(status, held, since) + seconds)
             return (HolderState.HEALTHY if listed_at >= held.observed_until else HolderState.OBSERVED), ""

@@ -1,7 +1,8 @@
 """Finds the pods and workloads that were unhealthy before they got the version on trial. Pure.
 
 Their failures say nothing about the version. A workload is unhealthy if all pods of one of its templates are, because
-its new pods would then fail with any value. For a Job or CronJob, the last run decides.
+its new pods would then fail with any value. For a Job or CronJob, the last run decides. A pod that was healthy
+and gets the version while it runs counts even in such a workload.
 """
 
 from __future__ import annotations
@@ -26,9 +27,11 @@ class AlreadyUnhealthy:
     def __init__(self, skipped: Skipped) -> None:
         self.workloads = {workload for workload, reason in skipped if reason == UNHEALTHY}
         self._uids: set[str] = set()
+        self._serving: set[str] = set()
+        """The UIDs of the pods of the waves that were healthy without the version."""
 
     def includes(self, pod: Pod) -> bool:
-        return pod.uid in self._uids or pod.group in self.workloads
+        return pod.uid in self._uids or (pod.group in self.workloads and pod.uid not in self._serving)
 
     def acquit(self, pod: Pod) -> None:
         """Let a pod that is healthy with the version count again, and its workload too."""
@@ -58,6 +61,8 @@ class AlreadyUnhealthy:
             if health[pod.uid]:
                 if pod.uid not in holders:
                     self._uids.discard(pod.uid)
+                    if not (pod.restarts or pod.is_job or _may_have_version(record, pod)):
+                        self._serving.add(pod.uid)
             elif _was_unready_at(pod, record.written_ms) or not (holders or _may_have_version(record, pod)):
                 self._uids.add(pod.uid)
 

@@ -157,3 +157,30 @@ def test_reloading_workload_that_was_unhealthy_is_skipped(report: dict[str, Any]
     begin(cluster, wave=3)
     cluster.leader = "safe-1"
     assert (cluster.finish(), cluster.record.skipped) == ("passed", (("shop/Deployment/broken", "unhealthy"),))
+
+
+@pytest.mark.parametrize("failure", ["", "readiness", "verify"])
+def test_healthy_pods_count_although_an_update_of_their_workload_is_stuck(failure: str) -> None:
+    cluster = Cluster()
+    readers(cluster, 8)
+    serving, stuck = readers(cluster, 2, "none", name="worker")
+    stuck.object["metadata"]["labels"]["pod-template-hash"] = "77aa"
+    stuck.object["metadata"]["ownerReferences"][0]["name"] = "worker-77aa"
+    stuck.crash()
+    stuck.set_ready(False)
+    begin(cluster)
+    cluster.until(lambda: 2 in serving.versions)
+    serving.set_ready(failure != "readiness")
+    serving.report = {"unwell": "the answer was 503"} if failure == "verify" else {}
+    assert cluster.finish().startswith("undone: shop/worker-0" if failure else "passed")
+
+
+def test_pod_that_was_pending_before_its_wave_is_observed_like_a_new_one() -> None:
+    cluster = Cluster()
+    readers(cluster, 4)
+    late = cluster.create("worker-0", restart=False)
+    begin(cluster, wave=3)
+    late.start()
+    cluster.run(45)
+    late.crash()
+    assert cluster.finish().startswith("undone: shop/worker-0")
