@@ -1,4 +1,4 @@
-"""Gathers what crashes.py decides on. Whatever cannot be read is no evidence, so nothing here raises."""
+"""Gathers what crashes.py and hung_pods.py decide on. What cannot be read is no evidence, so nothing here raises."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from node.model import queries, routes
 from node.model.answers import HIDDEN, History, Sidecar
-from statefulset.client import crashes
+from statefulset.client import crashes, hung_pods
 from statefulset.client.crashes import Failure, Use
 from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.client.hung_pods import HungPods
 from statefulset.kube import pod_health
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.pod_health import PodHealth
@@ -42,18 +43,18 @@ def uses_by_secret(pods: Sequence[PodHealth], uses: Uses) -> dict[str, dict[str,
     return {secret: by_pod for secret, by_pod in secrets.items() if any(use.in_files > 1 for use in by_pod.values())}
 
 
-def of_rollout(client: Client, rollout: Rollout) -> list[Failure]:
-    """Return the workloads that crash with the version of a rollout."""
+def of_rollout(client: Client, rollout: Rollout) -> list[Failure | HungPods]:
+    """Return the workloads that crash with the version of a rollout, and the pods that hang with an undone one."""
     pods = () if rollout.tried or rollout.stale else (*rollout.init_pods, *rollout.pods)
     return find(client, {(pod.namespace, pod.pod): {rollout.name: use} for pod in pods if (use := crashes.use_in(pod))})
 
 
-def find(client: Client, uses: Uses) -> list[Failure]:
-    """Return the workloads of these pods that crash with a secret's newest version. This needs a kubeconfig."""
+def find(client: Client, uses: Uses) -> list[Failure | HungPods]:
+    """Return which of these pods crash with a newest version, or hang with an undone one. This needs a kubeconfig."""
     if client.connection.tunnel is None:
         return []
     history = functools.cache(functools.partial(_history, client))
-    failures: list[Failure] = []
+    failures: list[Failure | HungPods] = []
     with contextlib.suppress(UnavailableError, ClientError):
         for namespace in sorted({namespace for namespace, _ in uses} - {HIDDEN}):
             with contextlib.suppress(ForbiddenError):
@@ -63,16 +64,21 @@ def find(client: Client, uses: Uses) -> list[Failure]:
 
 def _in_namespace(
     items: Items, namespace: str, uses: Uses, history_of: Callable[[str], History | None]
-) -> Iterator[Failure]:
+) -> Iterator[Failure | HungPods]:
     now_ms = time.time_ns() // 1_000_000
     listed = items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
-    workloads = crashes.crashing_workloads(pod_health.observe(pod, now_ms) for pod in listed)
+    observed = [pod_health.observe(pod, now_ms) for pod in listed]
+    workloads = crashes.crashing_workloads(observed)
     messages = _event_messages(items, namespace) if workloads else {}
     for pods in workloads:
         records = [messages[pod.uid] for pod in pods if pod.uid in messages]
         for secret, by_pod in uses_by_secret(pods, uses).items():
             if (history := history_of(secret)) and (failure := crashes.blame(history, pods, by_pod, records=records)):
                 yield failure
+    unready = hung_pods.unready(observed)
+    for secret, by_pod in uses_by_secret(unready, uses).items():
+        if history := history_of(secret):
+            yield from hung_pods.find(history, unready, by_pod)
 
 
 def _event_messages(items: Items, namespace: str) -> dict[str, str]:

@@ -1,10 +1,11 @@
-"""Reports the workloads that crash with the newest version of a secret."""
+"""Reports the workloads that crash with the newest version of a secret, and pods that hang with an undone one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
 from node.model.answers import Sidecar
+from statefulset.client.crashes import Failure
 from statefulset.doctor.facts import Facts
 from statefulset.doctor.finding import Finding
 
@@ -17,5 +18,5 @@ def crashes(facts: Facts) -> Iterator[Finding]:
 
 def safe_to_restart(facts: Facts, sidecars: Sequence[Sidecar]) -> list[Sidecar]:
     """Leave out the pods whose replacement would start with a version that crashes pods."""
-    blamed = {failure.secret for failure in facts.crashes}
+    blamed = {failure.secret for failure in facts.crashes if isinstance(failure, Failure)}
     return [sidecar for sidecar in sidecars if blamed.isdisjoint(sidecar.placed)]

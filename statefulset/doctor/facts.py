@@ -10,6 +10,7 @@ from node.model.answers import Canary, Secret, Sidecar, Verdict
 from node.model.answers_cluster import Quotas, Status
 from statefulset.client.census import Census
 from statefulset.client.crashes import Failure
+from statefulset.client.hung_pods import HungPods
 from statefulset.controller.replacement.zones import Imbalance
 
 Document = Mapping[str, Any]
@@ -137,5 +138,5 @@ class Facts:
     """The secrets with a certificate or a validity window that has ended or ends soon."""
     context: str = ""
     """The kubeconfig context, if the user named one."""
-    crashes: Sequence[Failure] = ()
+    crashes: Sequence[Failure | HungPods] = ()
     """The workloads that crash with the newest version of a secret."""

@@ -213,3 +213,25 @@ def test_doctor_rollout_status_and_the_event_agree(api, server, tls, make_safe, 
         assert re.findall("`(safe rollback .*?)`", text) == [f"safe rollback {SECRET} --to 1"]
     assert status.code == before.code and "restart them" not in doctor.text
     assert [each["level"] for each in json.loads(doctor.text)["checks"] if each["check"] == "crashes"] == ["warn"]
+
+
+@pytest.mark.slow
+def test_pod_that_hangs_since_an_undone_canary_is_named(api, server, make_safe) -> None:
+    def apply(kind: Any, at: int, **more: Any) -> None:
+        server.node.raft.index += 1
+        command = kind(rid=b"%16d" % at, t=ms(at), actor="x", name=SECRET, **more)
+        server.node.store.apply(server.node.raft.index, encode(command, server.node.store.level))
+
+    content = {"fields": (("value", 1),), "generation": 1, "write_id": b"x", "sealed": b"t"}
+    apply(commands.Put, -500, canary=True, grants=("payments/api",), **content)
+    apply(commands.Undo, -300, why="it was not Ready")
+    for name, created in {"hung": -400, "ready": -400, "replaced": -400, "earlier": -600, "later": -200}.items():
+        pod = healthy(name, created)
+        pod["status"]["conditions"][0]["status"] = str(name == "ready")
+        placed(api.cluster, pod)
+        pinned = {SECRET: 3} if name == "replaced" else {}
+        server.node.sidecars.add(name, {SECRET: 4}, report=Report(started=pinned), pinned=frozenset(pinned))
+    safe = make_safe()
+    safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(api.kubeconfig("k", {"token": "good-token"})), **safe.alone}
+    for text in (safe("rollout", "status", SECRET).error, safe("doctor", "--json").text):
+        assert "may still use version 3 of payments/db" in text and "`kubectl -n payments delete pod hung`" in text
