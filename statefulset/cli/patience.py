@@ -11,6 +11,8 @@ STALLED_SECONDS: Final = 360.0
 """Longer than the store waits for progress, so that the command sees the undo that follows."""
 DELIVERY_SECONDS: Final = 60.0
 """How long the remaining pods may take to get the version after the canary."""
+_STANDING_STILL: Final = ("pending", "paused", "stalled")
+"""The store ends every other wait for a workload itself, however long."""
 
 
 class Patience:
@@ -25,8 +27,7 @@ class Patience:
         """Take in the latest state of the rollout, and return the deadline."""
         pods = {(pod.namespace, pod.pod, pod.version, pod.well) for pod in rollout.pods if pod.in_canary}
         state = (rollout.canary, tuple(rollout.waiting), pods) if rollout.tried else None
-        # The store ends every wait itself, however long, except that for a Pending pod.
-        if state != self._canary_state or any(workload.reason != "pending" for workload in rollout.waiting):
+        if state != self._canary_state or any(workload.reason not in _STANDING_STILL for workload in rollout.waiting):
             self._deadline = now + (STALLED_SECONDS if rollout.tried else DELIVERY_SECONDS)
         self._canary_state = state
         return self._deadline

@@ -22,6 +22,7 @@ from ....fakes.answers import made
         ("observed", (), 0, 900, "did not try it: Deployment shop/batch is paused"),
         ("observed", ("--timeout", "60"), 3, 60, "waiting: Deployment shop/web is being observed"),
         ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that is Pending"),
+        ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that is Pending"),
     ],
 )
 def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reason, options, code, seconds, shown):
@@ -33,7 +34,7 @@ def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reas
             return Rollout(
                 name, 2, [], [], skipped=[made(CanaryWorkload, workload="shop/Deployment/batch", reason="paused")]
             )
-        waiting = [made(CanaryWorkload, workload="shop/Deployment/web", reason=reason)]
+        waiting = [made(CanaryWorkload, workload="shop/Deployment/web", reason=each) for each in reason.split()]
         return Rollout(name, 2, [], [], canary=made(Canary, state="running"), waiting=waiting)
 
     monkeypatch.setattr(rollouts, "ask", ask)
