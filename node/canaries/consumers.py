@@ -66,7 +66,8 @@ class ConsumerFinder:
             if not await self._api.may_restart(self._namespace or DEFAULT_NAMESPACE, CONTROL_ACCOUNT, namespace)
         }
         kept = await why_kept(self._api, restarted)
-        return [_describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, "")) for pod in listed]
+        ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
+        return [_describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready) for pod in listed]
 
     async def _list_cron_jobs(self, record: Record) -> list[_CronJob]:
         """List the CronJobs whose pods would get the secret. Most of the time, they have none."""
@@ -85,7 +86,9 @@ class ConsumerFinder:
         return sorted(found)
 
 
-def _describe(record: Record, pod: Pod, may_restart: bool, not_replaced: str) -> Consumer:
+def _describe(
+    record: Record, pod: Pod, may_restart: bool, not_replaced: str, ready_templates: set[tuple[str, str]]
+) -> Consumer:
     kind, _, name = (pod.workload or pod.owner or f"Pod/{pod.name}").partition("/")
     if kind == "Job" and _SCHEDULED_TIME.search(name):
         kind, name = "CronJob", _SCHEDULED_TIME.sub("", name)
@@ -104,6 +107,7 @@ def _describe(record: Record, pod: Pod, may_restart: bool, not_replaced: str) ->
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.not_before_ms or 0),
+        template_unready=(pod.group, pod.revision) not in ready_templates,
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
     )

@@ -25,6 +25,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     may_restart: Annotated[bool, doc("false: it asks for restarts, but safe-control lacks the permission.")] = True
     not_replaced: Annotated[str, doc("Why a restart of its workload would keep it; empty if it would not.")] = ""
     started_with_value: Annotated[bool, doc("It was created after the newest version became that of all pods.")] = False
+    template_unready: Annotated[bool, doc("No pod with the same template is Ready.")] = False
     leaving: Annotated[bool, doc("It is terminating, or has completed.")] = False
     ready: Annotated[bool | None, doc("null if it has no status.")] = None
 

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
 from typing import Any, Final
 
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
+_MESH_PROXIES: Final = ("istio-proxy", "linkerd-proxy")
 
 
 def _sidecars(pod: Mapping[str, Any], store: str) -> Iterator[tuple[str, dict[str, str]]]:
@@ -83,13 +85,26 @@ def owner(pod: Mapping[str, Any]) -> str:
 
 
 def has_probe(pod: Mapping[str, Any]) -> bool:
-    """Return whether a container other than raftsafe's has a readiness or startup probe."""
-    return any(
-        container.get("readinessProbe") or container.get("startupProbe")
-        for kind in ("initContainers", "containers")
-        for container in pod["spec"].get(kind) or ()
-        if all(variable["name"] != "SAFE_TARGET" for variable in container.get("env") or ())
-    )
+    """Return whether a container of the application that mounts the secrets has a readiness or startup probe."""
+    containers = [container for kind in ("initContainers", "containers") for container in pod["spec"].get(kind) or ()]
+    volumes = {volume for container in containers for volume in _target_volumes(container)}
+    applications = [each for each in containers if _target(each) is None and each.get("name") not in _MESH_PROXIES]
+    readers = [each for each in applications if _mounts_any(each, volumes)]
+    return any(each.get("readinessProbe") or each.get("startupProbe") for each in readers or applications)
+
+
+def _target(container: Mapping[str, Any]) -> str | None:
+    """Return the directory to which a sidecar writes, or None for any other container."""
+    return next((each.get("value") or "" for each in container.get("env") or () if each["name"] == "SAFE_TARGET"), None)
+
+
+def _target_volumes(container: Mapping[str, Any]) -> list[str]:
+    target, mounts = _target(container), container.get("volumeMounts") or ()
+    return [mount["name"] for mount in mounts if target and PurePosixPath(target).is_relative_to(mount["mountPath"])]
+
+
+def _mounts_any(container: Mapping[str, Any], volumes: set[str]) -> bool:
+    return any(mount["name"] in volumes for mount in container.get("volumeMounts") or ())
 
 
 def template_requests(template: Mapping[str, Any], namespace: str, store: str, secret: str) -> bool:

@@ -62,6 +62,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         return f"version {canary.version} is in a canary; new pods of {account} start with it"
     wave = f"wave {canary.wave} of {canary.waves}"
     kept = "do not get the secret" if canary.absent else f"have version {canary.before}"
+    if canary.wave == 1 and not canary.pod:  # if all pods read the secret only at startup, no wave follows
+        return f"version {canary.version} is in a canary that no pod has joined yet; pods {kept}"
     others = f"; the others {kept}" if canary.wave < canary.waves else ", in all pods that can take part"
     return f"version {canary.version} is in a canary, {wave}{others}"
 
@@ -71,8 +73,8 @@ def pending_hint(secret: str, canary: Canary) -> str:
     namespace = canary.restarting.partition("/")[0]
     check = "" if namespace == HIDDEN else f"; check `kubectl get pods -n {namespace}`"
     return (
-        f"the canary has no time limit while its new pods are Pending, terminating or on a NotReady Kubernetes node"
-        f"{check}; to end it: `safe rollout undo {secret}`"
+        "until a pod has tried the value, the canary has no time limit while its new pods are Pending, terminating or "
+        f"on a NotReady Kubernetes node{check}; to end it: `safe rollout undo {secret}`"
     )
 
 
@@ -88,4 +90,5 @@ def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "")
 
 
 def describe_untried(version: int) -> str:
-    return f"version {version} went to all pods without a canary, because no pod could test it first"
+    promoted = ", or it was promoted before one had" if version > 1 else ""
+    return f"version {version} went to all pods without a canary, because no pod could test it first{promoted}"

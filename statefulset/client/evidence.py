@@ -53,6 +53,7 @@ class Witness(NamedTuple):
     """Its sidecar is connected, and it is not known to be unready."""
     has_old_node: bool = False
     """It reads the secret only at startup, and its store node is too old to let such a pod try a value."""
+    template_unready: bool = False
 
     @property
     def proof(self) -> Proof:
@@ -127,7 +128,14 @@ def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
 
 def _listed_witness(consumer: Consumer) -> Witness:
     workload = f"{consumer.kind} {consumer.namespace}/{consumer.workload}"
-    return Witness(consumer.namespace, workload, _listed_facts(consumer), consumer.not_replaced, is_running=False)
+    return Witness(
+        consumer.namespace,
+        workload,
+        _listed_facts(consumer),
+        consumer.not_replaced,
+        is_running=False,
+        template_unready=consumer.template_unready,
+    )
 
 
 def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[str]:
@@ -152,6 +160,8 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
 def _describe_gap(witness: Witness, is_foreign: bool, workload_tries: bool) -> str:
     """Return a sentence about a witness without its subject, or "" if there is nothing to warn about."""
     tries, gap = witness.proof
+    if workload_tries and tries and witness.facts.pinned and witness.template_unready:
+        return "may not try the value: its rolling update has pods that are not Ready; check `kubectl rollout status`"
     if workload_tries and gap in (None, Gap.NOT_REPLACED):  # a partition keeps only some pods
         return ""
     if gap is None:

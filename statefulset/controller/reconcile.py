@@ -288,7 +288,8 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
         if mark is not None and mark not in FAILED_MARKS:  # it passed, even if the secret has changed since
             return _stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
-        return _with_ready_condition(resource, None, TRYING, describe_canary(own_canary), now)
+        progress = describe_canary(own_canary, resource["metadata"]["namespace"])
+        return _with_ready_condition(resource, None, TRYING, progress, now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, resource["metadata"]["namespace"])

@@ -13,12 +13,13 @@ from __future__ import annotations
 import logging
 import textwrap
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from node.errors import LEVEL_TOO_LOW
 from node.model import requests, routes
 from node.model.answers import Secret, Version
+from node.model.answers_changes import JSON_INVALID, ContentWarning
 from node.model.levels import Level
 from sidecar.wire.reasons import VOLUME_FULL
 from statefulset.client import census
@@ -138,9 +139,7 @@ class SecretReconciler:
                 self._store.check_patterns(body)
                 answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
                 version = answer.version
-                if answer.warnings:
-                    text = "; ".join(warning.message for warning in answer.warnings)
-                    self._warn(resource["metadata"], "InvalidCertificate", text)
+                self._warn_of_contents(resource["metadata"], answer.warnings or ())
                 if answer.undone:
                     text = f"the canary of version {version} was undone: {answer.undone.why}"
                     self._warn(resource["metadata"], reconcile.UNDONE, text)
@@ -148,6 +147,15 @@ class SecretReconciler:
                 log.info("%s is at version %d in the store", name, version)
                 for reason, message in reconcile.warnings(resource, self._now()).items():
                     self._warn(resource["metadata"], reason, message)
+
+    def _warn_of_contents(self, metadata: Document, warnings: Iterable[ContentWarning]) -> None:
+        """Record one Event for the warnings about JSON, and one for those about certificates."""
+        by_reason: dict[str, list[str]] = {}
+        for warning in warnings:
+            reason = "InvalidJSON" if warning.code == JSON_INVALID else "InvalidCertificate"
+            by_reason.setdefault(reason, []).append(warning.message)
+        for reason, messages in by_reason.items():
+            self._warn(metadata, reason, "; ".join(messages))
 
     def _set_finalizers(self, resource: Document, finalizers: list[str]) -> None:
         """Set the finalizers, unless the resource has changed since it was read."""

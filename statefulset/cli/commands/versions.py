@@ -53,7 +53,8 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     if as_json:
         data = to_json(answer.data)
         if usage is not None:
-            data = data | {"versions": [_with_pods(entry, usage) for entry in versions], "older": usage.as_json()}
+            older = usage.as_json() | ({"unchecked": usage.only_signalled} if usage.only_signalled else {})
+            data = data | {"versions": [_with_pods(entry, usage) for entry in versions], "older": older}
         output.say_json(data)
     else:
         rows = [
@@ -159,7 +160,7 @@ def _advise_on_revoking(usage: Holders) -> str:
 
     if usage.only_signalled:
         pods = few_pods(usage.only_signalled, MAX_NAMES_SHOWN)
-        return f"before you revoke another value, check that the reload worked in {pods}"
+        return f"once you have checked that the reload worked in {pods}, you can revoke any other value"
     if not usage.grounds and usage.pods:
         return "the store has no older value"
     return "you can revoke any other value, unless an application keeps one in memory or its pod is in mode init"

@@ -172,7 +172,10 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
         ({"year": 2999}, "started with it: you can revoke"),
         ({"notify": "restart"}, "started with it: you can revoke"),
         ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 works with version 2"),
-        ({"notify": "signal"}, "were notified: before you revoke another value, check that the reload worked"),
+        (
+            {"notify": "signal"},
+            "were notified: once you have checked that the reload worked in payments/web-0, you can",
+        ),
         ({"verify": True, "old": True}, "passed their health check: you can revoke"),
     ],
 )
@@ -186,3 +189,44 @@ def test_old_value_is_needed_while_the_canary_can_be_undone(safe, kubernetes):
     put(safe)
     kubernetes.add(version=2, verify=True)
     assert safe("history", NAME, "--pods").text.endswith("version 2 is in a canary, which can still be undone\n")
+
+
+@pytest.mark.parametrize(("verify", "unchecked"), [(False, ["payments/web-0"]), (True, None)])
+def test_json_history_has_the_same_reservation_as_the_text(safe, kubernetes, verify, unchecked):
+    assert safe("put", NAME, stdin=b"two").code == 0
+    kubernetes.add(version=2, notify="signal", verify=verify)
+    older = json.loads(safe("history", NAME, "--pods", "--json").text)["older"]
+    assert (older["may_go"], older.get("unchecked")) == (True, unchecked)
+
+
+@pytest.mark.parametrize(
+    ("name", "volume", "warns"), [("istio-proxy", "safe", True), ("logs", "logs", True), ("pooler", "safe", False)]
+)
+def test_probe_counts_only_in_a_container_that_can_use_the_secret(safe, kubernetes, name, volume, warns):
+    kubernetes.add(notify="restart", probe=False)
+    spec = kubernetes.lists["pods"][0]["spec"]
+    for container in spec["initContainers"] + spec["containers"]:
+        container["volumeMounts"] = [{"name": "safe", "mountPath": "/run"}, {"name": "token", "mountPath": "/token"}]
+    mounts = [{"name": volume, "mountPath": "/data"}, {"name": "token", "mountPath": "/token"}]
+    spec["containers"].append({"name": name, "readinessProbe": {"tcpSocket": {}}, "volumeMounts": mounts})
+    assert ("no readiness probe" in put(safe)[-1]) == warns
+
+
+def test_workload_whose_update_is_stuck_is_named_because_the_canary_skips_it(safe, kubernetes):
+    kubernetes.add(notify="restart")
+    kubernetes.add(notify="restart", ready=False)
+    kubernetes.lists["pods"][1]["metadata"]["labels"] = {"controller-revision-hash": "new"}
+    assert put(safe)[-1].startswith("warning: StatefulSet payments/web may not try the value: its rolling update")
+
+
+def test_canary_without_a_pod_is_in_no_wave(safe, kubernetes):
+    kubernetes.add(notify="restart")
+    put(safe)
+    assert "version 2 is in a canary that no pod has joined yet; pods have version 1" in safe("get", NAME).text
+
+
+def test_early_promotion_is_not_blamed_on_the_pods(safe, kubernetes):
+    kubernetes.add(verify=True)
+    put(safe)
+    assert safe("rollout", "promote", NAME).code == 0
+    assert "or it was promoted before one had" in safe("rollout", "status", NAME).text

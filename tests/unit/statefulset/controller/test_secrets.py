@@ -146,7 +146,7 @@ def look(api: Any, server: Any, reconciler: SecretReconciler, admit: Any) -> Any
         return "{status} {reason}: {message}".format_map(api.cluster.read(*KEY)["status"]["conditions"][0])
 
     assert after(b"one").startswith("True Stored"), "a first value has nothing to go back to"
-    assert after(b"two").startswith("Unknown Canary: version 2 is in a canary, wave 1 of 3")
+    assert after(b"two").startswith("Unknown Canary: version 2 is in a canary that no pod has joined yet")
     return after
 
 
@@ -298,3 +298,15 @@ def test_canary_of_a_mismatched_certificate_gets_events_and_is_not_applied_again
     assert condition["reason"] == "CanaryUndone" and "does not match" in condition["message"]
     events = {event["reason"] for event in api.cluster.list("", "events", "") if "does not match" in event["message"]}
     assert events == {"InvalidCertificate", "CanaryUndone"}
+
+
+def test_broken_json_is_not_called_a_certificate(look: Any, api: Any) -> None:
+    look(b'{"user": "web"}', canary=False)
+    look(b'{"user": "web"')
+    events = api.cluster.list("", "events", "")
+    assert [event["reason"] for event in events if "JSON" in event["message"]] == ["InvalidJSON"]
+
+
+def test_status_does_not_name_the_restarting_account_of_another_namespace(look: Any, admit: Any) -> None:
+    admit(1, account="bank/ledger")
+    assert "new pods of a service account in another namespace" in look()
