@@ -24,6 +24,7 @@ class Gap(enum.StrEnum):
     # The pod does not try the value.
     FILE_ONLY = "file_only"
     NO_RESTART = "no_restart"
+    NOT_NAMED = "not_named"
     NO_SIDECAR = "no_sidecar"
     OLD_SIDECAR = "old_sidecar"
     JOB = "job"
@@ -57,6 +58,8 @@ class PodFacts(NamedTuple):
     """False if safe-control is known to lack the permission to restart its workload."""
     is_replaced: bool = True
     """False if a restart of its workload is known to keep it, as in a paused Deployment."""
+    names_secret: bool = True
+    """False if it gets the file, but is restarted only for other secrets, which its annotations name."""
 
 
 class Proof(NamedTuple):
@@ -98,6 +101,8 @@ def _why_not_restarted(pod: PodFacts) -> Gap | None:
         return Gap.NO_WORKLOAD
     if pod.init:
         return Gap.NO_SIDECAR
+    if not pod.names_secret:
+        return Gap.NOT_NAMED
     if not pod.tries_at_startup:
         return Gap.OLD_SIDECAR if pod.notify == "restart" else Gap.NO_RESTART
     if not pod.may_restart:

@@ -28,6 +28,8 @@ _VERIFY: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH`"
 EXPLANATIONS: Final = {
     Gap.FILE_ONLY: f"it only receives the file; add {_RESTART} or, if it rereads the file, {_VERIFY}",
     Gap.NO_RESTART: f"it reads the secret only at startup; add {_RESTART} to the pod template",
+    Gap.NOT_NAMED: "it receives the file, but restarts only for other secrets; list all that it reads in "
+    "`raftsafe.io/secrets`",
     Gap.NO_SIDECAR: f"it has no sidecar; remove `raftsafe.io/mode: init`, and add {_RESTART}",
     Gap.OLD_SIDECAR: "it needs a sidecar of 0.4.0 or later; restart it once with `kubectl rollout restart`",
     Gap.JOB: "a canary starts no Job; keep the old value valid until the next run has succeeded",
@@ -84,7 +86,10 @@ def facts_of(pod: Standing, consumer: Consumer | None) -> PodFacts:
     if consumer is None:
         return reported
     facts = _listed_facts(consumer)._replace(
-        pinned=pod.pinned, init=pod.init, tries_at_startup=reported.tries_at_startup
+        pinned=pod.pinned,
+        init=pod.init,
+        tries_at_startup=reported.tries_at_startup,
+        names_secret=not pod.outside_canary,
     )
     return facts._replace(notify=pod.notify_kind, verifies=pod.verifies) if pod.notify_kind in NOTIFY_KINDS else facts
 
@@ -111,10 +116,15 @@ def witnesses(rollout: Rollout, consumers: Consumers) -> list[Witness]:
     found = []
     for pod in reporting:
         consumer = listed.pop(full_name(pod), None)
-        if (pod.counts or pod.init) and not pod.outside_canary and not (consumer and consumer.leaving):
+        if _is_witness(pod, consumer):
             found.append(_reporting_witness(pod, consumer))
     others = [*listed.values(), *(consumer for consumer in consumers.consumers if not consumer.pod)]
     return found + [_listed_witness(consumer) for consumer in others if not consumer.leaving]
+
+
+def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
+    """A pod outside the canary counts only if it is among the consumers, because the applier never is."""
+    return (pod.counts or pod.init) and not (consumer.leaving if consumer else pod.outside_canary)
 
 
 def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.model.answers import Standing
+from node.model.answers_consumers import Consumer, Consumers
 from statefulset import manifests
 from statefulset.cli.canary_advice import ClusterView, PodDetails, advise
 from statefulset.client.merge import Rollout
@@ -67,6 +68,13 @@ def test_workload_that_cannot_limit_the_damage_gets_a_warning(view, risk):
 def test_silent_node_may_serve_a_pod_that_tries_the_value():
     rollout = Rollout("shop/db", 2, [standing(tries_at_startup=False)], ["safe-1"])
     assert "may stay untried" in advise(rollout, ClusterView()).warnings[0]
+
+
+def test_restarting_pod_that_gets_the_file_but_names_other_secrets_is_told_what_to_add():
+    pod = standing(outside_canary=True, version=1)
+    listed = Consumer(namespace=pod.namespace, pod=pod.pod, kind="Deployment", workload="web", notify_kind="restart")
+    untried, why = advise(Rollout("shop/db", 2, [pod], []), ClusterView(), Consumers(consumers=(listed,))).warnings
+    assert "no pod can try" in untried and "shop/web will not try the value" in why and "`raftsafe.io/secrets`" in why
 
 
 def test_applier_does_not_count_as_a_pod_that_tries_the_value():
