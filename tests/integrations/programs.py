@@ -44,7 +44,7 @@ def wait(condition: Callable[[], object], explain: Callable[[], object]) -> None
 @contextlib.contextmanager
 def serving(folder: Path, command: list[str], ready: Callable[[], object]) -> Iterator[None]:
     """Runs a server in `folder`, which also gets its log."""
-    log = folder / f"{command[0]}.log"
+    log = folder / f"{Path(command[0]).name}.log"
     program = shutil.which(command[0], path=PATH)
     with log.open("wb") as out:
         process = subprocess.Popen(bound([program, *command[1:]]), cwd=folder, env={}, stdout=out, stderr=out)

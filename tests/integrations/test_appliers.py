@@ -1,0 +1,269 @@
+"""The example appliers with real databases, and PostgreSQL also behind PgBouncer with Debian's lighttpd."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib.util
+import os
+import shutil
+import socket
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from http.server import HTTPServer
+
+import httpx
+import psycopg
+import pytest
+import redis
+import yaml
+
+from statefulset.dev.harness import Options
+
+from ..cluster.test_rotation import Cluster
+from .programs import CACHE, HOST, PATH, ROOT, free_ports, need, serving, shell, wait
+
+EXAMPLES = ROOT / "docs" / "examples"
+# PostgreSQL and PgBouncer refuse to run as root.
+UNPRIVILEGED = ["unshare", "--map-user=65534"] if os.getuid() == 0 else []
+# With server_lifetime = 0, each transaction logs in to PostgreSQL with the keys from its client's login.
+PGBOUNCER = """
+[databases]
+shop = host={host} port={database_port} auth_user=postgres
+[pgbouncer]
+listen_addr = {host}
+listen_port = {port}
+unix_socket_dir =
+auth_type = scram-sha-256
+auth_file = /dev/null
+pool_mode = transaction
+server_lifetime = 0
+query_wait_timeout = 5
+"""
+# A template for the sidecar. lighttpd looks up the visitor of each request in the database.
+LIGHTTPD = """
+server.bind = "%(host)s"
+server.port = %(port)d
+server.document-root = "%(folder)s"
+server.pid-file = "%(folder)s/pid"
+server.modules = ("mod_auth", "mod_authn_dbi")
+auth.require = ("/" => ("method" => "basic", "realm" => "shop", "require" => "valid-user"))
+auth.backend = "dbi"
+auth.backend.dbi = (
+  "dbtype" => "pgsql", "host" => "%(host)s", "port" => %(pooler_port)d, "dbname" => "shop",
+  "username" => "{{ secret('db', 'user') }}", "password" => "{{ secret('db', 'password') }}",
+  "sql" => "SELECT md5(name || ':shop:welcome') FROM visitors WHERE name = '?'",
+)
+"""
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+def load_applier(example, folder, monkeypatch, **env):
+    for name, value in env.items():
+        monkeypatch.setenv(name, str(value))
+    spec = importlib.util.spec_from_file_location("applier", EXAMPLES / example / "applier.py")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    module.SECRETS = folder
+    (folder / "db").mkdir()
+    (folder / "applier").write_text("own")
+    return module
+
+
+def apply(applier, *logins, password="password"):
+    """Apply the previous, the current and the next login."""
+    for suffix, login in zip((".previous", "", ".next"), logins, strict=True):
+        (applier.SECRETS / f"db/user{suffix}").write_text(f"shop_login_{login}")
+        (applier.SECRETS / f"db/password{suffix}").write_text(f"{password}-{login}")
+    applier.apply()
+
+
+def connect(port, user, password=None, dbname="shop"):
+    return psycopg.connect(host=HOST, port=port, user=user, password=password, dbname=dbname, autocommit=True)
+
+
+def accepts(port, user, password):
+    try:
+        connect(port, user, password).close()
+    except psycopg.OperationalError as error:
+        if "authentication failed" not in str(error):
+            raise
+        return False
+    return True
+
+
+@pytest.fixture
+def database(tmp_path):
+    """The port of a server that `admin`, who is no superuser, has prepared with setup.sql."""
+    need("postgres", "pgbouncer", "lighttpd")
+    (port,) = free_ports(1)
+    run = functools.partial(shell, folder=tmp_path, PGHOST=HOST, PGPORT=port, PGDATABASE="postgres")
+    run(" ".join([*UNPRIVILEGED, "initdb --no-sync -E UTF8 -U postgres data"]))
+    (tmp_path / "data/pg_hba.conf").write_text("host all postgres,admin all trust\nhost all all all scram-sha-256\n")
+    command = [*UNPRIVILEGED, shutil.which("postgres", path=PATH), "-FD", "data", "-k", "", "-h", HOST, "-p", str(port)]
+    with serving(tmp_path, command, lambda: run("pg_isready", check=False).returncode == 0):
+        run("psql -U postgres -c 'CREATE ROLE admin LOGIN CREATEROLE CREATEDB IN ROLE pg_signal_backend'")
+        run('psql -U admin -v ON_ERROR_STOP=1 -f "$SETUP"', SETUP=EXAMPLES / "postgresql/setup.sql")
+        run("psql -U admin -c \"ALTER ROLE applier PASSWORD 'own'\"")
+        yield port
+        run(" ".join([*UNPRIVILEGED, "pg_ctl stop --no-wait -m immediate -D data"]))
+        wait(lambda: not (tmp_path / "data/postmaster.pid").exists(), lambda: "PostgreSQL does not stop")
+
+
+@pytest.fixture
+def pooler(database, tmp_path_factory):
+    (port,), folder = free_ports(1), tmp_path_factory.mktemp("pgbouncer")
+    (folder / "ini").write_text(PGBOUNCER.format(host=HOST, port=port, database_port=database))
+    with serving(folder, [*UNPRIVILEGED, shutil.which("pgbouncer", path=PATH), "ini"], lambda: listens(port)):
+        yield port
+
+
+@pytest.fixture
+def applier(database, tmp_path, monkeypatch):
+    env = {"OWNER": "shop", "PGHOST": HOST, "PGPORT": database, "PGUSER": "applier", "PGDATABASE": "shop"}
+    return load_applier("postgresql", tmp_path, monkeypatch, **env)
+
+
+def test_client_of_pgbouncer_keeps_working_when_a_rotation_starts(applier, pooler):
+    apply(applier, *"aaa")
+    with connect(pooler, "shop_login_a", "password-a") as client:
+        apply(applier, *"aab")
+        for _ in range(3):
+            assert client.execute("SELECT current_user").fetchone() == ("shop",)
+
+
+def test_connections_of_a_retired_login_can_be_ended_by_its_name(applier, database):
+    apply(applier, *"aaa")
+    with contextlib.closing(connect(database, "shop_login_a", "password-a")), connect(database, "admin") as admin:
+        apply(applier, *"bbb")
+        assert not accepts(database, "shop_login_a", "password-a")
+        end = "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE usename = 'shop_login_a'"
+        assert admin.execute(end).fetchall() == [(True,)]
+        applier.apply()
+        assert admin.execute("SELECT to_regrole('shop_login_a')").fetchone() == (None,)
+
+
+def test_existing_role_is_enabled_again_and_gets_a_changed_password(applier, database):
+    apply(applier, *"aaa")
+    with connect(database, "shop_login_a", "password-a"):
+        apply(applier, *"bbb")
+        apply(applier, *"baa", password="new")
+    assert accepts(database, "shop_login_a", "new-a") and accepts(database, "shop_login_b", "new-b")
+    assert not accepts(database, "shop_login_b", "password-b")
+
+
+def test_role_that_cannot_be_retired_keeps_no_other_valid(applier, database):
+    apply(applier, *"bbb")
+    with connect(database, "admin") as admin:
+        admin.execute("CREATE ROLE shop_login_a LOGIN")
+    with pytest.raises(applier.RefusedError, match="InsufficientPrivilege"):
+        apply(applier, *"ccc")
+    assert not accepts(database, "shop_login_b", "password-b")
+
+
+def test_redis_server_that_is_down_keeps_no_password_valid_on_the_others(tmp_path, monkeypatch):
+    need("redis-server")
+    down, up = free_ports(2)
+    applier = load_applier("redis", tmp_path, monkeypatch, REDIS_HOSTS=f"{HOST}:{down}, {HOST}:{up}", REDIS_USER="shop")
+    users = "user default off\nuser applier on >own +acl|setuser +acl|save\nuser shop on >old +@all\n"
+    (tmp_path / "acl").write_text(users)
+    with serving(
+        tmp_path, ["redis-server", "--bind", HOST, "--port", str(up), "--aclfile", "acl"], lambda: listens(up)
+    ):
+        with pytest.raises(applier.RefusedError, match=f"^{HOST}:{down}: ConnectionError$"):
+            apply(applier, *"aaa")
+        with redis.Redis(HOST, up, username="shop", password="password-a") as client:
+            assert client.ping()
+            with pytest.raises(redis.AuthenticationError):
+                client.auth("old", "shop")
+
+
+class Shop(Cluster):
+    """A store with the secrets of the PostgreSQL example."""
+
+    def __init__(self):
+        super().__init__(Options(port=0, private=True, restart=False, workloads=0))
+        self._sidecar_settings = {}
+
+    def _marked(self, env):
+        return super()._marked(env | self._sidecar_settings if "SAFE_NODES" in env else env)
+
+    def declare_secrets(self):
+        declared = yaml.safe_load(
+            (EXAMPLES / "postgresql/secret.yaml").read_text().replace("example-postgresql", "demo")
+        )
+        declared["secrets"]["demo/db"]["overlap"] = "1s"
+        declared["secrets"]["demo/applier"]["value"] = "own"
+        self.run("apply", "-f", "-", stdin=yaml.safe_dump(declared).encode())
+
+    def start_pod(self, name, **settings):
+        self._sidecar_settings = settings
+        workload = self.add_workload(name)
+        (sidecar,) = self.issuer.api.pods[name]["spec"]["initContainers"]
+        sidecar["env"] += [{"name": key, "value": value} for key, value in settings.items()]
+        self._wait_complete(workload)
+        return workload.mount
+
+    def rotate(self, *options):
+        """Complete a rotation, and return the retired user and password."""
+        old = self.held("db")
+        self.run("rotate", "demo/db", *options)
+        wait(
+            lambda: old["password"] not in self.held("db").values() and self.rotation("db").step == "idle",
+            lambda: self.run("get", "demo/db"),
+        )
+        return old["user"].decode(), old["password"].decode()
+
+
+@pytest.fixture
+def shop(applier):
+    with Shop() as store, HTTPServer((HOST, 0), applier.Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        store.declare_secrets()
+        verify = f"http POST http://{HOST}:{server.server_port}/ timeout=20"
+        applier.SECRETS = store.start_pod("applier", SAFE_SECRETS="demo/db,demo/applier", SAFE_VERIFY=verify)
+        yield store
+        server.shutdown()
+
+
+@pytest.fixture
+def visit(shop, database, pooler, tmp_path_factory):
+    """Start lighttpd, and return a function that requests a page and returns the status."""
+    (port,), folder = free_ports(1), tmp_path_factory.mktemp("lighttpd")
+    with connect(database, "admin") as admin:
+        admin.execute("SET ROLE shop; CREATE TABLE visitors AS SELECT 'guest' AS name")
+    (folder / "page").write_text("hello")
+    (folder / "j2").write_text(LIGHTTPD % {"host": HOST, "port": port, "pooler_port": pooler, "folder": folder})
+    settings = {"SAFE_RENDER": f"conf=template:{folder}/j2", "SAFE_NOTIFY": f"signal USR1 {folder}/pid"}
+    mount = shop.start_pod("web", SAFE_SECRETS="demo/db", **settings)
+    command = ["lighttpd", "-D", "-f", str(mount / "conf"), "-m", str(CACHE / "debian/usr/lib/lighttpd")]
+    client = httpx.Client(auth=("guest", "welcome"), headers={"Connection": "close"}, timeout=30, trust_env=False)
+    with client, serving(folder, command, lambda: listens(port)):
+        yield lambda: client.get(f"http://{HOST}:{port}/page").status_code
+
+
+def test_lighttpd_behind_pgbouncer_fails_no_request_during_rotations(shop, visit, database):
+    statuses, done = Counter(), threading.Event()
+
+    def keep_visiting():
+        while not done.wait(0.1):
+            statuses[visit()] += 1
+
+    with ThreadPoolExecutor() as pool:
+        visits = pool.submit(keep_visiting)
+        try:
+            assert not accepts(database, *shop.rotate())
+            shop.kill(shop.leader())
+            assert not accepts(database, *shop.rotate())
+        finally:
+            done.set()
+        visits.result()
+    print(f"requests by status: {dict(statuses)}")
+    assert statuses.keys() == {200}
+    assert not accepts(database, *shop.rotate("--now"))
+    wait(lambda: visit() == 200, lambda: "lighttpd does not use the new login")
