@@ -1,7 +1,8 @@
 """Schedules what follows a change of the files: the application is notified, and then its health is verified.
 
 A burst of changes causes one notification, and unchanged files cause none. There is one attempt at a time, of either
-kind, and a change during an attempt restarts the sequence. This module does no I/O, and times are monotonic seconds.
+kind, and a change during an attempt restarts the sequence. If that keeps happening, an interim check gives a result for
+an earlier change. This module does no I/O, and times are monotonic seconds.
 
 An *attempt* is one notification or one health check. The *index* is the position in the store's log that the files
 correspond to. The pod *confirms* an index when the attempts for its files have a result. It sends that index to the
@@ -161,6 +162,25 @@ class VerificationSchedule:
         return True
 
 
+MAX_POSTPONE_SECONDS: Final = 3.0
+"""How long further changes can postpone the health check of a change."""
+
+
+class InterimCheck:
+    """The health check for the oldest change without a result. It runs only while later changes postpone theirs."""
+
+    def __init__(self, rule: VerifyRule, index: int, now: float) -> None:
+        self.index = index
+        self.due = now + rule.delay + MAX_POSTPONE_SECONDS
+        self.grace_ends_at = now + rule.within
+        self.later_changes = 0
+
+    @property
+    def is_needed(self) -> bool:
+        """A single later change, such as an undo, is left to its own check."""
+        return self.later_changes > 1
+
+
 # -- notification, then verification ----------------------------------------------------------------------------
 class FollowUp:
     """Runs a notification and then a verification for each change, and tracks the log index that the pod confirms.
@@ -178,8 +198,11 @@ class FollowUp:
         """Whether the current files need no notification or check, or those have a result."""
         self._outdated = False
         """Whether the attempt in progress began before the last change."""
-        self._running: NotificationSchedule | VerificationSchedule | None = None
+        self._running: NotificationSchedule | VerificationSchedule | InterimCheck | None = None
         """The schedule whose attempt is in progress, or None."""
+        self._attempt_index = 0
+        """The index of the files when that attempt began, or 0 if it cannot be compared with the current one."""
+        self._interim: InterimCheck | None = None
         self._failure = ""
         """The error of the last attempt for the current files, or ""."""
         self._confirmed_index = 0
@@ -226,10 +249,16 @@ class FollowUp:
     @property
     def due(self) -> float | None:
         """The time of the next attempt, or None if none is needed or one is in progress."""
-        if self._running is not None:
-            return None
-        steps = (self._notification, self._verification)
-        return next((step.due for step in steps if step is not None and step.due is not None), None)
+        step = self._next_step()
+        return None if self._running is not None or step is None else step.due
+
+    def _next_step(self) -> NotificationSchedule | VerificationSchedule | InterimCheck | None:
+        """A notification goes before the health check of its change. An interim check goes first if it is due first."""
+        interim = self._interim
+        for step in (self._notification, self._verification):
+            if step is not None and step.due is not None:
+                return interim if interim is not None and interim.is_needed and interim.due < step.due else step
+        return None
 
     @property
     def notification_due(self) -> bool:
@@ -242,6 +271,10 @@ class FollowUp:
         If they `changed`, the application is notified (if `notify`) and verified. If there is nothing to do, and no
         earlier change is unsettled, the index is confirmed at once.
         """
+        if index < self._index or (changed and index == self._index):  # see _mark_unconfirmed
+            self._interim, self._attempt_index = None, 0
+        elif changed and self._interim is not None:
+            self._interim.later_changes += 1
         self._index = index
         if changed and notify and self._notification is not None:
             self._notification.files_changed(now, jitter)
@@ -250,9 +283,16 @@ class FollowUp:
             self._mark_unconfirmed()
         elif changed and self._verification is not None:
             self._verification.start(now)
+            if not self.notification_due and not isinstance(self._running, NotificationSchedule):
+                self._await_result(index, now)
             self._mark_unconfirmed()
         elif self._settled:
             self._confirmed_index = index
+
+    def _await_result(self, index: int, now: float) -> None:
+        """Record that the application can load the files of `index` from now on."""
+        if self._verify is not None and self._interim is None and index:
+            self._interim = InterimCheck(self._verify, index, now)
 
     def _mark_unconfirmed(self) -> None:
         """Mark the current files as unconfirmed.
@@ -266,13 +306,11 @@ class FollowUp:
         self._outdated = self._running is not None
 
     def begin(self) -> NotifyRule | VerifyRule:
-        """Start the attempt that is due, and return its rule. A notification goes before a health check."""
-        if self._notification is not None and self._notification.due is not None:
-            self._running = self._notification
-        else:
-            self._running = self._verification
+        """Start the attempt that is due, and return its rule."""
+        self._running, self._attempt_index = self._next_step(), self._index
         assert self._running is not None
-        self._running.begin()
+        if not isinstance(self._running, InterimCheck):
+            self._running.begin()
         rule = self._notify if self._running is self._notification else self._verify
         assert rule is not None
         return rule
@@ -282,6 +320,9 @@ class FollowUp:
         running, self._running = self._running, None
         assert running is not None
         before = self.confirmed_index, self.health_error
+        if isinstance(running, InterimCheck):
+            self._end_interim_check(running, now, error)
+            return before != (self.confirmed_index, self.health_error)
         # Neither an error for older files nor a pending restart is a failure of the current files.
         self._failure = "" if self._outdated or error == RESTART_DUE else error
         self._outdated = False
@@ -292,9 +333,22 @@ class FollowUp:
             if running.end(now, error):
                 # An application that was never healthy may still be starting, so its failure confirms nothing.
                 self.health_error, self._settled = error, running.has_been_healthy
+                self._interim = None
         if self._settled:
             self._confirmed_index = self._index
         return should_report or before != (self.confirmed_index, self.health_error)
+
+    def _end_interim_check(self, check: InterimCheck, now: float, error: str) -> None:
+        """Record a result for the index of `check`. Later changes stay unconfirmed."""
+        assert self._verification is not None
+        self._outdated = False
+        if check is not self._interim or (error and now < check.grace_ends_at):
+            check.due = now + RECHECK_SECONDS
+            return
+        self._interim, self.health_error = None, error
+        self._verification.has_been_healthy |= not error
+        if self._verification.has_been_healthy:
+            self._confirmed_index = check.index
 
     def _end_notification(self, notification: NotificationSchedule, now: float, error: str) -> bool:
         """Record a notification's result, and start the verification after a success. Return whether to report it."""
@@ -302,10 +356,11 @@ class FollowUp:
         should_report = notification.end(now, error)
         if not error:
             self.awaits_application, self.check_problem = False, ""
+            self._await_result(self._attempt_index, now)
         if notification.has_failed:
             # An application that waits for a restart keeps the old values, and is as healthy as before.
             self.health_error = "" if error == RESTART_DUE else error
-            self._settled = True
+            self._settled, self._interim = True, None
         elif self.notification_due:
             pass  # a retry or a newer change follows
         elif self._verification is None:
