@@ -14,7 +14,7 @@ import heapq
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from node.api import auth, blank_fields, content_checks, context, misgenerated, privacy, values, views
@@ -284,7 +284,17 @@ def _matching_records(store: Store, query: ListQuery, due: Iterable[str]) -> lis
 
 async def delete(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
     """Delete a secret, so that it can still be undeleted."""
-    return await api.commit(commands.Delete(**api.origin(call), name=call.name, if_version=call.query.if_version))
+    return await _withdraw(api, commands.Delete(**api.origin(call), name=call.name, if_version=call.query.if_version))
+
+
+async def _withdraw(api: AdminApi, command: commands.Delete | commands.Purge) -> Written:
+    """Commit the command, and name the applier whose values it leaves valid."""
+    applier = _applier_of(api.services.store.get(command.name))
+    return replace(await api.commit(command), applier=applier)
+
+
+def _applier_of(record: Record | None) -> str | UnsetType:
+    return UNSET if record is None else record.attributes.applier or UNSET
 
 
 async def undelete(api: AdminApi, call: Call[Nothing, Nothing]) -> Written:
@@ -293,7 +303,7 @@ async def undelete(api: AdminApi, call: Call[Nothing, Nothing]) -> Written:
 
 async def purge(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
     """Remove a secret and its history permanently."""
-    return await api.commit(commands.Purge(**api.origin(call), name=call.name, if_version=call.query.if_version))
+    return await _withdraw(api, commands.Purge(**api.origin(call), name=call.name, if_version=call.query.if_version))
 
 
 async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Written:
@@ -379,5 +389,10 @@ async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted
     record = api.services.store.get(name)
     granted = () if record is None else record.grants
     return Granted(
-        name=name, version=written.version, index=written.index, in_progress=written.in_progress, grants=granted
+        name=name,
+        version=written.version,
+        index=written.index,
+        in_progress=written.in_progress,
+        grants=granted,
+        applier=_applier_of(record) if body.remove else UNSET,
     )

@@ -82,6 +82,13 @@ class Change(Answer, frozen=True, kw_only=True):
     index: Annotated[int, doc("The log index. Later changes have a higher one.")]
     in_progress: Progress | UnsetType = UNSET
     rotation_due_ms: RotationDue | UnsetType = UNSET
+    applier: (
+        Annotated[
+            str,
+            doc("After a delete, purge or revoke: the secret's applier. The values that it has applied stay valid."),
+        ]
+        | UnsetType
+    ) = UNSET
 
 
 class Written(Change, frozen=True, kw_only=True, omit_defaults=True):

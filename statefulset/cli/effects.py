@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from node.model.answers_changes import AppliedSecret, Change, InProgress, Written
+from node.model.answers_changes import AppliedSecret, Change, Granted, InProgress, Written
 from statefulset import output
 
 _CANARY_MESSAGES: Final = {
@@ -32,6 +32,12 @@ def note(answer: Change | AppliedSecret) -> None:
     """Print to standard error how a change affected a canary or rotation, and whether a rotation is due soon."""
     for line in _describe_progress(answer.name, answer.in_progress) if answer.in_progress else ():
         output.note(f"note: {line}")
+    if isinstance(answer, Change) and answer.applier:
+        remedy = "give the secret a new value" if isinstance(answer, Granted) else "disable it in that system"
+        output.note(
+            f"warning: a login from {answer.name} stays valid in the system that {answer.applier} updates; "
+            f"to end it, {remedy}"
+        )
     if answer.rotation_due_ms:
         output.note(
             f"note: a rotation of {answer.name} is due at {output.when(answer.rotation_due_ms)}, and replaces its "

@@ -138,7 +138,9 @@ def _warn_about_layout_change(stored: Secret, body: requests.Patch) -> None:
 
 def _warn_about_applier(client: Client, name: str, change: Attributes, answer: Written) -> None:
     """Warn about whatever keeps the applier from working, after a write that sets one or waits for one."""
-    if not change.applier and not (answer.in_progress and answer.in_progress.applier):
+    if change.applier is None:
+        output.note(f"note: without an applier, old logins from {name} stay valid, and nothing makes new ones work")
+    if not (change.applier or change.expires_ms) and not (answer.in_progress and answer.in_progress.applier):
         return
     try:
         secret = _read_if_visible(client, name)
@@ -146,6 +148,8 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
         return
     if secret is None or not secret.applier:
         return
+    if secret.expires_ms:
+        output.note(f"warning: when {name} expires, its login stays valid in the system that {secret.applier} updates")
     if not answers.is_granted(secret.grants, secret.applier):
         output.note(f"warning: the applier is not granted {name}, so changes wait: safe grant {name} {secret.applier}")
     if not secret.overlap:

@@ -62,7 +62,7 @@ async def test_responses_have_the_documented_keys(api):
     assert set(put.json) == set(schemas["Written"]["required"])
     assert set((await api.put("a/b", expires_ms=4_000_000_000_000)).json) == set(schemas["Written"]["required"])
     untried = await api.put("a/new", canary=True)
-    conditional = {"deleted", "pruned", "in_progress", "brought_back", "warnings", "undone"}
+    conditional = {"applier", "deleted", "pruned", "in_progress", "brought_back", "warnings", "undone"}
     conditional |= {"rotation_ended", "rotation_restored", "rotation_due_ms"}
     assert set((await api.put("a/b")).json) | set(untried.json) | conditional == set(schemas["Written"]["properties"])
     for word in ("history", "value"):
@@ -78,9 +78,9 @@ async def test_responses_have_the_documented_keys(api):
     )
     assert set(applied.json) == set(schemas["Applied"]["properties"])
     one = schemas["AppliedSecret"]["properties"]
-    assert set(applied.json["secrets"][0]) | (conditional - {"deleted", "brought_back", "rotation_restored"}) == set(
-        one
-    )
+    assert set(applied.json["secrets"][0]) | (
+        conditional - {"applier", "deleted", "brought_back", "rotation_restored"}
+    ) == set(one)
     assert applied.json["secrets"][0]["result"] in one["result"]["enum"]
     recipe = {"generate": {"key": "bytes:8"}, "rotate_every": "1d", "overlap": "1h", "rotate_canary": True}
     await api.call("PATCH", "/v1/secrets/a/b", recipe)
