@@ -53,6 +53,8 @@ def _applying(record: Record) -> answers.Applying | UnsetType:
         return UNSET
     # The stored cause lags behind, so whether the applier lacks a grant is decided from the current grants instead.
     cause: str = "" if waiting.cause == "not_granted" else waiting.cause
+    if cause == "behind" and record.provisional and not waiting.released:
+        cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"
     return answers.Applying(released=waiting.released, since_ms=waiting.since_ms, cause=cause)

@@ -2,7 +2,8 @@
 
 A node first confirms with a majority that it is up to date. If it cannot, it refuses the pod, and a sidecar of any
 release then tries the other nodes first. A pod that keeps returning has reached no better node. It is served after all,
-because a store without a quorum must still let pods start.
+because a store without a quorum must still let pods start. An applier is not: it would put old values into effect for
+all pods.
 """
 
 from __future__ import annotations
@@ -34,10 +35,17 @@ class Attempts(NamedTuple):
 class FirstSet:
     """Decides whether this node may give a pod its first files."""
 
-    def __init__(self, confirm: Callable[[float], Awaitable[bool]], stale: Callable[[], bool], clock: Clock) -> None:
+    def __init__(
+        self,
+        confirm: Callable[[float], Awaitable[bool]],
+        stale: Callable[[], bool],
+        clock: Clock,
+        is_applier: Callable[[str, str, m.Hello], bool] = lambda *_: False,
+    ) -> None:
         """`confirm(timeout)` returns whether this node has applied everything that was committed, or raises Retry.
-        `stale()` returns whether it has no quorum or is lagging.
+        `stale()` returns whether it has no quorum or is lagging. `is_applier` takes a namespace and a service account.
         """
+        self._is_applier = is_applier
         self._confirm, self._stale, self._clock = confirm, stale, clock
         self._refused: dict[tuple[str, str], Attempts] = {}  # by namespace and pod UID, oldest first
         self._latest_check: asyncio.Task[bool] | None = None
@@ -52,6 +60,12 @@ class FirstSet:
         if not self._stale() and await self._is_up_to_date():
             self._refused.clear()
             return
+        if self._is_applier(workload.namespace, workload.serviceaccount, hello):
+            raise Retry(
+                "this node has no quorum or is lagging, and an applier must not start with values that were replaced",
+                hint="the pod starts when it reaches a node that is up to date",
+                after=RETRY_SECONDS,
+            )
         # The UID outlives an init container that is restarted because its deadline is shorter than the wait.
         if not self._has_waited((workload.namespace, workload.pod_uid or hello.instance)):
             raise Retry(

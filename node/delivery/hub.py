@@ -36,6 +36,7 @@ from node.store.changes import Change
 from node.store.records import Record
 from node.store.store import Store
 from sidecar.wire import messages as m
+from sidecar.wire import reasons
 
 MAX_CACHED_BYTES: Final = 16 << 20
 """The limit for cached frames: enough for one rollout, without keeping the store in plaintext."""
@@ -190,6 +191,15 @@ class Hub:
             for subscriber in map(self._subscribers.__getitem__, ids)
             if (subscriber.namespace, subscriber.serviceaccount) == (namespace, serviceaccount)
         ]
+
+    def is_cleared(self, record: Record) -> bool:
+        return self._sync_context.cleared.get(record.name) == record.version
+
+    def is_applier(self, namespace: str, serviceaccount: str, hello: m.Hello) -> bool:
+        """Return whether a pod applies a secret that it names, or one of its namespace. Others cannot make it wait."""
+        requested = hello.want or (*hello.named, *self._grants.own_names(namespace, serviceaccount))
+        records = filter(None, map(self._source.get, requested))
+        return any(policy.is_applier(record, namespace, serviceaccount) for record in records)
 
     def granted_names(self, namespace: str, serviceaccount: str) -> set[str]:
         """Return the names of the secrets that are granted to a workload, whether or not they are valid now."""
@@ -346,11 +356,19 @@ class Hub:
         """Set the namespaces whose new values are sent with the next tick, instead of at once."""
         self._flooding = namespaces
 
+    def set_cleared(self, record: Record) -> None:
+        """Let the applier have this provisional version, because no pod uses a lost store's values."""
+        self._sync_context.cleared[record.name] = record.version
+        self._changed[record.name] = None
+
     def set_stale(self, stale: bool) -> None:
         """Set whether this node has no quorum or is lagging. If that changes, every subscriber is told."""
         if stale != self._stale:
             self._stale = stale
             for subscriber in self._subscribers.values():
+                for name, code in (subscriber.denied or {}).items():
+                    if code == reasons.NOT_CURRENT:
+                        subscriber.mark_pending(name)
                 self._enqueue(subscriber)
 
     def take_expected_receipt(self, subscriber_id: int) -> bool:
@@ -474,6 +492,8 @@ class Hub:
         differs_by_pod = record is not None and record.differs_by_pod
         self._invalidate_frames(name, record, differs_by_pod)
         self._wide.drop(name)
+        if record is None or record.applying is None:
+            self._sync_context.cleared.pop(name, None)
         old_grants = self._grants.grants_of(name)
         new_grants = record.grants if record is not None else ()
         self._grants.put(name, new_grants)

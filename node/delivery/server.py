@@ -124,7 +124,7 @@ class DeliveryServer:
         )
         self.is_large_store = False
         """Whether all nodes together have so many pods that new streams are slow. members.py sets it."""
-        first_set = FirstSet(confirm, stale, clock)
+        first_set = FirstSet(confirm, stale, clock, hub.is_applier)
         self._greeter = Greeter(
             node, check, first_set, self._runner, self._roster, self._refusals, limits, lambda: self.is_large_store
         )

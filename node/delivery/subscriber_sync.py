@@ -80,12 +80,20 @@ class SyncContext:
     index_change: Callable[[str, Record], object]
     """Tells the hub about a change that the store has not reported yet."""
     counters: dict[str, int] = field(default_factory=lambda: dict.fromkeys(COUNTERS, 0))
+    cleared: dict[str, int] = field(default_factory=dict)
+    """The provisional version of each secret that its applier may have."""
 
 
 @functools.lru_cache(maxsize=2)
 def _sync_frame(index: int, stale: bool, full: bool) -> bytes:
     """Return an encoded SYNC. It is cached, because thousands of streams get the same one."""
     return m.pack(m.Sync(index, stale, full))
+
+
+def needs_clearance(record: Record) -> bool:
+    """Return whether the applier could replace a lost store's values with these (node/rotations/former_values.py)."""
+    waiting = record.applying
+    return record.provisional and waiting is not None and not waiting.confirmed and not waiting.released
 
 
 class SubscriberSync:
@@ -280,10 +288,21 @@ class SubscriberSync:
         # A provisional value was generated when the secret was recreated, and must not replace the one in use.
         if not held_version and name in subscriber.kept and newest.provisional:
             return CHECK_COST  # the pod keeps the lost store's value, which a restore will bring back
+        if self._is_unsafe_to_apply(subscriber, newest):
+            return self._deny(subscriber, name, reasons.NOT_CURRENT)
         # An older sidecar would close the stream on a field name that it does not allow.
         if not carries(subscriber.protocol, due.fields):
             return self._deny(subscriber, name, reasons.VERSION)
         return self._deliver(subscriber, due, newest, held_version)
+
+    def _is_unsafe_to_apply(self, subscriber: Subscriber, record: Record) -> bool:
+        """Return whether this would be an applier pod's first version, and applications may use another one."""
+        if record.name in subscriber.held or not policy.is_applier(
+            record, subscriber.namespace, subscriber.serviceaccount
+        ):
+            return False
+        is_cleared = self._context.cleared.get(record.name) == record.version
+        return self._now.stale or (needs_clearance(record) and not is_cleared)
 
     def _deliver(self, subscriber: Subscriber, due: Record, newest: Record, held_version: int) -> int | None:
         """Send the version `due` if it fits into the pod and can be decrypted. The caller must have checked access.

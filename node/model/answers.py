@@ -157,6 +157,7 @@ APPLIER_CAUSES: Final = {
     "no_verify": "has a pod without raftsafe.io/verify",
     "disconnected": "has a pod that is not connected",
     "behind": "has a pod that does not have the version",
+    "provisional": "lacks the version, and does not get it while a pod may still use a value from a lost store",
     "not_notified": "has a pod whose verify has not succeeded yet",
     "unhealthy": "has a pod whose verify fails",
     "needs_restart": "has a pod that reads it only at startup, and must be recreated",

@@ -65,6 +65,8 @@ class Pod(NamedTuple):
     """Identifies the template that it was created from."""
     restarted_at: str | None = None
     """The restart annotation of that template."""
+    has_started: bool = True
+    """Its init containers have finished, so it has had all the secrets that it names."""
 
     @property
     def kind(self) -> str:
@@ -209,4 +211,5 @@ class Census:
             group=_group(pod),
             revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
             restarted_at=restarted_at(pod),
+            has_started=(pod.get("status") or {}).get("phase") != "Pending",
         )

@@ -30,10 +30,12 @@ from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
 from node.generated.steps import Step, next_step, note_step
 from node.raft.node import RaftNode
-from node.rotations import applier
+from node.rotations import applier, turns
 from node.rotations.census import Census
+from node.rotations.former_values import FormerValues
 from node.rotations.progress import StepProgress, Waiting
 from node.rotations.report import StepReport, Tally, parse_report
+from node.rotations.turns import select_tracked
 from node.staleness import current_members
 from node.store import commands
 from node.store.applier import Cause
@@ -49,9 +51,8 @@ PASS_INTERVAL_SECONDS: Final = 0.25
 """The shortest time between two passes."""
 SLEEP_PER_WORK_SECOND: Final = 20.0
 """Seconds to sleep per second of work, so that writes and delivery have priority."""
-MAX_TRACKED_STEPS: Final = 32
-"""Steps whose pods are tracked at one time. If there are more, they take turns of TURN_MS."""
-TURN_MS: Final = 8000
+MAX_TRACKED_STEPS: Final = turns.MAX_TRACKED_STEPS
+TURN_MS: Final = turns.TURN_MS
 MAX_STEPS_PER_PASS: Final = 4
 """Limits the scheduled steps, so that rotations that an outage has delayed do not all start at once."""
 COOLDOWN_SECONDS: Final = 0.005
@@ -68,20 +69,6 @@ RETRY_REFUSED_SECONDS: Final = 15.0
 def _report_key(record: Record) -> str:
     """Return the key of a report. A report on an applier must never count for the rotation step of the same version."""
     return record.name if record.applying is None else f"{record.name} applier"
-
-
-def select_tracked(waiting: list[Record], wall_ms: int) -> list[Record]:
-    """Return the waiting steps whose turn it is to be tracked, so that stuck steps cannot block the others.
-
-    The choice depends only on the names and the time, so every node makes the same one.
-    """
-    if len(waiting) <= MAX_TRACKED_STEPS:
-        return waiting
-    by_name, start = (
-        sorted(waiting, key=lambda record: record.name),
-        wall_ms // TURN_MS * MAX_TRACKED_STEPS % len(waiting),
-    )
-    return (by_name[start:] + by_name[:start])[:MAX_TRACKED_STEPS]
 
 
 def interleave_namespaces(due: list[tuple[int, Record]]) -> list[Record]:
@@ -119,6 +106,7 @@ class RotationDriver:
         self._encryptor, self._decryptor = encryptor, decryptor
         self._clock, self._name = clock, name
         self._committer = committer
+        self._former_values = FormerValues(store, hub, census, clock)
         self._tallies: dict[str, Tally] = {}
         """What this node's pods have confirmed for each awaited version, by `_report_key`."""
         self._last_reports: dict[str, StepReport] = {}
@@ -147,6 +135,7 @@ class RotationDriver:
                 else:
                     await next_tick(PASS_INTERVAL_SECONDS)
         finally:
+            self._former_values.cancel()
             for task in self._list_tasks.values():
                 task.cancel()
 
@@ -161,6 +150,7 @@ class RotationDriver:
         waiting += self._awaited_versions()
         tracked = select_tracked(waiting, self._clock.wall_ms())
         await self._report(tracked)
+        self._former_values.check((record.name for record in tracked), self._reports_by_node)
         work_seconds = self._clock.now() - began
         # Keep the progress only on the leader, and only for versions that still wait with the same grants.
         known = ((record, self._progress.get(_report_key(record))) for record in (waiting if is_leader else ()))
@@ -233,6 +223,7 @@ class RotationDriver:
                 )
                 await asyncio.sleep(0)
             reports[_report_key(record)] = tally.take()
+        reports |= await self._former_values.reports(record.name for record in records)
         if reports != self._last_reports or (
             reports and self._clock.now() >= self._announced_at + REPEAT_REPORT_SECONDS
         ):

@@ -79,6 +79,14 @@ def _holdup_while_withheld(standing: Standing, version: int) -> str | None:
     return "behind" if has_older_files and standing.reason in OUTSIDE_WINDOW else None
 
 
+def _missing_proof(standing: Standing, receipt: Receipt) -> str | None:
+    """Return why an applier's pod cannot have applied the version. Unlike an application, it is never excused."""
+    if standing.reason or not receipt.at_ms:
+        return "behind"
+    # A sidecar that is too old to run `verify` reports no index.
+    return "not_notified" if receipt.report is None or receipt.report.told is None else None
+
+
 class Tally:
     """Builds the reports on one version. In each pass, call `add` with all receipts, and then `take`."""
 
@@ -113,6 +121,9 @@ class Tally:
     def _holdup(self, record: Record, receipt: Receipt, wall_ms: int) -> str | None:
         """Return why a pod holds up the step (one of node.model.answers.HOLDUPS), or None if it does not."""
         standing = standing_of(record, receipt, wall_ms, False, record.index)
+        is_applier = policy.is_applier(record, receipt.namespace, receipt.serviceaccount)
+        if is_applier and record.applying is not None and (missing := _missing_proof(standing, receipt)):
+            return missing
         # A pod that does not get the secret cannot hold up its rotation.
         if standing.reason == reasons.NOT_GRANTED:
             return None
@@ -124,7 +135,7 @@ class Tally:
         if standing.pinned and (standing.in_use or 0) < record.version:
             return "needs_restart"
         # The application started with the version, which is enough. An applier must also be healthy with it.
-        if standing.pinned and not policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
+        if standing.pinned and not is_applier:
             return None
         return self._application_holdup(receipt, is_healthy=standing.well)
 

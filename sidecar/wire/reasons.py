@@ -140,6 +140,8 @@ APPLIER: Final = _reason(
     "waiting_for_applier",
     denied="its applier has not confirmed a version yet: `safe doctor` says why",
     rollout="it gets the version when the applier has confirmed it")
+NOT_CURRENT: Final = _reason(
+    "not_current", denied="this pod is its applier, and applications may use other values than this node has")
 LEFT_OUT: Final = _reason(
     "left_out", denied="the pod's own secrets come first, and not all secrets from other namespaces fit",
     remedy="list it in the pod's annotation raftsafe.io/secrets; if the volume is full, increase raftsafe.io/size",

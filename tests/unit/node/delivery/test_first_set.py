@@ -16,11 +16,11 @@ from .conftest import identity
 class Node:
     """A node that has not noticed yet that it lost the majority."""
 
-    def __init__(self):
+    def __init__(self, is_applier=False):
         self.time, self.current, self.checks = 0.0, False, 0
         self.leader_responds = asyncio.Event()
         self.leader_responds.set()
-        self._first_set = FirstSet(self.confirm, lambda: False, self)
+        self._first_set = FirstSet(self.confirm, lambda: False, self, lambda *_: is_applier)
 
     def now(self):
         return self.time
@@ -107,3 +107,12 @@ async def test_pods_share_only_a_check_that_begins_after_they_arrive(eventually)
     assert await early
     assert not any(await asyncio.gather(*late))
     assert node.checks == 2
+
+
+async def test_applier_never_starts_from_a_node_that_is_not_up_to_date():
+    node = Node(is_applier=True)
+    for _ in range(5):
+        assert not await node.serves()
+        node.time += 60
+    node.current = True
+    assert await node.serves()

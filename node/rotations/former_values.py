@@ -1,0 +1,112 @@
+"""Keeps provisional values from an applier while a pod may still use those of a lost store.
+
+After a total loss, an apply generates new values, but running pods keep their former ones until the restore. An applier
+that put the new values into effect would lock those pods out. A store cannot know whether it replaces a lost one, so
+each provisional first version must be *cleared*: all nodes report on their pods, and a node that serves the applier
+compares the reports with the API server's list of pods.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from node.clock import Clock
+from node.delivery import policy
+from node.delivery.hub import Hub
+from node.delivery.subscriber_sync import needs_clearance
+from node.rotations.census import Census, Pod
+from node.rotations.progress import MAX_CLOCK_SKEW_MS
+from node.rotations.report import StepReport, pod_digest
+from node.store.records import Record
+from node.store.store import Store
+from node.tokens.kube_api import ApiUnavailable
+
+RECONNECT_SECONDS: Final = 60.0
+"""How long a pod that does not name the secret has to connect, and to report whether it has a former value."""
+LIST_AGAIN_SECONDS: Final = 5.0
+
+
+def may_have_former_value(pod: Pod, record: Record, quiet_seconds: float) -> bool:
+    """Judge a pod that no node has reported on. One that names the secret cannot have started without a value."""
+    if pod.created_ms > record.created_ms + MAX_CLOCK_SKEW_MS or not pod.has_started:
+        return False
+    if any(record.name in names for _, names in pod.sidecars) or record.name in pod.variables:
+        return True
+    return any(mode == "run" for mode, _ in pod.sidecars) and quiet_seconds < RECONNECT_SECONDS
+
+
+def _report_key(record: Record) -> str:
+    return f"{record.name} former"
+
+
+class FormerValues:
+    """Clears provisional versions for the appliers of one node. In each pass, call `reports` and then `check`."""
+
+    def __init__(self, store: Store, hub: Hub, census: Census, clock: Clock) -> None:
+        self._store, self._hub, self._census, self._clock = store, hub, census, clock
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        """The running comparisons with the API server's list, by secret name."""
+        self._list_at: dict[str, float] = {}
+        """When a secret's pods may be listed again."""
+        self._quiet_since: dict[str, float] = {}
+        """Since when no connected pod has had a secret's former value."""
+
+    async def reports(self, names: Iterable[str]) -> dict[str, StepReport]:
+        """Report on this node's granted pods. Those with a former value count as lagging."""
+        reports = {}
+        for record in self._provisional(names):
+            pods = [
+                pod
+                for pod in map(self._hub.subscriber, self._hub.affected_subscribers(record))
+                if pod is not None and policy.is_granted(record.grants, pod.namespace, pod.serviceaccount)
+            ]
+            digests = [
+                pod_digest(pod.namespace, pod.serviceaccount, pod.pod) for pod in pods if record.name not in pod.kept
+            ]
+            reports[_report_key(record)] = StepReport(record.version, b"".join(digests), (), len(pods) - len(digests))
+            await asyncio.sleep(0)
+        return reports
+
+    def check(self, names: Iterable[str], by_node: Callable[[str], Mapping[str, StepReport | None]]) -> None:
+        """Start a comparison for each version that an applier waits for, unless a connected pod has a former value."""
+        now = self._clock.now()
+        self._list_at = {name: at for name, at in self._list_at.items() if at > now}
+        self._quiet_since = {name: at for name, at in self._quiet_since.items() if self._provisional([name])}
+        for record in filter(self._is_due, self._provisional(names)):
+            # A node of an earlier release reports only on the applier, so its pods are judged as disconnected.
+            is_complete = all(by_node(f"{record.name} applier").values())
+            reports = list(filter(None, by_node(_report_key(record)).values()))
+            if any(report.lagging_count for report in reports):
+                self._quiet_since.pop(record.name, None)
+            elif is_complete:
+                quiet_seconds = now - self._quiet_since.setdefault(record.name, now)
+                self._list_at[record.name] = now + LIST_AGAIN_SECONDS
+                self._tasks[record.name] = asyncio.create_task(self._compare(record, reports, quiet_seconds))
+
+    def cancel(self) -> None:
+        for task in self._tasks.values():
+            task.cancel()
+
+    def _provisional(self, names: Iterable[str]) -> list[Record]:
+        records = map(self._store.get, names)
+        return [record for record in records if record is not None and needs_clearance(record)]
+
+    def _is_due(self, record: Record) -> bool:
+        if record.name in self._tasks or record.name in self._list_at or self._hub.is_cleared(record):
+            return False
+        namespace, _, account = str(record.attributes.applier).partition("/")
+        return bool(self._hub.subscribers_wanting(namespace, account, record.name))
+
+    async def _compare(self, record: Record, reports: list[StepReport], quiet_seconds: float) -> None:
+        """Clear the version unless a pod that is not connected may have a former value."""
+        reported = set[bytes]().union(*(report.digests() for report in reports))
+        try:
+            with contextlib.suppress(ApiUnavailable):  # a later pass tries again
+                others = [pod for pod in await self._census.of(record) if pod_digest(*pod.key) not in reported]
+                if not any(may_have_former_value(pod, record, quiet_seconds) for pod in others):
+                    self._hub.set_cleared(record)
+        finally:
+            del self._tasks[record.name]

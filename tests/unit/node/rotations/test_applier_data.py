@@ -1,0 +1,170 @@
+"""An applier gets and confirms only current data, and no namespace delays that of another."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from node.delivery.subscriber import Send, Subscription
+from node.generated.steps import replace_now
+from node.model.attributes import NONE
+from node.rotations import turns
+from node.rotations.report import Tally
+from node.store import commands as c
+from node.store.rotation import Rotation
+from sidecar.wire import messages as m
+
+from .test_applier import APPLIER, ApplierWorld
+from .test_rotation_driver import NAME, NODES, World
+
+
+def sent(world, hub):
+    """The names of the secrets that the hub sends now."""
+    hub.collect_changes()
+    actions = []
+    while hub.busy:
+        actions += hub.work(world.wall_ms())
+    return [action.record.name for action in actions if isinstance(action, Send) and action.record]
+
+
+class Recreated(World):
+    """An apply has generated the secret, and a new pod of the applier has connected."""
+
+    def __init__(self):
+        super().__init__()
+        generation, sealed = self.keyring.seal_value(NAME, b"id", {"key": b"first"})
+        content = {"fields": (("key", 5),), "generation": generation, "write_id": b"id", "sealed": sealed}
+        content["attributes"] = replace(NONE, generate={"key": "bytes:8"}, applier=APPLIER)
+        content["rotation"] = Rotation(self.wall_ms(), provisional=True)
+        self.do(c.Put(**self.origin(), name=NAME, grants=("shop/*",), **content))
+        self.hubs[NODES[2]].subscribe(Subscription("shop", "applier", "applier", "1"), self.wall_ms())
+
+    def connects(self, namespace="shop", **more):
+        self.hubs[NODES[1]].subscribe(Subscription(namespace, "web", "web", "1", **more), self.wall_ms())
+
+    async def applier_gets_it(self, seconds=3.0):
+        await self.run(seconds=seconds)
+        return sent(self, self.hubs[NODES[2]]) == [NAME]
+
+
+async def test_provisional_value_waits_while_a_pod_of_another_node_has_a_former_one():
+    world = Recreated()
+    world.connects(kept=frozenset({NAME}))
+    assert not await world.applier_gets_it(seconds=3600)
+    world.do(replace_now(world.keyring, world.keyring, world, world.origin(), world.record).command)
+    assert await world.applier_gets_it()
+
+
+async def test_pod_with_a_former_value_has_time_to_move_to_another_node():
+    world = Recreated()
+    world.exists("web")
+    world.connects(kept=frozenset({NAME}))
+    await world.run(seconds=3600)
+    world.away.add(NODES[1])
+    assert not await world.applier_gets_it()
+
+
+async def test_pod_without_a_grant_cannot_hold_up_a_provisional_value():
+    world = Recreated()
+    world.connects("other", kept=frozenset({NAME}), want=frozenset({NAME}))
+    assert await world.applier_gets_it()
+
+
+@pytest.mark.parametrize("init", [False, True])
+@pytest.mark.parametrize("phase", ["Running", "Pending"])
+async def test_disconnected_pod_that_names_the_secret_has_a_former_value_if_it_has_started(init, phase):
+    world = Recreated()
+    world.exists("web", init)
+    world.listed["web"]["spec"]["initContainers"][0]["env"].append({"name": "SAFE_SECRETS", "value": NAME})
+    world.listed["web"]["status"] = {"phase": phase}
+    assert await world.applier_gets_it(seconds=3600) == (phase == "Pending")
+
+
+@pytest.mark.parametrize("connects", [False, True])
+async def test_pod_that_names_no_secret_has_time_to_connect(connects):
+    world = Recreated()
+    world.exists("web")
+    world.listed["web"]["status"] = {"phase": "Running"}
+    assert not await world.applier_gets_it()
+    if connects:
+        world.connects()
+    assert await world.applier_gets_it(seconds=3 if connects else 30)
+
+
+async def test_provisional_value_waits_for_the_list_of_pods():
+    world = Recreated()
+    world.status = 503
+    assert not await world.applier_gets_it()
+    world.status = 200
+    assert await world.applier_gets_it()
+
+
+@pytest.mark.parametrize("namespace", ["shop", "other"])
+@pytest.mark.parametrize("want", [(), (NAME,)])
+def test_stale_node_gives_an_applier_its_secret_only_after_catching_up(namespace, want):
+    world = World()
+    world.put(grants=("*/applier",), applier=f"{namespace}/applier")
+    hub = world.hubs[NODES[2]]
+    hub.set_stale(True)
+    hub.subscribe(Subscription(namespace, "applier", "applier", "1", want=frozenset(want)), world.wall_ms())
+    assert sent(world, hub) == []
+    hub.set_stale(False)
+    assert sent(world, hub) == [NAME]
+
+
+@pytest.mark.parametrize(
+    ("namespace", "want", "waits"), [("shop", (), True), ("other", ("other/db",), True), ("other", (), False)]
+)
+def test_another_namespace_cannot_make_a_pod_wait_for_a_quorum(namespace, want, waits):
+    world = World()
+    world.put(f"{namespace}/db", grants=(APPLIER,), applier=APPLIER)
+    hub = world.hubs[NODES[0]]
+    sent(world, hub)
+    hello = m.Hello(versions=(3,), token="t", pod="pod", instance="1", agent="test", want=want)
+    assert hub.is_applier("shop", "applier", hello) == waits
+    assert not hub.is_applier("shop", "web", hello)
+
+
+async def test_sidecar_that_cannot_verify_confirms_nothing():
+    world = ApplierWorld()
+    world.rotate(replace_now)
+    world.applier_reports(told=None)
+    await world.run(seconds=60)
+    assert world.version_of("web") == 2
+
+
+def test_applier_does_not_confirm_a_version_that_its_node_withholds():
+    world = World()
+    world.put(grants=(APPLIER,), applier=APPLIER, not_before_ms=world.wall_ms() + 1000)
+    hub, tally = world.hubs[NODES[0]], Tally(1)
+    number, _ = hub.subscribe(Subscription("shop", "applier", "applier", "1"), world.wall_ms())
+    tally.add(world.record, hub.receipts_of([number]), world.wall_ms())
+    assert tally.take().lagging == (("shop/applier", "behind"),)
+
+
+@pytest.mark.parametrize("namespaces", [2, 7, 32, 33, 64])
+def test_every_version_gets_a_turn_and_the_latest_needs_none(namespaces):
+    record, chance = ApplierWorld().record, random.Random(namespaces)
+    stuck = [
+        replace(record, name=f"team{team}/s{number}", updated_ms=0)
+        for team in range(namespaces)
+        for number in range(chance.randint(17, 30))
+    ]
+    waiting, seen = [*stuck, replace(record, name="team0/urgent")], set()
+    for turn in range(64):
+        tracked = turns.select_tracked(waiting, turn * turns.TURN_MS)
+        assert tracked == turns.select_tracked(waiting[::-1], turn * turns.TURN_MS)
+        assert waiting[-1] in tracked and len(tracked) <= turns.MAX_TRACKED_STEPS + turns.MAX_LATEST
+        seen |= {each.name for each in tracked}
+    assert len(seen) == len(waiting)
+
+
+def test_namespace_with_many_waiting_versions_takes_no_turn_from_another():
+    record = ApplierWorld().record
+    own = [replace(record, name=f"shop/s{number}", updated_ms=0) for number in range(16)]
+    others = [replace(record, name=f"other/s{number}") for number in range(1000)]
+    for turn in range(5):
+        tracked = turns.select_tracked(own + others, turn * turns.TURN_MS)
+        assert all(each in tracked for each in own)
