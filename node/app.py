@@ -40,6 +40,7 @@ from node.delivery.hub import Hub
 from node.delivery.members import Members
 from node.delivery.rollout import affected_receipts
 from node.delivery.server import DeliveryServer
+from node.editor import build_undo
 from node.errors import Fatal
 from node.keys.identity_keeper import IdentityKeeper
 from node.keys.kms_monitor import KmsMonitor
@@ -128,6 +129,7 @@ class App:
             receipts=functools.partial(affected_receipts, self.hub),
             observer=PodObserver(self.tokens.kube_api, settings.namespace, clock),
             extra_failover_seconds=self._members.extra_failover_seconds,
+            build_undo=functools.partial(build_undo, self._encryptor, self._decryptor, clock),
         )
         census = Census(self.tokens.kube_api, settings.namespace, clock)
         self._rotations = RotationDriver(

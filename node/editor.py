@@ -6,12 +6,13 @@ the fields, attributes and rotation of every new version come from one older ver
 
 The rules give a running canary a *fate*: an edit *joins* it if only the trial version gets the edit, and it is
 *continued* if both versions do. An *applier* is the workload that must confirm a new value, for example by setting it
-in a database, before other pods get it. The *released* version is the one that those other pods have.
+in a database, before other pods get it. The *released* version is the one that those other pods have. With an
+applier, every version that is built here goes on accepting the *logins* that pods use (node/store/overlap.py).
 """
 
 from __future__ import annotations
 
-import functools
+import contextlib
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
@@ -20,11 +21,14 @@ from msgspec.structs import replace
 from node.clock import Clock
 from node.crypto.decryptor import Decryptor
 from node.crypto.encryptor import Encryptor
-from node.model.attributes import Attributes
+from node.crypto.primitives import NotAuthentic
+from node.errors import Rejected
+from node.model.attributes import KEPT, Attributes
 from node.put_builder import PutBuilder
-from node.store import commands, overlap
-from node.store.records import Record
-from node.store.rotation import CLEANUP, Rotation
+from node.store import canary_transitions, commands, overlap
+from node.store.levels import NEWEST
+from node.store.records import Limits, Record
+from node.store.rotation import Rotation
 from node.store.rules import Action, Fate, state_of
 
 Fields = Mapping[str, bytes]
@@ -68,14 +72,17 @@ class Editor:
         return self._decryptor.open_value(self._name, version.generation, version.write_id, version.sealed)
 
     def command(
-        self, record: Record, action: Action, edit: Edit, if_version: int | None = None
+        self, record: Record | None, action: Action, edit: Edit, if_version: int | None = None
     ) -> commands.Put | commands.Batch:
         """Return the command for one secret. It is a conflict unless the secret is still as `record` shows it."""
         first, *others = self.puts(record, action, edit)
-        current = 0 if record.deleted else record.version
+        current = 0 if record is None or record.deleted else record.version
         first = replace(first, if_version=current if if_version is None else if_version)
-        if record.trying is None:
+        if record is None:
             return first
+        if record.trying is None:
+            # The applier's confirmation changes which logins are in use, and makes no new version.
+            return replace(first, if_index=record.index) if record.attributes.applier else first
         # A canary can advance or end without a new version, so the batch also requires the log index of the last
         # change.
         return commands.Batch(**self._origin, expect=((record.name, record.index),), changes=(first, *others))
@@ -83,7 +90,7 @@ class Editor:
     def puts(self, record: Record | None, action: Action, edit: Edit) -> list[commands.Put]:
         """Return one put, or two that belong in one batch. The caller guards them against other changes.
 
-        The settled version is edited, unless the edit joins or continues a running canary.
+        The settled version is edited, unless the edit joins or continues a running canary. Raises Rejected.
         """
         as_canary = action in (Action.PUT_CANARY, Action.APPLY_CANARY)
         if record is None or record.deleted:
@@ -91,48 +98,123 @@ class Editor:
         state = state_of(record)
         fate = state.fate(action)
         assert fate is not Fate.REFUSED, "the caller words the refusal"
-        if record.attributes.applier and action is not Action.ROTATE_NOW:
-            edit = functools.partial(self._with_values_in_use, record, edit)
+
+        def build(version: Record | None, beside: Fields) -> Edited:
+            edited = edit(version)
+            if action is Action.ROTATE_NOW:
+                return edited
+            return self._with_logins_in_use(record, edited, version or record, beside)
+
         if state.trial is not None and fate is Fate.JOINED:
-            return [self._put(edit(state.trial), canary=True, purpose="join")]
-        if state.trial is not None and fate is Fate.CONTINUED:
-            return self._edit_both(state.settled, state.trial, edit)
-        return [self._put(edit(state.settled), canary=as_canary)]
-
-    def _with_values_in_use(self, record: Record, edit: Edit, version: Record | None) -> Edited:
-        """Edit a version so that the applier goes on accepting the generated values that applications use.
-
-        Those values are kept in the `.previous` and `.next` fields. The rotation then enters the step CLEANUP, which
-        removes them after the overlap.
-        """
-        edited = edit(version)
-        if version is None:
-            return edited
-        released = record.released()
-        fields = overlap.keep_values_in_use(
-            edited.fields,
-            edited.change.over(version.attributes),
-            replaced=self.decrypt(version),
-            settled=self.decrypt(state_of(record).settled or version),
-            released=self.decrypt(released if released.version else version),
+            puts = [self._put(build(state.trial, self._unreleased_settled(record)), canary=True, purpose="join")]
+        elif state.trial is not None and fate is Fate.CONTINUED:
+            puts = self._edit_both(state.settled, state.trial, build)
+        else:
+            beside = self._unreleased_settled(record) if as_canary else {}
+            puts = [self._put(build(state.settled, beside), canary=as_canary)]
+        return (
+            self._for_applier(record, action, puts)
+            if record.attributes.applier or puts[-1].attributes.applier
+            else puts
         )
-        if fields is None:
-            return edited
+
+    def undo(self, record: Record, why: str) -> commands.Undo:
+        """Return the command that undoes the running canary. It needs no data key unless the secret has an applier."""
+        undo = commands.Undo(**self._origin, name=record.name, if_version=record.version, why=why)
+        if not record.attributes.applier:
+            return undo
+        return replace(undo, if_index=record.index, fallback=self._fallback(record))
+
+    def needs_version(self, record: Record, change: Attributes) -> bool:
+        """Return whether `change` adds an applier while the version on trial lacks a login that other pods use."""
+        if record.trying is None or record.attributes.applier or not change.applier:
+            return False
+        trial, names = Edited(self.decrypt(record), change, record.rotation), record.attributes.patterns
+        needed = self._with_logins_in_use(record, trial, record, {})
+        return not overlap.logins_of(needed.fields, names) <= overlap.logins_of(trial.fields, names)
+
+    def settings_edit(self, change: Attributes) -> Edit:
+        """Return the edit that changes only the attributes of the two versions in a canary."""
+
+        def edit(version: Record | None) -> Edited:
+            assert version is not None
+            applies = change if version.trying else canary_transitions.change_for_settled(version, change)
+            return Edited(self.decrypt(version), applies, version.rotation)
+
+        return edit
+
+    def _for_applier(self, record: Record, action: Action, puts: list[commands.Put]) -> list[commands.Put]:
+        """Add what the store needs to know about the logins in use, and cannot find out without decrypting."""
+        if action is Action.ROTATE_NOW or self._was_withdrawn_unrecorded(record):
+            return [replace(put, withdraws=True) for put in puts]
+        if record.trying is not None and puts[0].canary:
+            return [replace(puts[0], fallback=self._fallback(record))]
+        return puts
+
+    def _fallback(self, record: Record) -> commands.Fallback | None:
+        """Return what an undo of the running canary must write, or None if that is the settled content as it is."""
+        undone = canary_transitions.undo(record, "", self._origin["t"], record.index, Limits(), NEWEST)
+        if undone.deleted or not undone.attributes.overlap:
+            return None
+        with contextlib.suppress(Rejected, NotAuthentic):  # an undo must work even if the logins cannot be kept
+            settled = Edited(self.decrypt(undone), KEPT, undone.rotation)
+            if (edited := self._fit(record, settled, undone, {})) != settled:
+                put = self._put(edited, canary=False)
+                return commands.Fallback(put.fields, put.generation, put.write_id, put.sealed, put.rotation)
+        return None
+
+    def _with_logins_in_use(self, record: Record, edited: Edited, base: Record, beside: Fields) -> Edited:
+        """Do `_fit` if the secret has overlap, and has or gets an applier."""
+        attributes = edited.change.over(base.attributes)
+        has_applier = record.attributes.applier or attributes.applier
+        return self._fit(record, edited, base, beside) if has_applier and attributes.overlap else edited
+
+    def _fit(self, record: Record, edited: Edited, base: Record, beside: Fields) -> Edited:
+        """Return an edit of `base` with the logins in use in its other slots. Raises Rejected or Retry without room.
+
+        `beside` has the fields of a version that pods outside a canary are going to get, or is empty.
+        """
         now_ms = self._origin["t"]
-        rotation = replace(edited.rotation or Rotation(now_ms), step=CLEANUP, since_ms=now_ms, confirmed_ms=0)
+        versions = [] if self._was_withdrawn_unrecorded(record) else overlap.versions_in_use(record, now_ms)
+        uses = [use for version in versions for use in overlap.uses_of(version, self.decrypt(version), now_ms)]
+        try:
+            fields, rotation = overlap.keep_values_in_use(
+                edited.fields,
+                edited.change.over(base.attributes),
+                edited.rotation,
+                [*uses, overlap.Use(beside)],
+                now_ms,
+            )
+        except overlap.SlotsFull:
+            raise overlap.slots_full_error(record, now_ms) from None
         return Edited(fields, edited.change, rotation)
 
-    def _edit_both(self, settled: Record | None, trial: Record, edit: Edit) -> list[commands.Put]:
+    def _unreleased_settled(self, record: Record) -> Fields:
+        """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""
+        settled = record.settled()
+        return self.decrypt(settled) if record.is_held and overlap.is_live(settled, self._origin["t"]) else {}
+
+    def _was_withdrawn_unrecorded(self, record: Record) -> bool:
+        """Return whether a wait that began below level EVIDENCE is for a version that drops the released login."""
+        released, settled = record.released(), record.settled()
+        if record.kept is not None or released.version in (0, settled.version):
+            return False
+        return overlap.drops_login(released, self.decrypt(released), settled.attributes, self.decrypt(settled))
+
+    def _edit_both(
+        self, settled: Record | None, trial: Record, build: Callable[[Record, Fields], Edited]
+    ) -> list[commands.Put]:
         """Return the puts that apply an edit to both the settled and the trial version.
 
         If the results are equal, nothing is left to try, and one put for all pods ends the canary. Otherwise the canary
         continues, and the settled version gets a put only if the edit changes it.
         """
-        new_trial = _complete(edit(trial), trial)
-        continued = self._put(new_trial, canary=True, purpose="continue")
         if settled is None:
-            return [continued]
-        new_settled = _complete(edit(settled), settled)
+            return [self._put(_complete(build(trial, {}), trial), canary=True, purpose="continue")]
+        new_settled = _complete(build(settled, {}), settled)
+        beside = new_settled.fields if overlap.is_live(settled, self._origin["t"]) else {}
+        new_trial = _complete(build(trial, beside), trial)
+        continued = self._put(new_trial, canary=True, purpose="continue")
         if (new_settled.fields, new_settled.change) == (new_trial.fields, new_trial.change):
             return [self._put(new_settled, canary=False)]
         if (new_settled.fields, new_settled.change) == (self.decrypt(settled), settled.attributes):
@@ -152,6 +234,13 @@ class Editor:
             rotation=edited.rotation,
         )
         return replace(put, purpose=purpose) if purpose else put
+
+
+def build_undo(
+    encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record, why: str
+) -> commands.Undo:
+    """Do `Editor.undo`, for a caller that has no access to values."""
+    return Editor(encryptor, decryptor, clock, origin, record.name).undo(record, why)
 
 
 def _complete(edited: Edited, version: Record) -> Edited:

@@ -293,6 +293,8 @@ def _commands_for(
         and _has_same_sizes(secret, record)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
+        if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
+            return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin, api.services.store.level)
     puts = editor.puts(record, Action.APPLY_CANARY if secret.canary else Action.APPLY, edit)
     if not secret.generate:

@@ -100,7 +100,7 @@ class PodFilter:
         if (rotation := views.rotation(record, wall_ms)) is not None and rotation.waiting:
             waiting = (replace(holdup, pod=self._pod_name(record.name, holdup.pod)) for holdup in rotation.waiting)
             rotation = replace(rotation, waiting=tuple(waiting))
-        secret = views.secret(record, self.canary(record), rotation)
+        secret = views.secret(record, self.canary(record), rotation, wall_ms)
         return replace(secret, skipped=self.workloads(record.name, views.skipped(record))) if record.skipped else secret
 
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:

@@ -268,6 +268,7 @@ class Restorer:
             saved = entry.saved
             # Any other secret needs notes, or more than a put of its record.
             is_plain = entry.settled is saved and saved.rotation is None and saved.name != RECOVERY_KEY
+            is_plain = is_plain and not saved.attributes.applier
             if is_plain and saved.weight <= MAX_GROUPED_BYTES and store.get(saved.name) is None:
                 shared_time = saved.written_ms if store.level < Level.RESTORED_TIMES else None
                 groups.setdefault(shared_time, []).append(saved)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
@@ -26,7 +26,7 @@ from node.generated import fields as generated
 from node.model import patterns
 from node.model.attributes import NONE
 from node.model.levels import Level
-from node.store import commands
+from node.store import commands, overlap
 from node.store.command_bytes import encode
 from node.store.commands import Origin
 from node.store.levels import NEWEST
@@ -69,24 +69,43 @@ class RestoreCommands:
         # An exempt batch is not subject to the namespace's quota.
         batch = functools.partial(commands.Batch, **origin, expect=expect, exempt=self._store.level >= Level.QUOTAS)
         if step.action == "regranted":
-            return batch(changes=_regrant_commands(step, origin)), ()
+            return batch(changes=_regrant_commands(step, origin)), _describe_applier(step, existing)
         notes = rotation.describe_cancelled(existing)
+        released: tuple[commands.Put, ...] = ()
+        trial: tuple[commands.Put, ...] = ()
         settled: tuple[commands.Put, ...] = ()
         if saved.settled is not None:
-            recreated = existing if step.generated_only else None
-            put, rotation_notes = self._build_settled_put(origin, saved.settled, step.after, recreated)
+            content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
+            put, rotation_notes = self._build_settled_put(origin, step.name, content, step.after)
+            if step.after.attributes.applier:
+                released, put = self._split_released(origin, saved, existing, content, put)
+                notes += _describe_applier(step, existing)
             settled, notes = (put,), notes + rotation_notes
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
-            held_back_put = self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants)
-            # A put with `restore` saves the grants that it replaces, for an undo. Only the first put may do that: the
-            # second would save the first one's empty grants.
-            with_trial = batch(changes=(held_back_put, *(replace(put, restore=False) for put in settled)))
-            # Two of the largest values with the most grants do not fit in one command. Only the settled version is
-            # restored then.
-            with contextlib.suppress(Rejected):
-                encode(with_trial, NEWEST)
-                return with_trial, notes
-        return batch(changes=settled), notes
+            trial = (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
+        if (released or trial) and (command := _first_that_fits(batch, released + trial + settled, released + settled)):
+            return command, notes
+        if released:
+            notes += ("the version that waited for the applier is too large to restore as well; write it again",)
+        return batch(changes=released or settled), notes
+
+    def _split_released(
+        self, origin: Origin, saved: BackupEntry, existing: Record | None, content: generated.Content, put: commands.Put
+    ) -> tuple[tuple[commands.Put, ...], commands.Put]:
+        """Return the put of the version that applications had, if `put` with its `content` is another, and `put`.
+
+        If applications have no version from this store, they get that one at once. Anything else waits for the applier.
+        """
+        released, at_once = saved.released, _has_released_nothing(existing)
+        if released is None or (released is saved.settled and not at_once):
+            return (), put
+        fields = self._open(released)
+        if released is saved.settled and fields == content.fields:
+            return (), replace(put, released=True)
+        access = Access(put.grants or (), replace(released.attributes, applier=put.attributes.applier))
+        first, _ = self._build_settled_put(origin, saved.name, generated.Content(fields, released.rotation), access)
+        withdraws = at_once and overlap.drops_login(released, fields, put.attributes, content.fields)
+        return (replace(first, released=at_once),), replace(put, withdraws=withdraws)
 
     def build_group(self, secrets: Sequence[Record]) -> commands.Batch:
         """Return one command that creates these secrets, which have no rotation. Each value keeps its age.
@@ -106,14 +125,13 @@ class RestoreCommands:
         return self.decrypted.pop((saved.name, saved.version), None) or self._reader.open(saved.name, saved.content())
 
     def _build_settled_put(
-        self, origin: Origin, saved: Record, access: Access, recreated: Record | None
+        self, origin: Origin, name: str, content: generated.Content, access: Access
     ) -> tuple[commands.Put, tuple[str, ...]]:
-        """Return the put of the backup's settled version, and notes on how its rotation continues."""
-        content = self._content_to_restore(saved, recreated)
-        put = self._build_put(origin, saved.name, content.fields, access)
+        """Return the put of a version for all pods, and notes on how its rotation continues."""
+        put = self._build_put(origin, name, content.fields, access)
         if content.rotation is None:
             return put, ()
-        resumed = rotation.resume(saved.name, content.rotation, access.attributes, self._api.services.clock.wall_ms())
+        resumed = rotation.resume(name, content.rotation, access.attributes, self._api.services.clock.wall_ms())
         return replace(put, rotation=resumed.rotation), resumed.notes
 
     def _build_held_back_put(self, origin: Origin, trial: Record, grants: tuple[str, ...]) -> commands.Put:
@@ -153,6 +171,36 @@ class RestoreCommands:
         )
         restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
         return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms)
+
+
+def _first_that_fits(batch: Callable[..., commands.Batch], *choices: tuple[commands.Put, ...]) -> commands.Batch | None:
+    """Return the batch of the first choice that fits in one command. Two large values with many grants do not."""
+    for puts in choices:
+        # A put with `restore` saves the grants that it replaces, for an undo. Only the first put may do that: the
+        # second would save the first one's grants.
+        command = batch(changes=(*puts[:1], *(replace(put, restore=False) for put in puts[1:])))
+        with contextlib.suppress(Rejected):
+            encode(command, NEWEST)
+            return command
+    return None
+
+
+def _has_released_nothing(existing: Record | None) -> bool:
+    """Return whether running pods can have the secret only from a lost store, so that a wait would remove it."""
+    if existing is None:
+        return True
+    is_unconfirmed = existing.provisional and not existing.attributes.applier
+    return not existing.deleted and (is_unconfirmed or not existing.released().version)
+
+
+def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:
+    """Return notes on what a restore over an existing secret means for its applier and for logins."""
+    if existing is None or step.after is None or not (applier := step.after.attributes.applier):
+        return ()
+    notes = [] if existing.attributes.applier == applier else [f"its applier {applier} is restored"]
+    if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
+        notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
+    return tuple(notes)
 
 
 def _regrant_commands(step: RestoreStep, origin: Origin) -> tuple[commands.Part, ...]:

@@ -20,7 +20,6 @@ from node.model.answers_changes import Written
 from node.model.requests import Nothing, Rotate
 from node.store import commands
 from node.store.records import Record
-from node.store.rotation import Rotation
 from node.store.rules import Action, Fate, state_of
 
 
@@ -39,14 +38,17 @@ async def rotate(api: AdminApi, call: Call[Rotate, Nothing]) -> Written:
         """
         record = api.get_record(name)
         seen_versions.add(record.version)
-        if action is not Action.ROTATE_NOW and (awaited := _version_awaiting_applier(record, origin["t"])):
+        fate = state_of(record).wait_fate(action)
+        if fate is not Fate.CONTINUED and (awaited := _version_awaiting_applier(record, origin["t"])):
             ctx.changes[name] = {"step": "release"}
-            return _build_forced_release(record, awaited, action, origin, version_changed=len(seen_versions) > 1)
+            return _build_forced_release(record, awaited, fate, origin, version_changed=len(seen_versions) > 1)
         _check_possible(record, action, version_changed=len(seen_versions) > 1)
         if action is Action.ROTATE_NOW:
             step = replace_now(encryptor, decryptor, clock, origin, record)
         else:
-            step = next_step(encryptor, decryptor, clock, origin, _prepare_for_step(record, action))
+            step = next_step(
+                encryptor, decryptor, clock, origin, _without_provisional(record), starts=action is Action.ROTATE
+            )
         ctx.changes[name] = step.audit
         return step.command
 
@@ -62,31 +64,23 @@ def _version_awaiting_applier(record: Record, wall_ms: int) -> int:
 
 
 def _build_forced_release(
-    record: Record, version: int, action: Action, origin: commands.Origin, version_changed: bool
+    record: Record, version: int, fate: Fate, origin: commands.Origin, version_changed: bool
 ) -> commands.NoteApplier:
     """Build the command that stops waiting for the applier.
 
     Raises Rejected without --force, or if another version was written during this request.
     """
-    if action is not Action.ROTATE_FORCE or version_changed:
+    if fate is Fate.REFUSED or version_changed:
         message = f"version {version} of {record.name} waits for its applier {record.attributes.applier}"
         hint = f"`safe get {record.name}` says why; --force stops waiting, and --now replaces a compromised value"
         raise Rejected(message, code="conflict", hint=hint)
     return commands.NoteApplier(**origin, name=record.name, index=record.index, version=version, outcome="forced")
 
 
-def _prepare_for_step(record: Record, action: Action) -> Record:
-    """Return the record from which to compute the next step.
-
-    Its values stop being provisional once a user rotates them, and a new rotation does not wait for the cleanup after a
-    cancelled one.
-    """
-    rotation = record.rotation
-    assert rotation is not None
-    # A new Rotation has no step, and is not provisional.
-    if action is Action.ROTATE:
-        return replace(record, rotation=Rotation(rotation.rotated_ms))
-    return replace(record, rotation=replace(rotation, provisional=False))
+def _without_provisional(record: Record) -> Record:
+    """Return the record with values that are no longer provisional, because a user rotates them."""
+    assert record.rotation is not None
+    return replace(record, rotation=replace(record.rotation, provisional=False))
 
 
 def _check_possible(record: Record, action: Action, version_changed: bool) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import functools
 import heapq
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -26,14 +26,15 @@ from node.generated import fields as generated
 from node.model import patterns, requests, routes
 from node.model.answers import Delivered, Expiry, History, Page, Secret
 from node.model.answers_changes import Granted, Written
-from node.model.attributes import KEPT, NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
+from node.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
 from node.model.levels import Level
 from node.model.queries import DeleteQuery, GetQuery, HistoryQuery, ListQuery
 from node.model.requests import Nothing
-from node.store import commands
+from node.store import commands, effects
 from node.store.commands import Origin
 from node.store.records import Record, Version
-from node.store.rotation_transitions import attributes_for, restarted
+from node.store.rotation import Rotation
+from node.store.rotation_transitions import attributes_after_rollback
 from node.store.rules import Action
 from node.store.store import Store
 
@@ -62,7 +63,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         await api.wait_until_current()
     attributes, is_retry = _attributes_to_write(body), api.services.store.answered(origin["rid"]) is not None
     findings = await values.check_write(api, name, body.fields, attributes, origin["t"])
-    if body.overlap and _has_applier(api, name):
+    if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
         return content_checks.with_warnings(await _put_with_overlap(api, call, findings), findings)
     command = api.sealed_put(
         origin,
@@ -97,7 +98,8 @@ def _attributes_to_write(body: requests.Put) -> Attributes:
     return body.over(ONLY_APPLIER_KEPT) if body.given() else NONE
 
 
-def _has_applier(api: AdminApi, name: str) -> bool:
+async def _has_applier(api: AdminApi, name: str) -> bool:
+    await api.wait_until_current()
     record = api.services.store.get(name)
     return record is not None and bool(record.attributes.applier)
 
@@ -105,7 +107,7 @@ def _has_applier(api: AdminApi, name: str) -> bool:
 async def _put_with_overlap(
     api: AdminApi, call: Call[requests.Put, Nothing], findings: list[checks.Finding]
 ) -> Written:
-    """Put a secret that has an applier and overlap, without invalidating the values that applications still use.
+    """Put a secret that has or gets an applier, without invalidating the values that applications still use.
 
     A plain put would drop those values. This one goes through the editor (node/editor.py), which decrypts the stored
     version and keeps them in the `.previous` and `.next` fields, so that the applier goes on accepting them.
@@ -113,7 +115,9 @@ async def _put_with_overlap(
     name, body = call.name, call.body
     requests.check_grants(body.grants)
     new_contents = Edited(
-        fields=_fields_with_generated(api, name, body), change=_attributes_to_write(body), rotation=None
+        fields=_fields_with_generated(api, name, body) if body.generate else body.fields,
+        change=_attributes_to_write(body),
+        rotation=None,
     )
 
     def replace_contents(_stored: Record | None) -> Edited:
@@ -123,7 +127,7 @@ async def _put_with_overlap(
     def build_command(origin: Origin) -> commands.Command:
         """Build the put from the secret as it is stored now. `api.edit` calls this again after a conflict."""
         action = Action.PUT_CANARY if body.canary else Action.PUT
-        record = api.get_record(name, include_deleted=True)
+        record = api.services.store.get(name)
         command = api.editor(origin, name, body.grants).command(record, action, replace_contents, body.if_version)
         return content_checks.mark_defects(command, findings, body.fields)
 
@@ -319,9 +323,13 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
             ctx = context.current()
             ctx.grants[name] = {"set": old.access.grants}
             ctx.changes[name] = old.access.attributes.shown()
-    if _has_applier(api, name) and _version_with_overlap(api.get_record(name, include_deleted=True), body):
+    await api.wait_until_current()
+    before = api.services.store.get(name)
+    if before is not None and (target := _target_with_overlap(before, body)):
         # The applier must go on accepting the values in use, so this node builds the new version instead of the store.
         answer = await api.edit(call, functools.partial(_build_rollback_with_overlap, api, name, body), body.if_version)
+        restored = replace(before, attributes=target.attributes, rotation=Rotation(origin["t"]))
+        answer = replace(answer, **effects.restored_settings(before.settled(), restored))
     else:
         answer = await api.commit(_build_rollback(name, body, origin))
     await api.wait_until_applied(answer.index)
@@ -336,30 +344,46 @@ def _build_rollback(name: str, body: requests.Rollback, origin: Origin) -> comma
     return commands.Rollback(**origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants)
 
 
-def _version_with_overlap(record: Record, body: requests.Rollback) -> Version | None:
-    """Return the version to roll back to, if the secret has overlap and the rollback keeps its rotation settings."""
-    old, attributes = record.find(body.to), record.settled().attributes
-    if old is None or record.deleted or body.with_grants or not attributes.overlap:
+class _Target(NamedTuple):
+    """What a rollback brings back."""
+
+    version: Version
+    attributes: Attributes
+    grants: tuple[str, ...] | None = None
+
+
+def _target_with_overlap(record: Record, body: requests.Rollback) -> _Target | None:
+    """Return what a rollback brings back, if it is possible and leaves the secret with an applier and overlap."""
+    old = record.find(body.to)
+    if old is None or record.deleted:
         return None
-    # attributes_for returns the same object if the current rotation settings stay.
-    return old if attributes_for(old, attributes) is attributes else None
+    if not body.with_grants:
+        target = _Target(old, attributes_after_rollback(record, old))
+    elif old.access is not None:
+        target = _Target(old, old.access.attributes, old.access.grants)
+    else:
+        return None
+    return target if target.attributes.applier and target.attributes.overlap else None
 
 
 def _build_rollback_with_overlap(api: AdminApi, name: str, body: requests.Rollback, origin: Origin) -> commands.Command:
     """Build a rollback after which the applier still accepts the values that applications use."""
     record = api.get_record(name, include_deleted=True)
-    old, attributes = _version_with_overlap(record, body), record.settled().attributes
-    if old is None:
+    if (target := _target_with_overlap(record, body)) is None:
         return _build_rollback(name, body, origin)
-    context.current().changes[name] = {"to": body.to}
-    edited = Edited(values.decrypt_version(api, name, old), KEPT, restarted(old, attributes, origin["t"]))
-    return api.editor(origin, name).command(record, Action.ROLLBACK, lambda _: edited, body.if_version)
+    old, attributes, restored_grants = target
+    context.current().changes.setdefault(name, {})["to"] = body.to
+    edited = Edited(values.decrypt_version(api, name, old), attributes, Rotation(origin["t"]))
+    editor = api.editor(origin, name, restored_grants)
+    return editor.command(record, Action.ROLLBACK, lambda _: edited, body.if_version)
 
 
 async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     """End a canary, and go back to the version before it."""
     origin = api.origin(call)
     why = call.body.why or f"undone by {origin['actor']}"
+    if await _has_applier(api, call.name):
+        return await api.edit(call, lambda attempt: api.editor(attempt, call.name).undo(api.get_record(call.name), why))
     return await api.commit(commands.Undo(**origin, name=call.name, why=why))
 
 

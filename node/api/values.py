@@ -196,6 +196,8 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
     editor = api.editor(origin, name)
     edit = functools.partial(_edit_version, editor, body, patterns.make_all(generated_patterns), origin["t"])
     if not body.fields and not _changes_field_names(record, body, edit):
+        if editor.needs_version(record, change):
+            return editor.command(record, Action.SET_ACCESS, editor.settings_edit(change), body.if_version), {}
         # Only attributes change, which needs no new version.
         return commands.PatchMeta(**origin, name=name, if_version=body.if_version, attributes=change), {}
     fields_by_version: dict[int, Fields] = {}

@@ -14,6 +14,7 @@ from aiohttp import web
 from msgspec import UNSET, UnsetType
 
 from node.model import answers, grants
+from node.store import overlap
 from node.store.canary import WAVES
 from node.store.records import DELETED, UNTRIED, Record, Version
 from node.store.rotation import CLEANUP, PREVIOUS, Rotation
@@ -27,7 +28,10 @@ def response(data: bytes) -> web.Response:
 
 
 def secret(
-    record: Record, visible_canary: answers.Canary | None, visible_rotation: answers.Rotation | None = None
+    record: Record,
+    visible_canary: answers.Canary | None,
+    visible_rotation: answers.Rotation | None = None,
+    wall_ms: int = 0,
 ) -> answers.Secret:
     """Return a secret's metadata, with its canary and rotation as node.api.privacy has filtered them for the caller."""
     return answers.Secret(
@@ -43,11 +47,11 @@ def secret(
         canary=visible_canary,
         untried=record.mark == UNTRIED,
         rotation=visible_rotation or UNSET,
-        applying=_applying(record),
+        applying=applying(record, wall_ms),
     )
 
 
-def _applying(record: Record) -> answers.Applying | UnsetType:
+def applying(record: Record, wall_ms: int) -> answers.Applying | UnsetType:
     """Return the state of the wait for the secret's applier, or UNSET if nothing is waiting for it."""
     if (waiting := record.applying) is None:
         return UNSET
@@ -57,7 +61,12 @@ def _applying(record: Record) -> answers.Applying | UnsetType:
         cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"
-    return answers.Applying(released=waiting.released, since_ms=waiting.since_ms, cause=cause)
+    has_ended = record.is_held and not overlap.is_live(record.released(), wall_ms)
+    trial = record.released_trial() if record.is_held else None
+    tried = trial.version if trial and trial.version > waiting.released and overlap.is_live(trial, wall_ms) else UNSET
+    return answers.Applying(
+        released=0 if has_ended else waiting.released, since_ms=waiting.since_ms, cause=cause, tried=tried
+    )
 
 
 def version(stored: Version) -> answers.Version:

@@ -100,6 +100,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         current=sum(1 for pod in standings if pod.counts and not pod.reason),
         total=sum(1 for pod in standings if pod.counts),
         canary=pod_filter.canary(record),
+        applying=views.applying(record, api.services.clock.wall_ms()),
         untried=record.mark == UNTRIED,
         skipped=pod_filter.workloads(call.name, views.skipped(record)),
         waiting=pod_filter.workloads(call.name, waiting),

@@ -29,6 +29,14 @@ class BackupEntry:
         return self.saved.name
 
     @property
+    def released(self) -> Record | None:
+        """The version that applications had, if any. It is older than `settled` if that waited for the applier."""
+        released = self.saved.released()
+        if self.settled is None or released.version == self.settled.version:
+            return self.settled
+        return None if not released.version or _ends_before_it_starts(released) else released
+
+    @property
     def trial(self) -> Record | None:
         """The version that was in a canary, if any. It is restored to the history, and no pod gets it."""
         return None if self.saved.trying is None else self.saved
@@ -42,15 +50,24 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
     if record.trying is not None:
         pods = "leaves the secret deleted" if settled is None else f"gives pods the value of version {settled.version}"
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")
-    begin, end = (settled or record).attributes.window
-    # A window without a start cannot end before it starts.
-    if settled is not None and end is not None and end <= (begin or -1):
+    if settled is not None and record.is_held and 0 < (released := record.released().version) < settled.version:
+        notes.append(
+            f"version {settled.version} was waiting for the applier, and waits again after a restore; the value of "
+            f"version {released}, which applications had, is restored too"
+        )
+    if settled is not None and _ends_before_it_starts(settled):
+        end = settled.attributes.window[1] or 0
         # Version 0.2.0 could store a window that ends before it starts. No command can write one now.
         settled = replace(
             settled, attributes=replace(settled.attributes, not_before_ms=None, expires_ms=min(end, made_ms))
         )
         notes.append("its validity window ends before it starts: it is restored as expired; see `safe patch`")
     return BackupEntry(record, settled, tuple(notes))
+
+
+def _ends_before_it_starts(version: Record) -> bool:
+    begin, end = version.attributes.window
+    return end is not None and end <= (begin or -1)
 
 
 def settled_version(record: Record) -> Record | None:

@@ -175,7 +175,7 @@ class RestorePlan:
         return self._complete_recreated(kept, saved.access, stored)
 
     def _complete_recreated(self, kept: RestoreStep, saved: Access, stored: Record) -> RestoreStep:
-        """Return the step that gives a recreated secret what Git cannot supply: generated values, grants and a window.
+        """Return the step that gives a recreated secret what Git cannot supply: generated values and access.
 
         `kept` is the step that leaves the secret as it is, and `saved` is its access in the backup. Generated values
         are restored only over *provisional* ones, which an apply generated and only the schedule has replaced since.
@@ -183,9 +183,11 @@ class RestorePlan:
         grants_undecided = self.has_open_grants(stored)
         if stored.provisional and (settled := settled_version(stored)) is not None:
             access = _merged_access(settled, saved, other_value=False) if grants_undecided else settled.access
-            return kept._replace(action="replaced", after=access, generated_only=True)
-        merged = _merged_access(stored, saved, kept.other_value)
-        if grants_undecided and merged != stored.access:
+            return kept._replace(action="replaced", after=_with_applier(access, saved), generated_only=True)
+        merged = _with_applier(
+            _merged_access(stored, saved, kept.other_value) if grants_undecided else stored.access, saved
+        )
+        if merged != stored.access:
             return kept._replace(action="regranted", after=merged)
         return kept
 
@@ -268,6 +270,13 @@ def _merged_access(stored: Record, saved: Access, other_value: bool) -> Access:
         return Access(grants, stored.attributes)
     not_before_ms, expires_ms = saved.attributes.window
     return Access(grants, Attributes(not_before_ms=not_before_ms, expires_ms=expires_ms).over(stored.attributes))
+
+
+def _with_applier(access: Access, saved: Access) -> Access:
+    """Return `access` with the backup's applier, unless it has one."""
+    if access.attributes.applier or not saved.attributes.applier:
+        return access
+    return Access(access.grants, Attributes(applier=saved.attributes.applier).over(access.attributes))
 
 
 def _covers(pattern: str, grant: str) -> bool:

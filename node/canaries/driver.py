@@ -100,13 +100,16 @@ class CanaryDriver:
         receipts: Callable[[Record], Awaitable[list[Receipt]]] | None = None,
         observer: PodObserver | None = None,
         extra_failover_seconds: Callable[[str], float] = lambda member: 0.0,
+        build_undo: Callable[[commands.Origin, Record, str], commands.Undo] | None = None,
     ) -> None:
         """Create the driver for the store node called `name`.
 
         `connected` returns the status of a secret in each pod that is connected to this node, and `receipts` what the
         sidecars of those pods last acknowledged. `departed` returns the last receipts of the pods that have recently
-        disconnected. `observer` reads the status of pods from the API server.
+        disconnected. `observer` reads the status of pods from the API server. `build_undo` builds an undo after which
+        an applier still accepts the canary's login.
         """
+        self._build_undo = build_undo
         self._extra_failover_seconds = extra_failover_seconds
         """Returns how much longer than NODE_AWAY_SECONDS the pods of a member need, as in a large store."""
         self._checker = checker
@@ -241,7 +244,10 @@ class CanaryDriver:
         if step is None or record is not self._store.get(record.name):
             return
         origin = commands.node_origin(self._clock, self._name)
-        result = await self._committer.commit(*audited_command(step, record, origin, self._store.level))
+        command, event = audited_command(step, record, origin, self._store.level)
+        if isinstance(command, commands.Undo) and self._build_undo is not None:
+            command = self._build_undo(origin, record, command.why)
+        result = await self._committer.commit(command, event)
         if result.ok:
             _log_step(record, step)
 

@@ -226,7 +226,8 @@ def next_change_ms(record: Record | None, wall_ms: int) -> int | None:
     if record is None or record.deleted:
         return None
     boundaries: tuple[int | None, ...] = record.attributes.window
-    if (canary := record.trying) is not None:
-        # The pods outside the canary keep the previous version, which has its own window.
-        boundaries += canary.attributes.window
+    # An older version that pods keep has its own window.
+    for older in (record.trying, record.kept, record.kept_trial):
+        if older is not None:
+            boundaries += older.attributes.window
     return min((at_ms for at_ms in boundaries if at_ms is not None and at_ms > wall_ms), default=None)

@@ -289,6 +289,9 @@ class Subscriber:
             and policy.starts_on_trial(record, self.namespace, self.serviceaccount, highest_in_pod, is_new=self.is_new)
         )
         due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
+        # While the applier holds the newest version back, a pod keeps what it got in a canary, with that one's window.
+        if record.kept_trial is not None and due.version < record.kept_trial.version == self.held.get(record.name):
+            return record.released_trial() or due
         if self.tries_at_startup and due.version < record.version:
             return policy.earlier_trial_version(record, self._lost_version(record)) or due
         return due

@@ -20,9 +20,9 @@ from node.generated import fields
 from node.model import patterns
 from node.model.attributes import KEPT
 from node.put_builder import PutBuilder
-from node.store import commands
+from node.store import commands, overlap
 from node.store.records import Record
-from node.store.rotation import CLEANUP, PREVIOUS, Rotation
+from node.store.rotation import CLEANUP, NEXT, PREVIOUS, Rotation
 from node.store.rules import Action, state_of
 
 Generate = Callable[[Mapping[str, str]], Mapping[str, bytes]]
@@ -50,21 +50,60 @@ def next_step(
     origin: commands.Origin,
     record: Record,
     make: Generate = patterns.make_all,
+    *,
+    starts: bool = False,
 ) -> Step:
     """Build the next step of a secret that has no canary. The caller decides whether it is time.
 
+    With `starts`, a new rotation begins without waiting for the cleanup after an earlier change.
     Raises Rejected, and Retry while this node has no data key."""
     name, rotation, t = record.name, record.rotation, origin["t"]
     assert rotation is not None and record.trying is None
     # First record that all pods have the version, which starts the overlap time. 0 would mean "not confirmed".
-    if rotation.step in (PREVIOUS, CLEANUP) and not rotation.confirmed_ms:
+    if rotation.step in (PREVIOUS, CLEANUP) and not rotation.confirmed_ms and not starts:
         return note_step(origin, record, "confirm", replace(rotation.unblocked(), confirmed_ms=max(t, 1)))
     stored = decryptor.open_value(name, record.generation, record.write_id, record.sealed)
     fresh = make(record.attributes.patterns)
-    content = fields.after_step(record, stored, fresh, t)
-    put = PutBuilder(encryptor, clock).sealed_put(
+    base = replace(record, rotation=Rotation(rotation.rotated_ms)) if starts else record
+    content = fields.after_step(base, stored, fresh, t)
+    if record.attributes.applier and content.action in ("stage", "promote"):
+        content = _with_older_login(record, stored, content, t)
+    step = _put_step(PutBuilder(encryptor, clock), origin, record, content)
+    if content.action == "replace":  # the other steps move values from one field to another
+        step.audit["fields_set"] = sorted(fresh)
+    return step
+
+
+def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record) -> Step:
+    """Build the step that is due at `Rotation.timed_ms`. Raises as `next_step` does."""
+    rotation, names = record.rotation, record.attributes.patterns
+    if rotation is None or not rotation.spare_unused_ms:
+        return next_step(encryptor, decryptor, clock, origin, record)
+    stored = decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
+    retired = overlap.with_login(stored, overlap.spare_slot(rotation), names, overlap.login_in(stored, "", names))
+    content = fields.Content(retired, replace(rotation.unblocked(), spare_unused_ms=0), "retire")
+    return _put_step(PutBuilder(encryptor, clock), origin, record, content)
+
+
+def _with_older_login(record: Record, stored: Fields, content: fields.Content, t: int) -> fields.Content:
+    """Keep a login from before this rotation in the spare slot until its overlap ends. Raises without room for it."""
+    names, rotation = record.attributes.patterns, content.rotation
+    assert rotation is not None
+    older = overlap.other_logins(stored, names, overlap.uses_of(record, stored, t))
+    if sum(not unused_ms for unused_ms in older.values()) > 1:
+        raise overlap.slots_full_error(record, t)
+    login, unused_ms = next(iter(older.items()), (overlap.login_in(content.fields, "", names), 0))
+    if older and rotation.step != NEXT:
+        unused_ms = unused_ms or t  # all pods have confirmed the step NEXT
+    kept = overlap.with_login(content.fields, overlap.spare_slot(rotation), names, login)
+    return content._replace(fields=kept, rotation=replace(rotation, spare_unused_ms=unused_ms))
+
+
+def _put_step(builder: PutBuilder, origin: commands.Origin, record: Record, content: fields.Content) -> Step:
+    """Build the step that writes `content` as the version after `record`."""
+    put = builder.sealed_put(
         origin,
-        name,
+        record.name,
         content.fields,
         grants=None,
         if_version=record.version,
@@ -72,9 +111,12 @@ def next_step(
         canary=content.canary,
         rotation=content.rotation,
     )
-    audit = {"step": content.action, "fields": sorted(content.fields), "canary": content.canary, "written_ms": t}
-    if content.action == "replace":  # the other steps move values from one field to another
-        audit["fields_set"] = sorted(fresh)
+    audit = {
+        "step": content.action,
+        "fields": sorted(content.fields),
+        "canary": content.canary,
+        "written_ms": origin["t"],
+    }
     return Step(replace(put, purpose="step"), audit)
 
 

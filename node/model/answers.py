@@ -172,6 +172,7 @@ class Applying(Answer, frozen=True, kw_only=True):
     released: Annotated[int, doc("The version that applications get meanwhile; 0 for none.")]
     since_ms: Time
     cause: Annotated[str, one_of("", *APPLIER_CAUSES, description="Empty for the first seconds.")]
+    tried: Annotated[int, doc("A newer version that the pods of a canary keep meanwhile.")] | UnsetType = UNSET
 
 
 class FieldSize(Answer, frozen=True, kw_only=True):
@@ -193,7 +194,8 @@ class Version(Answer, frozen=True, kw_only=True):
         str,
         one_of(
             *get_args(Mark),
-            description="superseded: replaced during its canary. deleted: the secret was deleted at this version.",
+            description="superseded: replaced during its canary, or before its applier confirmed it. "
+            "deleted: the secret was deleted at this version.",
         ),
     ] = ""
     before_restore: Annotated[Access | None, doc("Its grants and attributes when a restore replaced it.")] = None
@@ -418,6 +420,7 @@ class Rollout(Answer, frozen=True, kw_only=True):
     untried: Untried = False
     skipped: SkippedWorkloads = ()
     waiting: Annotated[tuple[CanaryWorkload, ...], doc("What the canary waits for. Only the leader reports it.")] = ()
+    applying: Applying | UnsetType = UNSET
     pods: tuple[Standing, ...]
     init_pods: Annotated[
         tuple[Standing, ...], doc("Init-mode pods of the last day: the latest of each service account and version.")

@@ -39,6 +39,9 @@ class InProgress(Answer, frozen=True, kw_only=True, omit_defaults=True):
         str, one_of("next", "previous", "cleanup", "canary", description="The step of a cancelled rotation.")
     ] = ""
     settled_version: Annotated[int, doc("The new version that pods outside the canary get, if there is one.")] = 0
+    logins_may_fail: Annotated[bool, doc("The change has no overlap, or no longer waits for a removed applier.")] = (
+        False
+    )
 
 
 Progress = Annotated[InProgress, doc("Only if a canary or a rotation was in progress.")]

@@ -37,4 +37,5 @@ class Level:
     RESTORED_TIMES: Final = 11
     """Each restored put in a batch can have its own time, so that they can share a log entry."""
     EVIDENCE: Final = 12
-    """A canary restarts every workload, and records whether a pod has tried the version and which workloads did not."""
+    """A canary restarts every workload, and records whether a pod has tried the version and which workloads did not.
+    A secret with an applier records the versions that applications keep, and the logins that they use."""

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from node.delivery import policy
 from node.rotations.census import Pod
 from node.rotations.progress import Waiting
+from node.store import overlap
 from node.store.applier import Cause
 from node.store.records import Record, Version
 
@@ -28,6 +29,8 @@ def awaited(record: Record, wall_ms: int) -> Record | None:
     assert record.applying is not None and record.attributes.applier
     version = record.for_applier(wall_ms)
     if version.version <= record.applying.confirmed or not policy.is_valid(version, wall_ms):
+        return None
+    if version.version < record.settled().version:  # it keeps a released version, because no newer one is valid yet
         return None
     applier = record.attributes.applier
     grants = (applier,) if policy.is_granted(record.grants, *applier.split("/")) else ()
@@ -65,5 +68,6 @@ def is_accepted(record: Record, version: int, decrypt: Decrypt) -> bool:
     since_confirmed = [content for content in (*record.history, record.content()) if content.version in numbers]
     if not record.applying.confirmed or len(since_confirmed) < len(numbers):
         return False
-    values = {content.version: set(decrypt(content).values()) for content in since_confirmed}
-    return version in values and all(values[version] <= others for others in values.values())
+    fields = {content.version: decrypt(content) for content in since_confirmed}
+    attributes = record.attributes if version == record.version else record.settled().attributes
+    return version in fields and all(overlap.accepts(other, fields[version], attributes) for other in fields.values())

@@ -28,7 +28,7 @@ from node.crypto.primitives import NotAuthentic
 from node.delivery.hub import Hub
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, next_step, note_step
+from node.generated.steps import Step, due_step, next_step, note_step
 from node.raft.node import RaftNode
 from node.rotations import applier, turns
 from node.rotations.census import Census
@@ -179,7 +179,7 @@ class RotationDriver:
                 * (1 + len(record.sealed) / COOLDOWN_BYTES)
             )
             self._cooldown_until[namespace_of(record.name)] = self._clock.now() + cooldown
-            await self._advance(record)
+            await self._advance(record, due_step)
 
     async def _find_work(self, is_leader: bool) -> tuple[list[Record], list[tuple[int, Record]]]:
         """Return the secrets whose step waits for pods and, on the leader, those with a step that is due and its due
@@ -197,8 +197,8 @@ class RotationDriver:
                 continue
             if rotation.waits_for_pods:
                 waiting.append(record)
-            elif is_leader and record.name not in self._retry_at:
-                due_ms = rotation.due_ms(record.name, record.attributes)
+            if is_leader and record.name not in self._retry_at:
+                due_ms = rotation.timed_ms(record.name, record.attributes)
                 if due_ms is not None and due_ms <= wall_ms:
                     due.append((due_ms, record))
         return waiting, due
@@ -330,12 +330,12 @@ class RotationDriver:
         finally:
             del self._list_tasks[progress]
 
-    async def _advance(self, record: Record) -> None:
+    async def _advance(self, record: Record, build: Callable[..., Step] = next_step) -> None:
         """Take the next step of a rotation. If the store refuses it, record the reason and delay the next attempt."""
         rotation = record.rotation
         assert rotation is not None
         refusal = await self._commit_step(
-            record, lambda origin: next_step(self._encryptor, self._decryptor, self._clock, origin, record), {}
+            record, lambda origin: build(self._encryptor, self._decryptor, self._clock, origin, record), {}
         )
         if refusal is None:
             return

@@ -13,7 +13,7 @@ Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because nodes 
 
 from __future__ import annotations
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from node.errors import Rejected
 from node.model.attributes import RECIPE, Attributes, merge
@@ -52,6 +52,9 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
         return None
     if old.mark == UNDONE:  # its only value was defective, so there is nothing that the other pods could keep
         return None
+    # No application has any version yet. The applier may have refused the last one, so that is no fallback.
+    if level >= Level.EVIDENCE and _replaces_unreleased(old, put):
+        return None
     version = old.version + 1
     # The canary of a deleted secret is not taken over. The new one starts from the settled version.
     if old.trying is not None and old.deleted and level >= Level.MARKS:
@@ -62,6 +65,11 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
         return replace(_without_evidence(running), version=version, index=index, since_ms=put.t, contents=contents)
     return Canary(version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents)
+
+
+def _replaces_unreleased(old: Record, put: c.Put) -> bool:
+    """Return whether `put` is valid at once, and the applier has never released a version of the secret."""
+    return old.canary is None and not old.released().version and (put.attributes.window[0] or 0) <= put.t
 
 
 def _without_evidence(running: Canary) -> Canary:
@@ -165,7 +173,9 @@ def _with_stage(name: str, canary: Canary, command: c.Admit) -> Canary:
     return replace(canary, since_ms=command.t, restart_stage=command.restart_stage)
 
 
-def undo(record: Record, why: str, t: int, index: int, limits: Limits, level: int) -> Record:
+def undo(
+    record: Record, why: str, t: int, index: int, limits: Limits, level: int, fallback: c.Fallback | None = None
+) -> Record:
     """Return the record after its canary is undone: a new version with the settled content. Raises Rejected if none
     runs.
 
@@ -180,7 +190,7 @@ def undo(record: Record, why: str, t: int, index: int, limits: Limits, level: in
     had_step = canary.has_step if canary.contents else _is_step(rotation, record.rotation)
     if rotation is not None and had_step:
         rotation = failed_in_canary(rotation, canary.attributes, t, cleans_up=level >= Level.CHANGE_RULES)
-    return replace(
+    undone = replace(
         record.reverted_to(settled_version, t, index, history),
         # If the secret was deleted before the canary began, it is deleted again.
         deleted=settled_version.mark == DELETED,
@@ -188,6 +198,7 @@ def undo(record: Record, why: str, t: int, index: int, limits: Limits, level: in
         canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None),
         rotation=fit_rotation(rotation, canary.attributes, settled_version.created_ms),
     )
+    return undone if fallback is None else replace(undone, **asdict(fallback))
 
 
 def is_undo(old: Record | None, record: Record) -> bool:
@@ -210,7 +221,7 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
     if level < Level.CHANGE_RULES:
         return replace(canary, attributes=_merge_into_settled(record, canary, command.attributes))
     settled = record.former()
-    attributes = _merge_into_settled(record, canary, _change_for_settled(settled, command.attributes))
+    attributes = _merge_into_settled(record, canary, change_for_settled(settled, command.attributes))
     if attributes == canary.attributes:
         return canary
     rotation = rescheduled(
@@ -219,7 +230,7 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
     return replace(canary, attributes=attributes, rotation=rotation)
 
 
-def _change_for_settled(settled: Record, change: Attributes) -> Attributes:
+def change_for_settled(settled: Record, change: Attributes) -> Attributes:
     """Return the part of `change` that applies to the settled version.
 
     Rotation settings (RECIPE) apply only if that version has every field that they generate, and if they leave its

@@ -25,7 +25,7 @@ from node.model.levels import Level
 from node.store.columns import KEEP, RETIRED_KEY_BYTES, Stored, columns, invalid_field, nest_attributes, validate
 from node.store.commands import AddKey, Batch, Command, Origin, Part, PatchMeta, Put
 from node.store.levels import NEWEST
-from node.store.rotation import CLEANUP
+from node.store.rotation import CLEANUP, Rotation
 from sidecar.wire import names
 
 MAX_COMMAND_BYTES: Final = 3 << 20
@@ -33,9 +33,9 @@ MAX_COMMAND_BYTES: Final = 3 << 20
 MAX_EARLY_WRAPPED_BYTES: Final = 64
 """The size limit of a wrapped data key below level 3."""
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
-_OPTIONAL_COLUMNS: Final = ("purpose", "removes_applier", "defect")
-"""Columns that a put can do without below their level. Without `purpose`, an edit of both versions restarts the
-canary. Without `defect`, the leader undoes it."""
+_OPTIONAL_COLUMNS: Final = ("purpose", "removes_applier", "defect", "if_index", "fallback", "withdraws", "released")
+"""Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
+canary. Without `defect`, the leader undoes it. Without the others, an applier works as in 0.4.0."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 
@@ -154,7 +154,7 @@ def _flatten(command: Command, level: int) -> dict[str, Any]:
             continue
         if column_level > level and (value is UNSET or value is None):
             continue  # no record has an attribute above the store's level, so there is none to keep or clear
-        body[name] = KEEP if value is UNSET else value
+        body[name] = _stored_value(value, level)
         if column_level > required_level:  # noqa: PLR1730  # max() costs more, and this runs for each write
             required_level = column_level
     if isinstance(command, AddKey) and (
@@ -168,6 +168,13 @@ def _flatten(command: Command, level: int) -> dict[str, Any]:
     if level < Level.NAMES and isinstance(command, Put):
         _check_level_1_fields(command)
     return body
+
+
+def _stored_value(value: object, level: int) -> object:
+    """Return the stored form of a column. A rotation omits its last field if that is 0, or too new for `level`."""
+    if isinstance(value, Rotation) and (level < Level.EVIDENCE or not value.spare_unused_ms):
+        return msgspec.structs.astuple(value)[:-1]
+    return KEEP if value is UNSET else value
 
 
 def _flatten_change(change: Part, batch: Batch, level: int) -> dict[str, Any]:

@@ -100,6 +100,16 @@ class _Guarded(_Named, frozen=True, kw_only=True):
     """The version that must be current, or None for any."""
 
 
+class Fallback(Stored, frozen=True, array_like=True):
+    """What an undo writes instead of the settled content: the same, but still accepting the canary's login."""
+
+    fields: Sizes
+    generation: Generation
+    write_id: WriteId
+    sealed: Sealed
+    rotation: Rotation | None
+
+
 class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """Writes a new version."""
 
@@ -127,6 +137,14 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """Without this or `restore`, a put whose attributes have no applier keeps the current one."""
     defect: Annotated[Why, since(Level.APPLICATIONS)] = ""
     """Why no pod can use the value. With `canary`, the version is stored and undone at once."""
+    if_index: Annotated[Positive | None, since(Level.EVIDENCE)] = None
+    """The log index that the secret's last change must have, or None for any."""
+    fallback: Annotated[Fallback | None, since(Level.EVIDENCE)] = None
+    """Used if this put undoes the running canary."""
+    withdraws: Annotated[bool, since(Level.EVIDENCE)] = False
+    """The logins that applications use must not stay accepted."""
+    released: Annotated[bool, since(Level.EVIDENCE)] = False
+    """Applications had this version when its backup was taken, so they get it without waiting for the applier."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
@@ -233,6 +251,9 @@ class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
     since: ClassVar[int] = Level.CANARIES
     why: Why = ""
     """The reason, which is shown to users."""
+    if_index: Annotated[Positive | None, since(Level.EVIDENCE)] = None
+    """The log index that the secret's last change must have, or None for any."""
+    fallback: Annotated[Fallback | None, since(Level.EVIDENCE)] = None
 
 
 class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):

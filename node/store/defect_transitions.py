@@ -41,9 +41,8 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
         canary = replace(canary, before=old.version, attributes=old.attributes, rotation=old.rotation)
         record = replace(record, mark="", canary=canary)
     # The undo writes a new version, which waits for the applier like any other.
-    return appliers.hold_for_applier(
-        record, canaries.undo(record, command.defect, command.t, record.index, limits, level), command
-    )
+    undone = canaries.undo(record, command.defect, command.t, record.index, limits, level, command.fallback)
+    return appliers.hold_for_applier(record, undone, command, level)
 
 
 def written_version(record: Record, command: c.Command) -> int:

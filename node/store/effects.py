@@ -41,12 +41,15 @@ def _progress_notes(old: Record | None, new: Record | None, command: Change) -> 
     before, after = state_of(old), None if new is None else state_of(new)
     notes: dict[str, Any] = {}
     report = _canary_report(before, after, command) | _rotation_report(before, after, command)
-    if report := report | _applier_report(old, new):
+    report |= _applier_report(old, new)
+    if new is not None and _logins_may_fail(old, new, command):
+        report["logins_may_fail"] = True
+    if report:
         notes["in_progress"] = report
     if new is not None and (due_ms := _rotation_due_ms(new, command)) is not None:
         notes["rotation_due_ms"] = due_ms
     if new is not None and isinstance(command, c.Rollback):
-        notes |= _restored_settings(old.settled(), new)
+        notes |= restored_settings(old.settled(), new)
     return notes
 
 
@@ -131,6 +134,16 @@ def _applier_report(old: Record, new: Record | None) -> dict[str, Any]:
     return {"applier": "finished" if new.applying is None else "waiting" if new.is_held else "released"}
 
 
+def _logins_may_fail(old: Record, new: Record, command: Change) -> bool:
+    """Return whether applications may now have a login that is not accepted. Always False below level EVIDENCE."""
+    if not new.attributes.applier:  # removing the applier releases a version that it has not confirmed
+        return old.kept is not None and not new.deleted
+    if new.kept is None or new.version == old.version:
+        return False
+    has_slots = new.attributes.overlap and new.kept.attributes.patterns.keys() <= new.attributes.patterns.keys()
+    return not has_slots or (isinstance(command, c.Put) and command.withdraws)
+
+
 def _rotation_due_ms(record: Record, command: Change) -> int | None:
     """Return when the schedule will replace the values just written, if within a tenth of a period; otherwise None.
 
@@ -146,7 +159,7 @@ def _rotation_due_ms(record: Record, command: Change) -> int | None:
     return max(next_ms, command.t)
 
 
-def _restored_settings(settled: Record, new: Record) -> dict[str, Any]:
+def restored_settings(settled: Record, new: Record) -> dict[str, Any]:
     """Report whether a rollback has ended the rotation, or has brought back other rotation settings."""
     if new.rotation is None:
         return {} if settled.rotation is None else {"rotation_ended": True}

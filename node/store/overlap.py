@@ -1,53 +1,176 @@
-"""Keeps the values that applications use in the `.previous` and `.next` fields of a version that replaces them.
+"""Reads and writes the logins that a secret with an applier and overlap must go on accepting. Pure.
 
-A secret with an overlap has two more fields for each generated field, so that applications accept the old and the new
-value during a rotation. `attributes.patterns` has the names of the generated fields. A set of values has one value for
-each of them.
+A "login" has one value for each generated field. It is kept whole, because a user name and its password belong
+together. A version has three "slots" for logins: the generated fields, their `.previous` and their `.next`.
+
+Every version is written with exactly the logins that are in use. So the versions that were released to applications
+are the record of those logins, and a version that was never released contributes none. Their rotation says since when
+no pod has used an older login: `confirmed_ms`, or `spare_unused_ms` for the "spare" slot, which the step does not need.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
+from node.errors import Rejected, Retry
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX, Attributes
+from node.store.quotas import namespace_of
+from node.store.records import Record
+from node.store.rotation import CLEANUP, NEXT, Rotation
 
 Fields = Mapping[str, bytes]
+Login = tuple[bytes, ...]
+
+OTHER_SLOTS: Final = (PREVIOUS_SUFFIX, NEXT_SUFFIX)
+SLOTS: Final = ("", *OTHER_SLOTS)
+REPORT_PODS_MS: Final = 7000
+"""This long after a release, the leader has recorded either that all pods have the version, or which do not."""
+
+
+class Use(NamedTuple):
+    """A login that must stay accepted: the one in `slot` of `fields`."""
+
+    fields: Fields
+    slot: str = ""
+    unused_ms: int = 0
+    """Since when no live pod has used it, or 0 if one still may."""
+
+    def __repr__(self) -> str:
+        return "<Use>"  # the fields are plaintext
+
+
+class SlotsFull(Exception):
+    """Pods may use more logins than a version can hold."""
+
+
+def login_in(fields: Fields, slot: str, names: Iterable[str]) -> Login:
+    """Return the login in a slot. `names` are the generated fields. A missing slot counts as the current one."""
+    return tuple(fields.get(name + slot, fields.get(name, b"")) for name in sorted(names))
+
+
+def logins_of(fields: Fields, names: Iterable[str]) -> set[Login]:
+    """Return the logins that a version accepts."""
+    return {login_in(fields, slot, names) for slot in SLOTS}
+
+
+def with_login(fields: Fields, slot: str, names: Iterable[str], login: Login) -> dict[str, bytes]:
+    """Return `fields` with `login` in a slot."""
+    return {**fields, **{name + slot: value for name, value in zip(sorted(names), login, strict=True)}}
+
+
+def accepts(applied: Fields, fields: Fields, attributes: Attributes) -> bool:
+    """Return whether `applied` has every login of a version in some slot, and each other value in the same field."""
+    names = attributes.patterns
+    others = fields.keys() - {*names, *attributes.reserved}
+    has_logins = logins_of(fields, names) <= logins_of(applied, names)
+    return has_logins and all(applied.get(name) == fields[name] for name in others)
+
+
+def drops_login(old: Record, old_fields: Fields, attributes: Attributes, fields: Fields) -> bool:
+    """Return whether a version with `attributes` and `fields` no longer accepts the current login of `old`."""
+    names = old.attributes.patterns.keys() & attributes.patterns.keys()
+    return login_in(old_fields, "", names) not in logins_of(fields, names)
+
+
+def spare_slot(rotation: Rotation) -> str:
+    return PREVIOUS_SUFFIX if rotation.step == NEXT else NEXT_SUFFIX
+
+
+def is_live(version: Record, now_ms: int) -> bool:
+    """Return whether pods may have this version: it exists, is not deleted, and has not expired."""
+    _, expires_ms = version.attributes.window
+    return bool(version.version) and not version.deleted and (expires_ms is None or now_ms < expires_ms)
+
+
+def versions_in_use(record: Record, now_ms: int) -> list[Record]:
+    """Return the versions that were released to applications, outside and inside a canary, and are not withdrawn."""
+    return [
+        version
+        for version, kept in ((record.released(), record.kept), (record.released_trial(), record.kept_trial))
+        if version is not None and is_live(version, now_ms) and not (kept is not None and kept.withdrawn)
+    ]
+
+
+def uses_of(version: Record, fields: Fields, now_ms: int) -> list[Use]:
+    """Return the logins of a released version whose overlap has not ended. No pod uses one that is only staged."""
+    rotation, uses = version.rotation, [Use(fields)]
+    if rotation is not None and rotation.step:
+        if rotation.step != NEXT:
+            uses.append(Use(fields, PREVIOUS_SUFFIX, rotation.confirmed_ms))
+        uses.append(Use(fields, spare_slot(rotation), rotation.spare_unused_ms or rotation.confirmed_ms))
+    return [use for use in uses if not use.unused_ms or now_ms < use.unused_ms + version.attributes.overlap_ms]
 
 
 def keep_values_in_use(
-    fields: Fields, attributes: Attributes, replaced: Fields, settled: Fields, released: Fields
-) -> dict[str, bytes] | None:
-    """Return `fields` with the generated values that applications may still use in its `.previous` and `.next` fields.
+    fields: Fields, attributes: Attributes, rotation: Rotation | None, uses: Iterable[Use], now_ms: int
+) -> tuple[Fields, Rotation | None]:
+    """Return the fields and the rotation of a new version whose other slots have exactly the logins of `uses`.
 
-    `replaced` is the version that `fields` replaces, and `released` the one that applications have. `settled` differs
-    from `replaced` only if that is on trial in a canary. Returns None if the secret has no overlap, or if `fields` has
-    those values already.
-
-    There is room for two sets of values. Those of `released` come first, unless both other versions have dropped them,
-    as after `rotate --now`. A set is kept whole, because a user name and its password belong together.
+    A rotation in progress continues if it has those logins already. Otherwise the step CLEANUP removes them after the
+    overlap. A login that no pod uses gives up its slot early if that is needed. Raises SlotsFull.
     """
-    names = sorted(attributes.patterns) if attributes.overlap else []
+    names = attributes.patterns
+    if not attributes.overlap:
+        return fields, rotation
+    current, others = login_in(fields, "", names), other_logins(fields, names, uses)
+    accepted = logins_of(fields, names) - {current}
+    if rotation is not None and rotation.step == NEXT and others.keys() <= accepted:
+        return _with_staged_login(fields, names, rotation, others)
+    for slot, login in zip(OTHER_SLOTS, [*others, current, current], strict=False):
+        fields = with_login(fields, slot, names, login)
+    if not others:
+        return fields, rotation and replace(rotation, spare_unused_ms=0)
+    if rotation is None or not rotation.step or not others.keys() <= accepted:
+        rotation = replace(rotation or Rotation(now_ms), step=CLEANUP, since_ms=now_ms)
+    confirmed_ms, spare_ms = [*others.values(), 0][:2]
+    return fields, replace(
+        rotation, confirmed_ms=confirmed_ms, spare_unused_ms=0 if spare_ms == confirmed_ms else spare_ms
+    )
 
-    def values_of(version: Fields, suffix: str = "") -> tuple[bytes, ...]:
-        """Return the generated values in the fields with `suffix`. A missing field falls back to the current value."""
-        return tuple(version.get(name + suffix, version.get(name, fields[name])) for name in names)
 
-    def accepted_by(version: Fields) -> list[tuple[bytes, ...]]:
-        """Return the three sets of values that a version accepts: current, previous and next."""
-        return [values_of(version, suffix) for suffix in ("", PREVIOUS_SUFFIX, NEXT_SUFFIX)]
+def _with_staged_login(
+    fields: Fields, names: Iterable[str], rotation: Rotation, others: Mapping[Login, int]
+) -> tuple[Fields, Rotation]:
+    """Continue the step NEXT, whose `.previous` keeps an older login only as long as that is among `others`."""
+    older = login_in(fields, PREVIOUS_SUFFIX, names)
+    if older not in others:
+        fields = with_login(fields, PREVIOUS_SUFFIX, names, login_in(fields, "", names))
+    return fields, replace(rotation, spare_unused_ms=others.get(older, 0))
 
-    current = values_of(fields)
-    # Applications may use the current values of `released` and `replaced`, as long as they are still accepted.
-    still_accepted = accepted_by(replaced) + accepted_by(settled)
-    in_use = [values for values in (values_of(released), values_of(replaced)) if values in still_accepted]
-    if all(values in accepted_by(fields) for values in in_use):
-        return None
-    # Fill the two places in this order of priority, without duplicates. The current values fill a place that is left
-    # over.
-    candidates = [*in_use, values_of(replaced, PREVIOUS_SUFFIX), *accepted_by(fields)]
-    others = [values for values in dict.fromkeys(candidates) if values != current]
-    previous, upcoming = [*others, current][:2]
-    result = dict(fields)
-    for name, previous_value, next_value in zip(names, previous, upcoming, strict=True):
-        result[name + PREVIOUS_SUFFIX], result[name + NEXT_SUFFIX] = previous_value, next_value
-    return result
+
+def other_logins(fields: Fields, names: Iterable[str], uses: Iterable[Use]) -> dict[Login, int]:
+    """Return the logins for the other slots, most recently used first, each with its `unused_ms`. Raises SlotsFull."""
+    # A field that an older version lacks is no part of its login, and gets the new value.
+    new_values = {name: fields.get(name, b"") for name in names}
+    others: dict[Login, int] = {}
+    for use in sorted(uses, key=lambda use: (bool(use.unused_ms), -use.unused_ms)):
+        others.setdefault(login_in({**new_values, **use.fields}, use.slot, names), use.unused_ms)
+    others.pop(login_in(fields, "", names), None)
+    if sum(not unused_ms for unused_ms in others.values()) > len(OTHER_SLOTS):
+        raise SlotsFull
+    return dict(list(others.items())[: len(OTHER_SLOTS)])
+
+
+def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
+    """Return the error for a change that has no slot for its login. It is temporary while pods may be catching up."""
+    name, rotation, canary = record.name, record.released().rotation, record.trying
+    waiting = () if rotation is None else rotation.waiting
+    pods = [pod for pod, _ in (*waiting, *(() if canary is None else canary.pods)) if pod]
+    # The caller may have no right to see the pods of other namespaces.
+    shown = dict.fromkeys(
+        pod if namespace_of(pod) == namespace_of(name) else "pods of other namespaces" for pod in pods
+    )
+    message = f"{name} has no room for another value: {', '.join(shown) or 'pods'} may still use an older one"
+    if canary is not None:
+        remedy = f"end the canary with `safe rollout undo {name}`, and wait until all pods have that version"
+    elif record.applying is not None:
+        remedy = f"wait for the applier, or discard the change that waits for it with `safe rollback {name}`"
+    else:
+        remedy = f"restart those pods, or stop waiting for them with `safe rotate {name} --force`"
+    hint = f"{remedy}; `safe rotate {name} --now` replaces all values at once"
+    if canary is None and not waiting and now_ms < record.updated_ms + REPORT_PODS_MS:
+        return Retry(message, hint=hint)
+    return Rejected(message, code="conflict", hint=hint)

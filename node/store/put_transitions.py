@@ -44,7 +44,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
         if canaries.must_undo_first(old, command, attributes, level):
-            old = canaries.undo(old, "", command.t, index, limits, level)
+            old = canaries.undo(old, "", command.t, index, limits, level, command.fallback)
         canary = canaries.begin(old, command, index, level)
     keeps_grants = command.grants is None
     return Record(

@@ -21,7 +21,7 @@ from node.model.levels import Level
 from node.store.applier import Applying
 from node.store.canary import Canary, Skipped
 from node.store.columns import Sealed, Sizes, Stored, WriteId
-from node.store.rotation import NO_RECIPE, Recipe, Rotation, fit_rotation
+from node.store.rotation import CLEANUP, NO_RECIPE, Recipe, Rotation, fit_rotation
 
 STRING_OVERHEAD_BYTES: Final = 64
 """Added to the length of each field name and each grant: about what one more string costs in memory."""
@@ -33,7 +33,7 @@ UNTRIED: Final = "untried"
 UNDONE: Final = "undone"
 """Mark of a version whose canary was undone."""
 SUPERSEDED: Final = "superseded"
-"""Mark of a version that was replaced while it was on trial."""
+"""Mark of a version that was replaced while it was on trial, or before its applier had confirmed it."""
 DELETED: Final = "deleted"
 """Mark of the version that all pods had when the secret was deleted, once a put has recreated it."""
 
@@ -43,6 +43,16 @@ class Access(Stored, frozen=True):
 
     grants: tuple[Grant, ...]
     attributes: Attributes
+
+
+class Kept(Stored, frozen=True):
+    """An older version that pods keep while a canary or an applier holds the newest back."""
+
+    version: Positive
+    attributes: Attributes
+    rotation: Rotation | None
+    withdrawn: bool = False
+    """`rotate --now` has replaced its generated values, so no later version goes on accepting them."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -161,6 +171,10 @@ class Record(Stored, frozen=True):
     have kept from a lost store, and a restore does not grant them the secret."""
     skipped: Annotated[Skipped, since(Level.EVIDENCE)] = ()
     """The workloads that the canary of the current version does not, or did not, wait for."""
+    kept: Annotated[Kept | None, since(Level.EVIDENCE)] = None
+    """While `is_held`: the released version, if there is one. None if the wait began below EVIDENCE."""
+    kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
+    """While `is_held`: the version that was on trial when the wait began. The pods of its canary still have it."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
 
@@ -252,6 +266,8 @@ class Record(Stored, frozen=True):
         needed = set() if self.trying is None else {self.trying.before}
         if self.applying is not None and self.is_held and self.applying.released:
             needed.add(self.applying.released)
+        if self.kept_trial is not None:
+            needed.add(self.kept_trial.version)
         return needed
 
     def newest_valid(self, wall_ms: int) -> Record:
@@ -270,30 +286,27 @@ class Record(Stored, frozen=True):
         if self.trying is not None and self.applying is not None and self.applying.released < self.trying.before:
             settled = self.former()
             return self.newest_valid(wall_ms) if settled.deleted else settled
-        return self.newest_valid(wall_ms)
+        newest = self.newest_valid(wall_ms)
+        # Until the new version becomes valid, the applier keeps what applications have.
+        if (newest.attributes.window[0] or 0) > wall_ms and self.kept is not None and not self.kept.withdrawn:
+            return max(filter(None, (self.released(), self.released_trial())), key=lambda kept: kept.version)
+        return newest
 
     def released(self) -> Record:
-        """Return the secret as applications outside a canary have it.
-
-        Grants, the validity window and a deletion never wait for the applier. Version 0 means that nothing is
-        released yet."""
+        """Return the secret as applications outside a canary have it. Version 0 means that nothing is released yet."""
         settled = self.settled()
-        if self.applying is None or not self.is_held:
+        if self.applying is None or not self.is_held or self.applying.released == settled.version:
             return settled
         old = self.find(self.applying.released)
         if old is None:
-            return replace(settled, version=0, history=(), applying=None)
-        return replace(
-            settled,
-            version=old.version,
-            written_ms=old.created_ms,
-            fields=old.fields,
-            generation=old.generation,
-            write_id=old.write_id,
-            sealed=old.sealed,
-            history=(),
-            applying=None,
-        )
+            return replace(settled.without_wait(), version=0, history=())
+        return self._as_kept(self.kept or _estimate_kept(old, settled.attributes))
+
+    def released_trial(self) -> Record | None:
+        """Return the secret as the pods of a canary have it, or None if no version on trial was released to them."""
+        if self.is_held:
+            return None if self.kept_trial is None else self._as_kept(self.kept_trial)
+        return None if self.trying is None else self
 
     def former(self) -> Record:
         """Return the secret as the pods outside its canary have it. The secret must have a canary.
@@ -301,13 +314,21 @@ class Record(Stored, frozen=True):
         The result is marked as deleted if the secret was deleted when the canary began.
         """
         assert self.canary is not None
-        old = self.find(self.canary.before)
+        return self._as_kept(Kept(self.canary.before, self.canary.attributes, self.canary.rotation))
+
+    def without_wait(self) -> Record:
+        """Return the secret with nothing waiting for its applier."""
+        return replace(self, applying=None, kept=None, kept_trial=None)
+
+    def _as_kept(self, kept: Kept) -> Record:
+        """Return the secret as the pods have it that keep an older version. Grants and a deletion apply to all pods."""
+        old = self.find(kept.version)
         assert old is not None, "it stays in the history"
         return replace(
             self,
             version=old.version,
             written_ms=old.created_ms,
-            attributes=self.canary.attributes,
+            attributes=kept.attributes,
             fields=old.fields,
             generation=old.generation,
             write_id=old.write_id,
@@ -316,9 +337,18 @@ class Record(Stored, frozen=True):
             history=(),
             canary=None,
             applying=None,
+            kept=None,
+            kept_trial=None,
             mark=old.mark,
-            rotation=fit_rotation(self.canary.rotation, self.canary.attributes, old.created_ms),
+            rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
+
+
+def _estimate_kept(old: Version, attributes: Attributes) -> Kept:
+    """Describe the released version of a wait that began below level EVIDENCE, which has saved only its recipe."""
+    recipe = old.recipe or Recipe.of(attributes, overlapping=True)
+    rotation = Rotation(old.created_ms, CLEANUP, old.created_ms) if recipe.overlapping else None
+    return Kept(old.version, recipe.over(attributes), rotation)
 
 
 def history_after(

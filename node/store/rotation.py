@@ -27,7 +27,8 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from node.model.attributes import Attributes, Patterns
-from node.model.basic import Count, Duration, Millis, Why
+from node.model.basic import Count, Duration, Millis, Why, since
+from node.model.levels import Level
 from node.store.columns import Stored
 
 
@@ -79,6 +80,8 @@ class Rotation(Stored, frozen=True, array_like=True):
     waiting: Annotated[tuple[Holdup, ...], Meta(max_length=MAX_HOLDUPS)] = ()
     """The first few of the `waiting_count` causes that delay the step."""
     waiting_count: Count = 0
+    spare_unused_ms: Annotated[Millis, since(Level.EVIDENCE)] = 0
+    """Since when no live pod has used the older login in the spare slot (overlap.py), or 0."""
 
     @property
     def position(self) -> tuple[str, int]:
@@ -113,6 +116,12 @@ class Rotation(Stored, frozen=True, array_like=True):
         if self.confirmed_ms:
             return self.confirmed_ms + attributes.overlap_ms
         return self.since_ms if self.step else self.next_ms(name, attributes)
+
+    def timed_ms(self, name: str, attributes: Attributes) -> int | None:
+        """Return when the next step is due that waits only for time, or None if there is none."""
+        if self.spare_unused_ms:
+            return self.spare_unused_ms + attributes.overlap_ms
+        return None if self.waits_for_pods else self.due_ms(name, attributes)
 
     def is_overdue(self, name: str, attributes: Attributes, wall_ms: int) -> bool:
         """Return whether the next step is late by more than one period, limited to the range GRACE_MS."""

@@ -55,6 +55,15 @@ def after_wave(before: Record, record: Record, t: int) -> Record:
     )
 
 
+def attributes_after_rollback(record: Record, version: Version) -> Attributes:
+    """Return the attributes after a rollback to `version`. The validity window stays as applications have it."""
+    current = record.settled().attributes
+    if record.kept is not None:
+        not_before_ms, expires_ms = record.released().attributes.window
+        current = replace(current, not_before_ms=not_before_ms, expires_ms=expires_ms)
+    return attributes_for(version, current)
+
+
 def attributes_for(version: Version, current: Attributes) -> Attributes:
     """Return the attributes after a rollback to `version`.
 

@@ -86,6 +86,8 @@ class Row(NamedTuple):
     step_canary: Fate
     canary: Fate
     deleted: Fate
+    applier: Fate
+    """The fate of the wait for an applier, which can accompany any phase. It continues with any new version."""
 
 
 NONE, REFUSED, CONTINUED, JOINED = Fate.NONE, Fate.REFUSED, Fate.CONTINUED, Fate.JOINED
@@ -93,28 +95,28 @@ CANCELLED, PAUSED, FINISHED = Fate.CANCELLED, Fate.PAUSED, Fate.FINISHED
 
 # fmt: off
 TABLE: Final[Mapping[Action, Row]] = {
-    #                        idle     rotation   cleanup    step canary canary    deleted
-    Action.PUT:          Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED),
-    Action.PUT_CANARY:   Row(NONE,    PAUSED,    PAUSED,    CANCELLED, CANCELLED, CANCELLED),
-    Action.PATCH:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, JOINED,    REFUSED),
-    Action.APPLY:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CANCELLED, CANCELLED),
-    Action.APPLY_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    CANCELLED, CANCELLED),
-    Action.DEFECTIVE:    Row(NONE,    CONTINUED, CONTINUED, CANCELLED, CANCELLED, PAUSED),
-    Action.SET_ACCESS:   Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, REFUSED),
-    Action.REVOKE:       Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, PAUSED),
-    Action.ROLLBACK:     Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, REFUSED),
-    Action.RESTORE:      Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED),
-    Action.ROTATE:       Row(NONE,    REFUSED,   CONTINUED, REFUSED,   REFUSED,   REFUSED),
-    Action.ROTATE_FORCE: Row(REFUSED, CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED),
-    Action.ROTATE_NOW:   Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CONTINUED, REFUSED),
-    Action.PROMOTE:      Row(REFUSED, REFUSED,   REFUSED,   FINISHED,  FINISHED,  REFUSED),
-    Action.UNDO:         Row(REFUSED, REFUSED,   REFUSED,   CANCELLED, CANCELLED, REFUSED),
-    Action.DELETE:       Row(NONE,    PAUSED,    PAUSED,    PAUSED,    PAUSED,    REFUSED),
-    Action.UNDELETE:     Row(REFUSED, REFUSED,   REFUSED,   REFUSED,   REFUSED,   CONTINUED),
-    Action.PURGE:        Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED),
-    Action.NEXT_WAVE:    Row(REFUSED, REFUSED,   REFUSED,   CONTINUED, CONTINUED, REFUSED),
-    Action.NEXT_STEP:    Row(NONE,    CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED),
-    Action.RETIRE:       Row(REFUSED, FINISHED,  FINISHED,  REFUSED,   REFUSED,   REFUSED),
+    #                        idle     rotation   cleanup    step canary canary    deleted    applier
+    Action.PUT:          Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CONTINUED),
+    Action.PUT_CANARY:   Row(NONE,    PAUSED,    PAUSED,    CANCELLED, CANCELLED, CANCELLED, CONTINUED),
+    Action.PATCH:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, JOINED,    REFUSED,   CONTINUED),
+    Action.APPLY:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CANCELLED, CANCELLED, CONTINUED),
+    Action.APPLY_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    CANCELLED, CANCELLED, CONTINUED),
+    Action.DEFECTIVE:    Row(NONE,    CONTINUED, CONTINUED, CANCELLED, CANCELLED, PAUSED,    CONTINUED),
+    Action.SET_ACCESS:   Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, REFUSED,   CONTINUED),
+    Action.REVOKE:       Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, PAUSED,    CONTINUED),
+    Action.ROLLBACK:     Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, REFUSED,   CONTINUED),
+    Action.RESTORE:      Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CONTINUED),
+    Action.ROTATE:       Row(NONE,    REFUSED,   CONTINUED, REFUSED,   REFUSED,   REFUSED,   REFUSED),
+    Action.ROTATE_FORCE: Row(REFUSED, CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED,   FINISHED),
+    Action.ROTATE_NOW:   Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CONTINUED, REFUSED,   CONTINUED),
+    Action.PROMOTE:      Row(REFUSED, REFUSED,   REFUSED,   FINISHED,  FINISHED,  REFUSED,   CONTINUED),
+    Action.UNDO:         Row(REFUSED, REFUSED,   REFUSED,   CANCELLED, CANCELLED, REFUSED,   CONTINUED),
+    Action.DELETE:       Row(NONE,    PAUSED,    PAUSED,    PAUSED,    PAUSED,    REFUSED,   PAUSED),
+    Action.UNDELETE:     Row(REFUSED, REFUSED,   REFUSED,   REFUSED,   REFUSED,   CONTINUED, CONTINUED),
+    Action.PURGE:        Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED),
+    Action.NEXT_WAVE:    Row(REFUSED, REFUSED,   REFUSED,   CONTINUED, CONTINUED, REFUSED,   REFUSED),
+    Action.NEXT_STEP:    Row(NONE,    CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED,   REFUSED),
+    Action.RETIRE:       Row(REFUSED, FINISHED,  FINISHED,  REFUSED,   REFUSED,   REFUSED,   REFUSED),
 }
 # fmt: on
 
@@ -126,6 +128,8 @@ class SecretState(NamedTuple):
     """None if the secret was deleted before the canary began, so that pods outside the canary get nothing."""
     trial: Record | None
     phase: Phase
+    waits: bool = False
+    """Whether the applier has yet to confirm the newest version."""
 
     @property
     def rotation(self) -> Rotation | None:
@@ -149,16 +153,21 @@ class SecretState(NamedTuple):
         fate: Fate = getattr(TABLE[action], self.phase.value)
         return fate
 
+    def wait_fate(self, action: Action) -> Fate:
+        """Look up what `action` does to the wait for the applier."""
+        return TABLE[action].applier if self.waits else Fate.NONE
+
 
 def state_of(record: Record) -> SecretState:
     """Return the settled version, the version on trial and the phase of a secret."""
     if record.deleted:
         # A deleted secret keeps the versions that it would have after an undelete.
         return state_of(replace(record, deleted=False))._replace(phase=Phase.DELETED)
+    waits = record.applying is not None
     if record.trying is not None:
         settled = record.former()
         phase = Phase.STEP_CANARY if record.trying.contents == "step" else Phase.CANARY
-        return SecretState(None if settled.deleted else settled, record, phase)
+        return SecretState(None if settled.deleted else settled, record, phase, waits)
     if record.rotation is None or not record.rotation.step:
-        return SecretState(record, None, Phase.IDLE)
-    return SecretState(record, None, Phase.CLEANUP if record.rotation.step == CLEANUP else Phase.ROTATION)
+        return SecretState(record, None, Phase.IDLE, waits)
+    return SecretState(record, None, Phase.CLEANUP if record.rotation.step == CLEANUP else Phase.ROTATION, waits)

@@ -45,7 +45,7 @@ from node.store.columns import (
 )
 from node.store.levels import RELEASES
 from node.store.quotas import Quotas
-from node.store.records import Access, Record, Version, patterns_weight
+from node.store.records import Access, Kept, Record, Version, patterns_weight
 from node.store.state import State
 
 CHUNK_ROWS: Final = 256
@@ -61,7 +61,7 @@ MAX_SKIPPED_BYTES: Final = 448
 """The size of one workload that a canary has skipped."""
 
 KEY, TOMBSTONE, RECORD, VERSION, ANSWER = range(5)
-_NESTED: Final[dict[str, type[Stored]]] = {"canary": Canary, "access": Access}
+_NESTED: Final[dict[str, type[Stored]]] = {"canary": Canary, "access": Access, "kept": Kept, "kept_trial": Kept}
 """Columns whose value is itself a row."""
 
 
@@ -163,8 +163,15 @@ def estimate(state: State) -> int:
     canaries = filter(None, (state.records[name].canary for name in state.canaries))
     canary_bytes = sum(4352 + 336 * len(canary.pods) + patterns_weight(canary.attributes) for canary in canaries)
     rotation_bytes = (len(state.rotations) + len(state.canaries)) * MAX_ROTATION_BYTES if state.rotations else 0
+    with_applier = (state.records[name] for name in state.with_applier)
+    kept_bytes = sum(
+        MAX_APPLIER_BYTES + MAX_ROTATION_BYTES + patterns_weight(kept.attributes)
+        for record in with_applier
+        for kept in filter(None, (record.kept, record.kept_trial))
+    )
     size = (
         state.weight
+        + kept_bytes
         + row_bytes
         + canary_bytes
         + rotation_bytes

@@ -110,7 +110,7 @@ def rehearse(draft: Draft, prunable_bytes: Counter[str], command: c.Single | c.B
 def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -> Outcome:
     """Return the outcome of a command about one secret, after the store's limit and the quota. Raises Rejected."""
     old = state.get(command.name)
-    record = appliers.hold_for_applier(old, _record_after(state, command, index, limits), command)
+    record = appliers.hold_for_applier(old, _record_after(state, command, index, limits), command, state.level)
     record = defects.undo_if_defective(old, record, command, limits, state.level)
     # Nothing has changed, so the result has the index of the secret's last change.
     if old is record:
@@ -208,16 +208,20 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
     # Its size is therefore checked once at the end, instead of after each change.
     draft, checks_net_weight = Draft(state), batch.exempt and state.level >= Level.SECRET_ROTATION
     last_change = {change.name: change for change in batch.changes}
+    released: dict[str, Record] = {}
     for change in batch.changes:
+        before = released.get(change.name) or state.get(change.name)
         if isinstance(change, c.Put):
             check_not_retired(state, change.generation)
         record = _record_after(draft, change, index, limits)
         # This batch edits both versions of a secret with a canary, which must keep its pods and its wave.
         if isinstance(change, c.Put) and change.purpose == "continue":
             record = canaries.carry_over(state.get(record.name), record)
-        if change is last_change[record.name]:  # pods never see the versions in between
-            record = appliers.hold_for_applier(state.get(record.name), record, change)
-            record = defects.undo_if_defective(state.get(record.name), record, change, limits, state.level)
+        if isinstance(change, c.Put) and change.released:
+            record = released[record.name] = appliers.hold_for_applier(before, record, change, state.level)
+        elif change is last_change[record.name]:  # pods never see the versions in between
+            record = appliers.hold_for_applier(before, record, change, state.level)
+            record = defects.undo_if_defective(before, record, change, limits, state.level)
         if (old := draft.get(record.name)) is not record:
             if not checks_net_weight:
                 _check_weight(draft, old, record, limits)
@@ -256,6 +260,7 @@ def _kind_of_change(old: Record | None, record: Record) -> str:
 def _record_after(state: View, command: c.Single, index: int, limits: Limits) -> Record:
     """Return the record after `command`, or the same object if nothing changes. Raises Rejected."""
     if isinstance(command, c.Put):
+        _check_still_current(state, command)
         return record_after_put(state, command, index, limits)
     record, level = _existing_record(state, command.name), state.level
     # An undelete and a revoke are the only commands from here on that apply to a deleted secret.
@@ -276,15 +281,24 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
     if isinstance(command, c.NoteRotation):
         return _note_rotation(record, command, index)
     if isinstance(command, c.NoteApplier):
-        return appliers.note_progress(record, command, index)
+        return appliers.note_progress(record, command, index, level)
     _check_version(command, record)
     if isinstance(command, c.PatchMeta):
         return _patch(record, command, index, level)
     if isinstance(command, c.Delete):
         return replace(record, deleted=True, updated_ms=command.t, index=index)
     if isinstance(command, c.Undo):
-        return canaries.undo(record, command.why, command.t, index, limits, level)
+        _check_still_current(state, command)
+        return canaries.undo(record, command.why, command.t, index, limits, level, command.fallback)
     return _roll_back(record, command, index, limits, level)
+
+
+def _check_still_current(state: View, command: c.Put | c.Undo) -> None:
+    """Raise Rejected if the secret has changed, or the fallback's key was retired, since the command was built."""
+    if command.if_index and ((record := state.get(command.name)) is None or record.index != command.if_index):
+        raise refusal("conflict", f"{command.name} was changed meanwhile", "send it again")
+    if command.fallback is not None:
+        check_not_retired(state, command.fallback.generation)
 
 
 def _releases_withheld_version(command: c.Command, record: Record) -> bool:
@@ -376,8 +390,10 @@ def _patch(record: Record, command: c.PatchMeta, index: int, level: int) -> Reco
     """Apply a change of attributes, also to a running canary and to the rotation schedule. Raises Rejected."""
     attributes = merge(record.attributes, command.attributes, record.name)
     canary = canaries.patch(record, command, level)
-    if (attributes, canary) == (record.attributes, record.canary):
+    kept, kept_trial = (appliers.patch(older, record, command) for older in (record.kept, record.kept_trial))
+    if (attributes, canary, kept, kept_trial) == (record.attributes, record.canary, record.kept, record.kept_trial):
         return record
+    record = replace(record, kept=kept, kept_trial=kept_trial)
     rotation = fit_rotation(record.rotation, attributes, record.written_ms)
     if level >= Level.CHANGE_RULES:
         rotation = rotations.rescheduled(rotation, record, attributes, command.t)
@@ -410,7 +426,7 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
             raise refusal("conflict", message, "roll back without grants, then use `safe grant` and `safe revoke`")
         reverted = _close_grants(replace(reverted, grants=old.access.grants, attributes=old.access.attributes))
     elif level >= Level.CHANGE_RULES:
-        reverted = replace(reverted, attributes=rotations.attributes_for(old, record.settled().attributes))
+        reverted = replace(reverted, attributes=rotations.attributes_after_rollback(record, old))
     if level >= Level.CHANGE_RULES:
         return replace(reverted, rotation=rotations.restarted(old, reverted.attributes, command.t))
     # A rollback cancels a rotation and restarts the schedule, so that the older value is not rotated away at once.

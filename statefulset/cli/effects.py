@@ -93,5 +93,9 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
             f"applications get the new value of {name} only when its applier has accepted it; if they had an "
             f"earlier version, the old value is still live; follow it: safe get {name}"
         )
+    if report.logins_may_fail and report.applier == "waiting":
+        yield f"{name} changes without overlap: logins with a replaced value fail once the applier has made the change"
+    elif report.logins_may_fail:
+        yield f"no applier has confirmed the newest version of {name}, so logins may be rejected"
     if report.rotation in _ROTATION_MESSAGES:
         yield _ROTATION_MESSAGES[report.rotation].format(name=name, discarded=_DISCARDED.get(report.discarded_step, ""))

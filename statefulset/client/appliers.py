@@ -9,6 +9,7 @@ meanwhile, or 0 for none.
 from __future__ import annotations
 
 import itertools
+import time
 from typing import TYPE_CHECKING, Final
 
 from node.model import grants, queries
@@ -55,8 +56,16 @@ def describe_wait(secret: Secret) -> str:
     if not (waiting := secret.applying):
         return ""
     cause = APPLIER_CAUSES.get(waiting.cause, waiting.cause)
+    (begin, end), now_ms = secret.window, time.time() * 1000
+    if now_ms < (begin or 0) or (end is not None and end <= now_ms):
+        cause = "does not get it outside its validity window"
     applier = f"the applier {secret.applier}" + (f", which {cause}" if cause else "")
     if waiting.released == secret.version:
         return f"an old value may still be live: version {secret.version} is not confirmed by {applier}"
     meanwhile = f"keep version {waiting.released}, which is still live" if waiting.released else "get nothing yet"
+    if waiting.tried:
+        meanwhile += f", but pods that got version {waiting.tried} in a canary keep that"
+    canary = secret.canary
+    if canary and canary.state == "running" and 0 < waiting.released < canary.before:
+        meanwhile += f"; version {canary.before} must be confirmed first, or replaced by a write without a canary"
     return f"version {secret.version} waits for {applier}; applications {meanwhile}"

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from node.model.answers import HIDDEN, Canary, CanaryWorkload, LostMember, Pod, Secret, Sidecar, Standing
+from node.model.answers import HIDDEN, Applying, Canary, CanaryWorkload, LostMember, Pod, Secret, Sidecar, Standing
 from node.model.answers import Rollout as NodeRollout
 from sidecar.wire import reasons
 from statefulset import output
@@ -139,6 +139,13 @@ class Rollout:
     """The workloads that the running canary waits for."""
     skipped: Sequence[CanaryWorkload] = ()
     """The workloads that the canary of this version has left out."""
+    applying: Applying | None = None
+    """The wait for the applier, if there is one."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether applications do not get the newest version, because the applier has not confirmed it."""
+        return self.applying is not None and self.applying.released != self.version
 
     def stranded_on(self, pod: Standing) -> str:
         """Return the NotReady Kubernetes node of a disconnected pod, or "" for any other pod."""
@@ -204,8 +211,8 @@ class Rollout:
 
     @property
     def complete(self) -> bool:
-        """Whether every counted pod is up to date, no pod can be missing from the list, and no canary runs."""
-        return self.current == len(self.counted) and not self.unasked and not self.tried
+        """Whether every counted pod is up to date, no pod can be missing from the list, and nothing holds it back."""
+        return self.current == len(self.counted) and not self.unasked and not self.tried and not self.is_held
 
     @property
     def expired(self) -> bool:
@@ -213,7 +220,11 @@ class Rollout:
 
         This is false during a canary, because the new version has its own validity window.
         """
-        return not self.tried and any(pod.reason == reasons.EXPIRED for pod in self.counted)
+        expired = [pod.reason == reasons.EXPIRED for pod in self.counted]
+        if self.applying is not None and self.is_held:  # the released version has its own window too
+            has_applier = any(pod.outside_canary for pod in self.counted)
+            return has_applier and all(expired) and not self.applying.released
+        return not self.tried and any(expired)
 
     def as_json(self) -> dict[str, Any]:
         return {
@@ -231,6 +242,7 @@ class Rollout:
             "unaccounted": self.unasked,
             "stranded": [full_name(pod) for pod in self.stranded],
             "unreachable": unreachable(self.failures),
+            **({} if self.applying is None else {"applying": to_json(self.applying)}),
             **({} if self.canary is None else {"canary": to_json(self.canary)}),
         }
 
@@ -262,6 +274,7 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         canary=newest.canary,
         init_pods=sidecars(init_pods),
         untried=newest.untried,
+        applying=newest.applying or None,
         # Only the leader knows what a canary waits for.
         waiting=next((answer.waiting for answer in answers if answer.waiting and answer.canary == newest.canary), ()),
         skipped=newest.skipped,

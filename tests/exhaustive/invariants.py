@@ -63,7 +63,9 @@ def only_a_passed_canary_reaches_all_pods(step: Step) -> None:
     if before.trial is None or after.settled is None or step.done.action is Action.PROMOTE:
         return
     on_trial = set(before.trial.fields.values()) - set(before.settled.fields.values() if before.settled else ())
-    leaked = on_trial & set(after.settled.fields.values())
+    # An applier goes on accepting the value for the pods of the canary, but no other pod uses it.
+    only_accepted = after.settled.attributes.companions if after.settled.attributes.applier else ()
+    leaked = on_trial & {value for field, value in after.settled.fields.items() if field not in only_accepted}
     require(not leaked or step.done.names_old_values, "a value that has not passed its canary reaches all pods")
 
 

@@ -16,7 +16,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "changes.md"
 
 def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
     assert list(TABLE) == list(Action)
-    assert Row._fields == tuple(phase.value for phase in Phase)
+    assert Row._fields == (*(phase.value for phase in Phase), "applier")
 
 
 def test_manual_shows_the_table():
@@ -35,7 +35,7 @@ async def test_every_command_in_every_state_keeps_the_invariants_and_reaches_its
     allowed = {
         (phase, action)
         for action, row in TABLE.items()
-        for phase, fate in zip(Phase, row, strict=True)
+        for phase, fate in zip(Phase, row[: len(Phase)], strict=True)
         if fate is not Fate.REFUSED
     }
     assert findings.applied == allowed

@@ -13,8 +13,10 @@ import signal
 from pathlib import Path
 from typing import Any
 
+from node.model.attributes import NONE, Attributes
 from node.store import commands
 from node.store.levels import NEWEST
+from node.store.rotation import CLEANUP, Rotation
 from statefulset.dev.harness import DevCluster, Options
 
 from .recorders import CLUSTER, CommandRecorder, NodeRecorder, write_json
@@ -37,7 +39,31 @@ def command_stories() -> dict[str, CommandRecorder]:
     admit(restart_stage="all", tried=True)
     admit(restart_stage="first")  # rejected
     admit(4, skipped=(("demo/StatefulSet/big", "pending"),))
-    return {"restart stages": log}
+    return {"restart stages": log, "kept versions": kept_versions_story()}
+
+
+def kept_versions_story() -> CommandRecorder:
+    log = CommandRecorder()
+    attributes = Attributes(generate={"value": "[a-z]{8}"}, overlap="1h", applier="demo/applier").over(NONE)
+    cleanup = Rotation(1, CLEANUP, 1, spare_unused_ms=1)
+    fallback = commands.Fallback((("value", 8),), 1, b"fallback", b"fallback" * 4, cleanup)
+
+    def put(**fields: Any) -> None:
+        log.apply(commands.Put, **put_fields("db", attributes=attributes, **fields))
+
+    put()
+    put(canary=True)  # untried
+    put(released=True, restore=True)
+    put(if_index=1)  # rejected
+    put(canary=True, rotation=cleanup)
+    log.apply(commands.NoteApplier, name="demo/db", index=log.store.index, version=4, outcome="confirmed")
+    put(canary=True, fallback=fallback)
+    log.apply(commands.Undo, name="demo/db", if_index=1)  # rejected
+    log.apply(commands.Undo, name="demo/db", if_index=log.store.get("demo/db").index, fallback=fallback)
+    put(withdraws=True)
+    log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(expires_ms=YEAR_2100_MS))
+    log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(applier=None))
+    return log
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:
@@ -48,6 +74,13 @@ def use_newest_level(node: NodeRecorder, prefix: str) -> None:
         node.put(name, b"test, on trial", canary=True)
     node.request("POST", f"/v1/secrets/demo/{prefix}-undone/undo", {"why": "test"})
     node.request("DELETE", f"/v1/secrets/demo/{prefix}-deleted")
+    name = f"demo/{prefix}-applied"
+    settings = {"generate": {"password": "test-[a-z]{20}"}, "overlap": "1h", "applier": "demo/applier"}
+    for canary in (False, True):
+        node.put(name, b"test, released", canary=canary, expires_ms=YEAR_2100_MS, **settings)
+        node.request("POST", f"/v1/secrets/{name}/rotate", {"force": True})
+    node.request("POST", f"/v1/secrets/{name}/undo", {"why": "test"})
+    node.request("POST", f"/v1/secrets/{name}/rotate", {"now": True})
 
 
 def put_fields(name: str, **more: Any) -> dict[str, Any]:

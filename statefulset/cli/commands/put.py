@@ -156,10 +156,12 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
         output.note(f"warning: {name}: {appliers.WITHOUT_OVERLAP}")
 
 
-def _note_replaced_generated_fields(stored: Secret, written: Iterable[str]) -> None:
+def _note_replaced_generated_fields(stored: Secret, written: Iterable[str], *, has_applier: bool) -> None:
     """Point out that writing a field that the store generates is not a rotation, and leaves its pattern in place."""
     for field in sorted(stored.patterns.keys() & written):
         overlap_note = " without overlap" if stored.overlap else ""
+        if stored.overlap and has_applier:
+            overlap_note = " (the old value stays accepted until the overlap ends, or until `safe rotate --now`)"
         output.note(
             f"note: {field} was replaced{overlap_note}, and the store still generates it as {stored.patterns[field]}; "
             "`safe rotate` rotates it, and --generate with --rotate-every changes the pattern"
@@ -371,7 +373,7 @@ def _note_patched_fields(name: str, stored: Secret, body: requests.Patch) -> Non
     written = [field for field, value in body.fields.items() if value is not None]
     _note_new_fields(name, [field.name for field in stored.fields], written)
     _warn_about_layout_change(stored, body)
-    _note_replaced_generated_fields(stored, written)
+    _note_replaced_generated_fields(stored, written, has_applier=bool(stored.applier or body.applier))
 
 
 def _note_generated_once(name: str, stored: Secret | None, body: requests.Patch, values: FieldValues) -> None:

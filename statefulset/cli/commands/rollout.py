@@ -57,7 +57,7 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
-        behind = progress.tried or any(pod.reason and pod.connected for pod in progress.counted)
+        behind = progress.tried or progress.is_held or any(pod.reason and pod.connected for pod in progress.counted)
         if not behind or progress.expired or progress.undone or seconds_left <= 0:
             progress = rollouts.account(client, progress)
             # With a tunnel, `account` lists pods from the API server, so poll at the slower interval.
@@ -73,6 +73,8 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
 def _summarize(progress: Rollout) -> str:
     """Summarize the rollout in one line, with what its canary waits for."""
     waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
+    if progress.is_held:
+        waiting += f"; applications do not get it until the applier confirms it: safe get {progress.name}"
     return _summarize_pods(progress) + waiting
 
 
@@ -258,8 +260,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.
 
     Exit code 0: every pod has it, even if no pod could join a canary; 1: no pod gets it any more, because it has
-    expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods have it yet, or the pods
-    of a member that does not respond are not accounted for.
+    expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods have it yet, it waits
+    for its applier, or the pods of a member that does not respond are not accounted for.
     """
     from statefulset.client import gather_crashes
 

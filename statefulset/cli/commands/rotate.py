@@ -86,6 +86,8 @@ def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, n
     answers.show(answer, as_json, f"{answer.name} is at version {answer.version}")
     if force and not as_json and answer.in_progress and answer.in_progress.applier == "finished":
         output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
+    elif force and not as_json and secret is not None and secret.applier:
+        output.note("warning: the logins of the pods that were not waited for fail once their value is retired")
     if answer.pruned:
         answers.note_pruned(name)
     elif now and not as_json:

@@ -361,7 +361,7 @@ def test_every_level_that_changes_commands_has_stories() -> None:
 
 def short_header(packed: bytes) -> bytes:
     """A plain put has the long msgpack map header only while its level is the newest. Every release reads both."""
-    return bytes([0x80 | packed[2]]) + packed[3:] if packed[:2] == b"\xde\x00" and packed[2] < 16 else packed
+    return msgpack.packb(msgpack.unpackb(packed))
 
 
 @pytest.mark.parametrize(

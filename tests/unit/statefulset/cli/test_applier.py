@@ -60,7 +60,7 @@ def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):
     server.node.sidecars.add("api-0", {NAME: 2}, index=99, at_ms=1, report=Report(told=99, unwell="the answer was 404"))
     do("patch", "--applier", "payments/api")
     do("grant", "payments/api")
-    assert "unhealthy: the answer was 404" in do("rollout status")
+    assert "unhealthy: the answer was 404" in do("rollout status", code=3)
 
 
 def test_naming_an_applier_grants_it_nothing(do):
