@@ -1,0 +1,117 @@
+"""Which passwords an applier is given, across an upgrade, the history limit and the end of an overlap."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.delivery import policy
+from node.generated.steps import due_step
+from node.model.levels import Level
+from node.store import commands
+from node.store.command_bytes import encode
+from node.store.store import Store
+
+NAME = "shop/db"
+PATH = f"/v1/secrets/{NAME}"
+SETTINGS = {"generate": {"password": "[a-z]{20}"}, "overlap": "1h", "applier": "shop/applier", "grants": ["shop/*"]}
+
+
+class Database:
+    """Changes the secret through the API, and reads it as pods get it."""
+
+    def __init__(self, api, node):
+        self.api, self.node = api, node
+
+    @property
+    def record(self):
+        return Store.load(self.node.store.capture()).records[NAME]
+
+    def files(self, account):
+        due = policy.version_for(self.record, "shop", account, "pod", False, self.node.clock.wall_ms())
+        return self.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
+
+    @property
+    def accepted(self):
+        return set(self.files("applier").values())
+
+    def origin(self):
+        return commands.node_origin(self.node.clock, "safe-0")
+
+    async def commit(self, command):
+        await self.node.raft.propose(encode(command, self.node.store.level), 1.0)
+
+    async def send(self, method, suffix, body):
+        answer = await self.api.call(method, PATH + suffix, body)
+        assert answer.status == 200, answer.json
+        return self.files("applier")["password"]
+
+    async def put(self, *, confirmed=True, **more):
+        password = await self.send("PUT", "", SETTINGS | more)
+        if confirmed:
+            await self.confirm()
+        return password
+
+    async def confirm(self):
+        at = {"index": self.record.index, "version": self.record.version}
+        await self.commit(commands.NoteApplier(**self.origin(), name=NAME, outcome="confirmed", **at))
+
+    async def step(self):
+        keyring = self.node.keyring
+        await self.commit(due_step(keyring, keyring, self.node.clock, self.origin(), self.record).command)
+
+
+@pytest.fixture
+def db(api, node):
+    return Database(api, node)
+
+
+@pytest.mark.level(Level.RESTORED_TIMES)
+async def test_wait_continues_after_an_upgrade(db):
+    old, new = await db.put(), await db.put(confirmed=False)
+    await db.node.raft.raise_level()
+    assert (db.files("web")["password"], db.accepted) == (old, {old, new})
+    await db.confirm()
+    assert db.files("web")["password"] == new
+
+
+@pytest.mark.level(Level.RESTORED_TIMES)
+async def test_value_that_was_refused_before_an_upgrade_can_be_corrected(db):
+    in_use = {await db.put(), await db.put()}
+    await db.put(confirmed=False)
+    await db.node.raft.raise_level()
+    assert in_use | {await db.put(confirmed=False)} == db.accepted
+
+
+@pytest.mark.level(Level.RESTORED_TIMES)
+async def test_value_that_leaked_before_an_upgrade_does_not_return(db):
+    await db.put()
+    await db.send("POST", "/rotate", {"now": True})
+    await db.node.raft.raise_level()
+    for _ in range(2):
+        assert {await db.put(confirmed=False)} == db.accepted
+
+
+async def test_passwords_inside_and_outside_a_canary_outlast_the_history_limit(db):
+    in_use = {await db.put(), await db.put(canary=True)}
+    for _ in range(12):
+        assert in_use | {await db.put(confirmed=False)} == db.accepted
+
+
+async def test_unused_password_is_retired_while_pods_still_hold_up_a_later_change(db):
+    unused, in_use = await db.put(), await db.put()
+    await db.step()  # all pods have the second password
+    deadline = db.record.rotation.timed_ms(NAME, db.record.attributes)
+    newest = await db.put()
+    assert db.accepted == {unused, in_use, newest}
+    assert deadline and db.record.rotation.timed_ms(NAME, db.record.attributes) == deadline
+    await db.step()
+    assert db.accepted == {in_use, newest}
+    assert db.record.rotation.waits_for_pods
+
+
+async def test_force_makes_room_for_a_fourth_password(db):
+    in_use = [await db.put() for _ in range(3)]
+    assert "no room for another value" in str((await db.api.call("PUT", PATH, SETTINGS)).json)
+    assert db.accepted == set(in_use)
+    await db.send("POST", "/rotate", {"force": True})
+    assert {*in_use[1:], await db.put()} == db.accepted
