@@ -2,6 +2,7 @@
 
 Each example first gets a wrong value as a canary, and then good rotations while store pods are deleted. The databases
 also rotate with their applier Pending, and while they are stopped. The only change to an example is a shorter overlap.
+The matrix follows: wrong and good values for each way to consume a secret (matrix.py).
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
 Exit code 1 if a request fails, a wrong value reaches more than one pod or is not undone, an old value still works after
@@ -27,27 +28,31 @@ from ..healing.store import NAMESPACE, Store
 from ..lab import host, images
 from ..lab.host import LabError
 from ..lab.lab import Lab
+from . import matrix
 from .databases import PostgreSQL, Redis
 from .django import Django
 from .example import EXAMPLES, Example
 from .load import StoreDisruption, say
 from .nginx import Nginx
 from .row import table
+from .workloads import IMAGE
 
 KINDS: Final = {kind.name: kind for kind in (Nginx, PostgreSQL, Redis, Django)}
-IMAGE: Final = "localhost/raftsafe/examples:1"
+MATRIX: Final = "matrix"
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.applications", description=__doc__)
-    parser.add_argument("examples", nargs="*", help=f"of {', '.join(KINDS)} (default: all)")
+    parser.add_argument("examples", nargs="*", help=f"of {', '.join(KINDS)}, {MATRIX} (default: all)")
     parser.add_argument("--rotations", type=int, default=10, help="good rotations (default: %(default)s)")
-    parser.add_argument("--quick", action="store_const", const=1, dest="rotations", help="the same as --rotations 1")
+    parser.add_argument("--quick", action="store_true", help="one rotation, and no matrix unless it is named")
+    parser.add_argument("--cases", default="", metavar="REGEX", help="run only the matching cases of the matrix")
     parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
     parser.add_argument("--build-only", action="store_true", help="only build the examples' image, for a later run")
     arguments = parser.parse_args()
-    if unknown := set(arguments.examples) - KINDS.keys():
+    if unknown := set(arguments.examples) - {*KINDS, MATRIX}:
         parser.error(f"there is no example {', '.join(sorted(unknown))}")
+    arguments.examples = arguments.examples or ([*KINDS] if arguments.quick else [*KINDS, MATRIX])
     return arguments
 
 
@@ -114,6 +119,16 @@ def measure(store: Store, examples: Sequence[Example], rotations: int) -> None:
             side_by_side(examples, rotate)
 
 
+def run_examples(store: Store, examples: Sequence[Example], rotations: int) -> list[str]:
+    """Measure the examples, print their table, and return what went wrong."""
+    measure(store, examples, rotations)
+    print(f"\n{table([example.row for example in examples])}\n", flush=True)
+    for example in examples:
+        if not example.row.violations():  # a failed one stays in a running lab, for inspection
+            example.remove(wait=False)
+    return [line for example in examples for line in example.row.violations()]
+
+
 def main() -> int:
     arguments, began = parse_arguments(), time.monotonic()
     host.check()
@@ -122,14 +137,13 @@ def main() -> int:
         return 0
     with contextlib.ExitStack() as closing:
         store = prepare(closing)
-        examples = [KINDS[name](store, arguments.patience) for name in dict.fromkeys(arguments.examples or KINDS)]
-        measure(store, examples, arguments.rotations)
-        rows = [example.row for example in examples]
-        violations = [line for row in rows for line in row.violations()]
-        print(f"\n{table(rows)}\n", *(f"WRONG  {line}" for line in violations), sep="\n", flush=True)
-        for example in examples:
-            if not example.row.violations():  # a failed one stays in a running lab, for inspection
-                example.remove(wait=False)
+        kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name != MATRIX]
+        examples = [kind(store, arguments.patience) for kind in kinds]
+        violations = run_examples(store, examples, 1 if arguments.quick else arguments.rotations) if examples else []
+        if MATRIX in arguments.examples:
+            # A step of the matrix is a whole canary, which can have two stages.
+            violations += matrix.run(store, 2 * arguments.patience, arguments.cases)
+        print(*(f"WRONG  {line}" for line in violations), sep="\n", flush=True)
     print(f"{'FAILED' if violations else 'passed'} after {time.monotonic() - began:.0f} s")
     return int(bool(violations))
 

@@ -17,6 +17,11 @@ READ_INTERVAL_SECONDS: Final = 0.02
 Pod = dict[str, Any]
 
 
+def is_ready(pod: Pod) -> bool:
+    conditions = {each["type"]: each["status"] for each in pod["status"].get("conditions", ())}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
+
+
 class Pods:
     """The pods with the label app=web in one namespace, and their files of one secret."""
 
@@ -73,11 +78,6 @@ class Pods:
 
     def are_ready(self, replicas: int) -> bool:
         """Whether exactly this many pods exist, and all of them are Ready and not terminating."""
-
-        def is_ready(pod: Pod) -> bool:
-            conditions = {each["type"]: each["status"] for each in pod["status"].get("conditions", ())}
-            return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
-
         pods = self.existing
         return len(pods) == replicas and all(map(is_ready, pods))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 
 @dataclasses.dataclass
@@ -64,6 +64,9 @@ class Row:
 
 def table(rows: Sequence[Row]) -> str:
     """Format the rows as a Markdown table."""
-    headings = list(rows[0].cells())
-    lines = [headings, ["---"] * len(headings), *(row.cells().values() for row in rows)]
+    return markdown(list(rows[0].cells()), [row.cells().values() for row in rows])
+
+
+def markdown(headings: Sequence[str], rows: Iterable[Iterable[object]]) -> str:
+    lines = [headings, ["---"] * len(headings), *rows]
     return "\n".join(f"| {' | '.join(map(str, line))} |" for line in lines)

@@ -1,0 +1,137 @@
+"""The manifests of the matrix: Debian's nginx and gunicorn, in each way to consume a secret.
+
+Both present a token to a backend, and respond with the token that it accepted.
+"""
+
+from __future__ import annotations
+
+import enum
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+IMAGE: Final = "localhost/raftsafe/examples:1"
+PORT: Final = 8080
+PROGRAMS: Final = Path(__file__).with_name("programs")
+
+Document = dict[str, Any]
+
+
+class Way(enum.StrEnum):
+    FILE = "file only"
+    SIGNAL = "signal"
+    HTTP = "HTTP"
+    VARIABLE = "variable with restart"
+    SIDECAR = "native sidecar"
+    JOB = "Job"
+    TWO = "two workloads"
+
+
+class Program(NamedTuple):
+    """A server, and a token with which it fails in one way."""
+
+    failure: str
+    script: str
+    probe: str
+    value_format: str = "{}"
+    wrong_token: str = "typo"
+
+
+_GUNICORN: Final = "exec gunicorn --chdir=/programs --timeout=120"
+_CLIENT: Final = f"rm -f /shared/pid; {_GUNICORN} --bind=:{PORT} --pid=/shared/pid client"
+_PROXY: Final = (
+    'sed "s|TOKEN_FILE|$TOKEN_FILE|; s|BACKEND|$BACKEND_SERVICE_HOST|" /programs/proxy.conf > /shared/nginx.conf; '
+    "exec nginx -e stderr -c /shared/nginx.conf"
+)
+_HEADER: Final = 'proxy_set_header Authorization "{}";'
+_BACKEND: Final = "exec nginx -c /programs/backend.conf"
+
+AT_ONCE: Final = Program("exits at once", f"export RETRY_SECONDS=0; {_CLIENT}", "tcpSocket")
+LATE: Final = Program("exits late", f"export RETRY_SECONDS=45; {_CLIENT}", "tcpSocket")
+NEVER_READY: Final = Program("never Ready", _PROXY, "httpGet", _HEADER)
+SILENT: Final = Program("reload fails silently", _PROXY, "httpGet", _HEADER, 'stray"quote')
+"""With a syntax error, a running nginx keeps its old configuration, and a new one exits."""
+FAILURES: Final = (AT_ONCE, LATE, NEVER_READY, SILENT)
+
+_NOTIFY: Final = {
+    Way.SIGNAL: "signal HUP /shared/pid",
+    Way.HTTP: "http POST http://127.0.0.1:9000/reload",
+    **dict.fromkeys((Way.VARIABLE, Way.SIDECAR, Way.TWO), "restart"),
+}
+
+
+def backend() -> list[Document]:
+    """Return the backend, and the files of all programs."""
+    files = {path.name: path.read_text() for path in PROGRAMS.iterdir() if path.is_file()}
+    pod = _pod([_container("app", _BACKEND, "tcpSocket")])
+    return [
+        _object("v1", "ConfigMap", "programs", data=files),
+        _object("v1", "Service", "backend", spec={"selector": {"app": "backend"}, "ports": [{"port": PORT}]}),
+        _workload("Deployment", "backend", {"labels": {}}, pod),
+    ]
+
+
+def consumers(name: str, secret: str, way: Way, program: Program, **spec: Any) -> list[Document]:
+    """Return a service account and its workloads, whose pods have the label case=`name`.
+
+    The workload `name` runs the program. `spec` is added to its spec.
+    """
+    if way in (Way.VARIABLE, Way.JOB, Way.TWO):
+        settings, setup = {"env": f"{secret} as TOKEN"}, 'TOKEN_FILE=/shared/token; printf %s "$TOKEN" > $TOKEN_FILE'
+    else:
+        settings, setup = {"secrets": secret}, f"TOKEN_FILE=/run/secrets/raftsafe/{secret}"
+    settings |= {"inject": "true"} | ({"notify": _NOTIFY[way]} if way in _NOTIFY else {})
+    server = _container("app", f"{setup}; export TOKEN_FILE; {program.script}", program.probe)
+    pod = _pod([server], name)
+    if way == Way.SIGNAL:
+        settings["user"] = "0"
+    elif way == Way.HTTP:
+        pod["containers"].append(_container("reloader", f"{_GUNICORN} --bind=:9000 reloader", "tcpSocket", 9000))
+    elif way == Way.SIDECAR:
+        pod["initContainers"] = [server | {"restartPolicy": "Always"}]
+        pod["containers"] = [_container("main", "exec sleep infinity")]
+    annotations = {f"raftsafe.io/{key}": value for key, value in settings.items()}
+    metadata = {"labels": {"case": name}, "annotations": annotations}
+    kind = {Way.JOB: "Job", Way.TWO: "StatefulSet"}.get(way, "Deployment")
+    documents = [_object("v1", "ServiceAccount", name), _workload(kind, name, metadata, pod, **spec)]
+    if way == Way.TWO:  # this one is restarted first, and works with any value
+        unaffected = _pod([_container("app", _BACKEND, "tcpSocket")], name)
+        documents.append(_workload("Deployment", f"front-{name}", metadata, unaffected))
+    return documents
+
+
+def _object(version: str, kind: str, name: str, **fields: Any) -> Document:
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
+
+
+def _workload(kind: str, name: str, metadata: Document, pod: Document, **spec: Any) -> Document:
+    template = {"metadata": metadata | {"labels": metadata["labels"] | {"app": name}}, "spec": pod}
+    if kind == "Job":
+        template["spec"] = pod | {"restartPolicy": "Never"}
+        return _object("batch/v1", kind, name, spec={"template": template})
+    return _object(
+        "apps/v1", kind, name, spec={"selector": {"matchLabels": {"app": name}}, "template": template} | spec
+    )
+
+
+def _pod(containers: list[Document], account: str = "default") -> Document:
+    return {
+        "serviceAccountName": account,
+        "shareProcessNamespace": True,
+        "terminationGracePeriodSeconds": 5,
+        "containers": containers,
+        "volumes": [
+            {"name": "programs", "configMap": {"name": "programs"}},
+            {"name": "shared", "emptyDir": {"medium": "Memory"}},
+        ],
+    }
+
+
+def _container(name: str, script: str, probe: str = "", port: int = PORT) -> Document:
+    """The probe has Kubernetes' defaults, except for a timeout that allows for a busy host."""
+    return {
+        "name": name,
+        "image": IMAGE,
+        "command": ["sh", "-ec", script],
+        "resources": {"requests": {"cpu": "20m"}},
+        "volumeMounts": [{"name": volume, "mountPath": f"/{volume}"} for volume in ("programs", "shared")],
+    } | ({"readinessProbe": {probe: {"port": port}, "timeoutSeconds": 5}} if probe else {})
