@@ -177,6 +177,8 @@ class Editor:
         now_ms = self._origin["t"]
         versions = [] if self._was_withdrawn_unrecorded(record) else overlap.versions_in_use(record, now_ms)
         uses = [use for version in versions for use in overlap.uses_of(version, self.decrypt(version), now_ms)]
+        if beside and beside == self._unreleased_settled(record):  # an undo will need room for all its logins
+            uses += overlap.uses_of(record.settled(), beside, now_ms)
         try:
             fields, rotation = overlap.keep_values_in_use(
                 edited.fields,
@@ -217,7 +219,9 @@ class Editor:
         continued = self._put(new_trial, canary=True, purpose="continue")
         if (new_settled.fields, new_settled.change) == (new_trial.fields, new_trial.change):
             return [self._put(new_settled, canary=False)]
-        if (new_settled.fields, new_settled.change) == (self.decrypt(settled), settled.attributes):
+        # The store gives the settled version the applier of the one on trial.
+        unchanged = replace(settled.attributes, applier=new_settled.change.applier)
+        if (new_settled.fields, new_settled.change) == (self.decrypt(settled), unchanged):
             return [continued]
         return [self._put(new_settled, canary=False), continued]
 

@@ -93,7 +93,7 @@ def _sync_frame(index: int, stale: bool, full: bool) -> bytes:
 def needs_clearance(record: Record) -> bool:
     """Return whether the applier could replace a lost store's values with these (node/rotations/former_values.py)."""
     waiting = record.applying
-    return record.provisional and waiting is not None and not waiting.confirmed and not waiting.released
+    return waiting is not None and not waiting.confirmed and not waiting.released and record.settled().provisional
 
 
 class SubscriberSync:
@@ -286,7 +286,7 @@ class SubscriberSync:
                 context.counters["ahead"] += 1
             return CHECK_COST
         # A provisional value was generated when the secret was recreated, and must not replace the one in use.
-        if not held_version and name in subscriber.kept and newest.provisional:
+        if not held_version and name in subscriber.kept and (due.provisional or newest.provisional):
             return CHECK_COST  # the pod keeps the lost store's value, which a restore will bring back
         if self._is_unsafe_to_apply(subscriber, newest):
             return self._deny(subscriber, name, reasons.NOT_CURRENT)

@@ -141,6 +141,6 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
     if releases and version == record.version:
         record = record.without_wait()
     elif releases and level >= Level.EVIDENCE:
-        record = replace(record, kept=_as_kept(record.settled()))
+        record = replace(record, kept=_as_kept(record.settled()), kept_trial=None)
     # `waves` marks this change as progress, and keeps the log index of the last edit.
     return replace(record, applying=after, updated_ms=updated_ms, index=index, waves=(index, record.edited))

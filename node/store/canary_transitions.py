@@ -220,7 +220,10 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
         return replace(canary, attributes=command.attributes.over(canary.attributes))
     if level < Level.CHANGE_RULES:
         return replace(canary, attributes=_merge_into_settled(record, canary, command.attributes))
-    settled = record.former()
+    settled, (_, expires_ms) = record.former(), canary.attributes.window
+    expired_alone = expires_ms is not None and expires_ms <= command.t and expires_ms != record.attributes.expires_ms
+    if level >= Level.EVIDENCE and record.attributes.applier and expired_alone:
+        return canary  # it must not return, because the applier may have removed its values
     attributes = _merge_into_settled(record, canary, change_for_settled(settled, command.attributes))
     if attributes == canary.attributes:
         return canary

@@ -282,10 +282,13 @@ class Record(Stored, frozen=True):
 
         The applier must confirm the settled version before it gets the version on trial.
         """
-        # `trying.before` is the number of the settled version. If that is deleted, there is nothing to confirm first.
+        # `trying.before` is the number of the settled version. There is nothing to confirm first if that is deleted,
+        # or if it has expired and applications have no valid version to lose.
         if self.trying is not None and self.applying is not None and self.applying.released < self.trying.before:
             settled = self.former()
-            return self.newest_valid(wall_ms) if settled.deleted else settled
+            ends = (version.attributes.window[1] for version in (settled, self.released()))
+            has_expired = all(end is not None and end <= wall_ms for end in ends)
+            return self.newest_valid(wall_ms) if settled.deleted or has_expired else settled
         newest = self.newest_valid(wall_ms)
         # Until the new version becomes valid, the applier keeps what applications have.
         if (newest.attributes.window[0] or 0) > wall_ms and self.kept is not None and not self.kept.withdrawn:
