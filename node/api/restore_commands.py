@@ -194,12 +194,14 @@ def _has_released_nothing(existing: Record | None) -> bool:
 
 
 def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:
-    """Return notes on what a restore over an existing secret means for its applier and for logins."""
-    if existing is None or step.after is None or not (applier := step.after.attributes.applier):
+    """Return notes on what a restore means for a secret's applier and for logins."""
+    if step.after is None or not (applier := step.after.attributes.applier):
         return ()
-    notes = [] if existing.attributes.applier == applier else [f"its applier {applier} is restored"]
+    notes = [] if existing is None or existing.attributes.applier == applier else [f"its applier {applier} is restored"]
     if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
         notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
+    elif step.action != "regranted":
+        notes.append("if running pods use other values, their logins fail until they have loaded the restored ones")
     return tuple(notes)
 
 

@@ -61,11 +61,13 @@ def applying(record: Record, wall_ms: int) -> answers.Applying | UnsetType:
         cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"
-    has_ended = record.is_held and not overlap.is_live(record.released(), wall_ms)
+    released = record.released()
+    is_valid = overlap.is_live(released, wall_ms) and (released.attributes.window[0] or 0) <= wall_ms
+    gets_nothing = record.is_held and not is_valid
     trial = record.released_trial() if record.is_held else None
     tried = trial.version if trial and trial.version > waiting.released and overlap.is_live(trial, wall_ms) else UNSET
     return answers.Applying(
-        released=0 if has_ended else waiting.released, since_ms=waiting.since_ms, cause=cause, tried=tried
+        released=0 if gets_nothing else waiting.released, since_ms=waiting.since_ms, cause=cause, tried=tried
     )
 
 

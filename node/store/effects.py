@@ -138,9 +138,10 @@ def _logins_may_fail(old: Record, new: Record, command: Change) -> bool:
     """Return whether applications may now have a login that is not accepted. Always False below level EVIDENCE."""
     if not new.attributes.applier:  # removing the applier releases a version that it has not confirmed
         return old.kept is not None and not new.deleted
-    if new.kept is None or new.version == old.version:
+    if (kept := new.kept or new.kept_trial) is None or new.version == old.version:
         return False
-    has_slots = new.attributes.overlap and new.kept.attributes.patterns.keys() <= new.attributes.patterns.keys()
+    written = (version.attributes for version in (new.settled(), new) if version.version > old.version)
+    has_slots = all(each.overlap and kept.attributes.patterns.keys() <= each.patterns.keys() for each in written)
     return not has_slots or (isinstance(command, c.Put) and command.withdraws)
 
 

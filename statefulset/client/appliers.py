@@ -64,7 +64,7 @@ def describe_wait(secret: Secret) -> str:
         return f"an old value may still be live: version {secret.version} is not confirmed by {applier}"
     meanwhile = f"keep version {waiting.released}, which is still live" if waiting.released else "get nothing yet"
     if waiting.tried:
-        meanwhile += f", but pods that got version {waiting.tried} in a canary keep that"
+        meanwhile += f", but pods that got version {waiting.tried} or an earlier one in a canary keep that"
     canary = secret.canary
     if canary and canary.state == "running" and 0 < waiting.released < canary.before:
         meanwhile += f"; version {canary.before} must be confirmed first, or replaced by a write without a canary"

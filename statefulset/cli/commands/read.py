@@ -42,7 +42,10 @@ def describe(record: Secret) -> str:
     ]
     if waiting := appliers.describe_wait(record):
         items.append(("waiting", waiting))
-    if record.canary:
+    canary = record.canary
+    if canary and canary.state == "running" and record.applying and record.applying.released < canary.before:
+        items.append(("canary", f"the canary of version {canary.version} waits for the applier"))
+    elif record.canary:
         items.append(("canary", canaries.describe_canary(record.canary)))
     # If the only version is that of a canary, there is no earlier value to restore, so an undelete is not suggested.
     if record.deleted and record.canary and record.canary.version == record.version and not record.canary.before:

@@ -303,7 +303,8 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
             if error.is_unknown_key:
                 error.message, error.hint = "promoting requires nodes of 0.3.0 or later", "upgrade the store"
             raise
-    answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it now")
+    when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"
+    answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it {when}")
 
 
 @rollout.command(short_help="Undo a running canary.")

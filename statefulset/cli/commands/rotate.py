@@ -43,6 +43,21 @@ def _note_kept_fields(name: str, secret: Secret | None) -> None:
         output.note(f"note: fields that the store does not generate were kept: {', '.join(kept)}; {remedy}")
 
 
+def _note_kept_version(answer: Written, secret: Secret | None) -> None:
+    """Point out that --now has replaced nothing for the pods outside a canary."""
+    report, canary = answer.in_progress, secret.canary if secret else None
+    if report and report.canary == "continued" and not report.settled_version and canary and not canary.absent:
+        output.note(
+            f"note: pods outside the canary have version {canary.before}, whose fields the store does not generate, "
+            f"so all were kept; to replace them: safe rollout promote {answer.name}"
+        )
+
+
+def _has_skipped_applier(answer: Written) -> bool:
+    """Return whether --force has released a version. During a canary, it can do nothing else."""
+    return bool(answer.in_progress and (answer.in_progress.applier == "finished" or answer.in_progress.canary))
+
+
 @parsing.command()
 @options.secret_argument
 @click.option(
@@ -84,7 +99,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
 def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:
     """Print the result of a rotation, and what follows from it."""
     answers.show(answer, as_json, f"{answer.name} is at version {answer.version}")
-    if force and not as_json and answer.in_progress and answer.in_progress.applier == "finished":
+    if force and not as_json and _has_skipped_applier(answer):
         output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
     elif force and not as_json and secret is not None and secret.applier:
         output.note("warning: the logins of the pods that were not waited for fail once their value is retired")
@@ -94,5 +109,6 @@ def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, n
         output.note("the old values remain in its history")
     if now:
         _note_kept_fields(name, secret)
+        _note_kept_version(answer, secret)
     elif _is_rotating(secret) and not as_json:
         output.note(f"follow the rotation: safe get {name}")
