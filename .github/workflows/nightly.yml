@@ -55,6 +55,7 @@ jobs:
           - combined
           - applications
           - exhaustive
+          - logins
           - product
           - simulation -- --seeds 3000 --first 1
           - mutation

@@ -1,0 +1,368 @@
+"""What users type and what happens to pods. Each event records in the ledger what the manual lets its user expect."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import json
+import re
+import secrets
+from collections.abc import Callable
+
+from node.backup.header import RECOVERY_KEY
+from node.canaries.progress import Admission, Rollback
+from node.store.canary import OVER
+from statefulset import output
+
+from ..world import APPLICATION, APPLIER, NAME
+from .pods import SLOTS, WEB, WORKER, Fields, login_of, logins_in
+from .shape import Shape
+from .world import Backup, World
+
+PATTERNS = {"user": "app_[a-z]{10}", "password": "[a-z]{20}"}
+GENERATE = " ".join(f"--generate {field}={pattern}" for field, pattern in PATTERNS.items())
+OVERLAP = f"{GENERATE} --overlap 1h"
+ACCESS = f"--for shop/{APPLICATION} --for shop/{APPLIER}"
+BY_HAND = b"shop"
+"""The user name that the store has not generated."""
+WARNING = re.compile("logins|without overlap")
+
+Event = Callable[[World], None]
+EVENTS: dict[str, Event] = {}
+SETUP: dict[str, Event] = {}
+"""Events that only lead to a starting state, or belong to a single scenario."""
+
+
+class NothingHappens(Exception):
+    """The event is impossible in this state, or `safe` has refused it with this text."""
+
+
+def event(name: str, among: dict[str, Event] = EVENTS, **options):
+    def register(function):
+        among[name] = functools.partial(function, **options)
+        return function
+
+    return register
+
+
+def only_if(condition: object) -> None:
+    if not condition:
+        raise NothingHappens("")
+
+
+def newest(world: World) -> Fields:
+    return next(reversed(world.member.versions().values()), {})
+
+
+def change(world: World, line: str, stdin: bytes = b"") -> str:
+    """Type a command, and return what it printed."""
+    before = world.member.record
+    code, text = world.safe(line, stdin)
+    if code:
+        after = world.member.record
+        world.require((before and before.edited) == (after and after.edited), "safe fails, but changes the secret")
+        raise NothingHappens(text)
+    return text
+
+
+def write(world: World, line: str, stdin: bytes = b"") -> str:
+    """Type a command that makes a version."""
+    ledger, in_use = world.ledger, login_of(world.outside.job.files)
+    version = world.member.record.version if world.member.record else 0
+    text, fields = change(world, line, stdin), newest(world)
+    if ledger.is_lost and not line.startswith("apply"):  # a store cannot keep values that it never had
+        ledger.is_lost = bool(world.member.record.canary)
+        ledger.give_up(ledger.known)
+    if not _gives_up_overlap(world, version, was_told=is_warned(world, text)) and "without overlap" in text:
+        world.require(in_use not in logins_in(fields) - {login_of(fields)}, "safe says `without overlap`, but has one")
+    return text
+
+
+def _gives_up_overlap(world: World, after_version: int, *, was_told: bool) -> bool:
+    """Note whether a new version has no overlap, as the user chose for it or for the one that it goes back to."""
+    new = (fields for number, fields in world.member.versions().items() if number > after_version)
+    single = [login_of(fields) for fields in new if "password.previous" not in fields]
+    for login in single:
+        world.ledger.give_up(world.ledger.known - {login}, was_told=was_told)
+    return bool(single)
+
+
+def is_warned(world: World, text: str) -> bool:
+    return not world.ledger.has_applier or bool(WARNING.search(text))
+
+
+def in_seconds(world: World, seconds: int) -> str:
+    return output.when(world.outside.clock.wall_ms() + seconds * 1000)
+
+
+# Writes
+
+
+@event("put by hand", SETUP)
+def put_by_hand(world):
+    fields = {"user": BY_HAND.decode(), "password": secrets.token_hex(10)}
+    declared = {"fields": fields, "for": [f"shop/{APPLICATION}", f"shop/{APPLIER}"]}
+    write(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+
+
+@event("put")
+@event("put --canary", options=f"{OVERLAP} --canary")
+@event("put without overlap", options=f"{GENERATE} --rotate-every 30d")
+def put(world, options=OVERLAP):
+    only_if(world.member.record and world.member.record.grants)
+    write(world, f"put {NAME} {options}")
+    world.ledger.is_withdrawn = False
+
+
+@event("put --applier")
+def put_with_applier(world):
+    """The manual's command."""
+    only_if(not world.ledger.has_applier or not world.member.record)
+    write(world, f"put {NAME} {OVERLAP} --rotate-every 30d --applier shop/{APPLIER} {ACCESS}")
+    world.ledger.has_applier, world.ledger.is_granted, world.ledger.is_withdrawn = True, True, False
+
+
+@event("apply from Git")
+@event("apply from Git with a canary", SETUP, canary=True)
+@event("apply from Git without access", SETUP, with_access=False)
+def apply(world, canary=False, with_access=True):
+    """It keeps the generated values, and changes another field."""
+    ledger, was_deleted = world.ledger, not world.member.record or world.member.record.deleted
+    only_if(ledger.has_applier or not ledger.is_lost)  # Git has the applier only if the lost store had it
+    fields = {field: {"generate": pattern} for field, pattern in PATTERNS.items()} | {"host": secrets.token_hex(4)}
+    access = {"applier": f"shop/{APPLIER}", "for": [f"shop/{APPLICATION}", f"shop/{APPLIER}"]} if with_access else {}
+    declared = {"fields": fields, "overlap": "1h", "canary": canary, **access}
+    write(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+    ledger.has_applier |= with_access
+    ledger.is_granted |= with_access
+    ledger.is_withdrawn &= not was_deleted
+
+
+@event("patch the password", choose=lambda fields: secrets.token_hex(10).encode())
+@event("patch the same password", choose=lambda fields: fields["password"])
+@event("patch a refused password", choose=lambda fields: secrets.token_hex(4).encode())
+@event("patch the user name as the password", SETUP, choose=lambda fields: fields["user"])
+def patch_password(world, choose):
+    only_if(world.member.record and world.ledger.has_applier)
+    write(world, f"patch {NAME} --field password", choose(newest(world)))
+
+
+@event("add or remove the applier")
+def toggle_applier(world):
+    only_if(not world.ledger.is_lost)
+    change(world, f"patch {NAME} --applier {'never' if world.ledger.has_applier else f'shop/{APPLIER}'}")
+    world.ledger.has_applier = not world.ledger.has_applier
+    world.disconnect(APPLIER)
+
+
+@event("rollback")
+@event("rollback --to 1", options="--to 1")
+def rollback(world, options=""):
+    text = write(world, f"rollback {NAME} {options}")
+    announced = (slot for slot in SLOTS if not slot or re.search(f"brings back .*password{slot}", text))
+    world.ledger.bring_back({login_of(newest(world), slot) for slot in announced})
+
+
+@event("rotate")
+def rotate(world):
+    write(world, f"rotate {NAME}")
+
+
+@event("rotate --now")
+def rotate_now(world):
+    text, ledger = write(world, f"rotate {NAME} --now"), world.ledger
+    ledger.give_up(ledger.known, was_told=is_warned(world, text))
+    kept = {login for login in ledger.known if login.user == BY_HAND} if "all were kept" in text else set()
+    ledger.leaked |= ledger.known - kept
+
+
+@event("rotate --force")
+def rotate_force(world):
+    is_held = world.member.record and world.member.record.is_held
+    text, ledger = change(world, f"rotate {NAME} --force"), world.ledger
+    ledger.give_up(ledger.known, was_told=is_warned(world, text))
+    world.require(not is_held or "applier, so logins" in text, "safe does not warn that the applier is skipped")
+    ledger.forced |= "applier, so logins" in text
+
+
+# Canaries
+
+
+@event("the canary passes", verdicts=(Admission(2, bound=1), Admission(3), Admission(OVER)))
+@event("the canary fails", verdicts=(Rollback("a pod is unhealthy"),))
+@event("the canary restarts pods", SETUP, verdicts=(Admission(1, account=f"shop/{APPLICATION}"),))
+def conclude_canary(world, verdicts):
+    before = world.member.record
+    only_if(before and before.trying and before.trying.pods)
+    for verdict in verdicts:
+        world.loop.run_until_complete(world.member.canaries.conclude(verdict))
+    only_if(world.member.record is not before)
+    _gives_up_overlap(world, before.version, was_told=True)  # no command is running that could warn
+
+
+@event("rollout undo", verb="undo")
+@event("rollout promote", verb="promote")
+def end_canary(world, verb):
+    only_if(world.member.record and world.member.record.trying)
+    if "all pods get it now" in write(world, f"rollout {verb} {NAME}") and not world.ledger.may_be_withdrawn:
+        fields, has_begun = newest(world), not world.member.record.attributes.not_before_ms
+        world.settle()
+        is_true = login_of(world.outside.job.files) in logins_in(fields) or not (has_begun and world.ledger.is_granted)
+        world.require(is_true, "safe says that all pods get a version that waits")
+
+
+# Windows and withdrawals
+
+
+@event("it expires")
+def expire(world):
+    only_if(not world.ledger.is_withdrawn)
+    change(world, f"patch {NAME} --expires {in_seconds(world, 2)}")
+    world.outside.clock.seconds += 2
+    world.ledger.withdraw()
+
+
+@event("patch --expires never")
+def extend(world):
+    only_if(world.ledger.may_be_withdrawn)
+    change(world, f"patch {NAME} --expires never")
+    _end_withdrawal(world)
+
+
+@event("put a value that expires")
+def put_expiring(world):
+    """Its window is its own: pods that never get the value keep what they have.
+
+    A file from a lost store has no window, so it follows the only one that the new store knows.
+    """
+    put(world, f"{OVERLAP} --expires {in_seconds(world, 600)}")
+    world.settle()
+    if login_of(world.outside.job.files) == login_of(newest(world)):
+        world.ledger.withdraw()
+    world.ledger.withdrawn |= {login_of(newest(world))}
+    world.ledger.may_be_withdrawn |= any(pod.volume.former for pod in world.applications)
+    world.outside.clock.seconds += 600
+    world.settle()
+    world.ledger.may_be_withdrawn = True
+
+
+@event("put --canary --not-before")
+def put_for_later(world):
+    put(world, f"{OVERLAP} --canary --not-before {in_seconds(world, 3000)}")
+
+
+@event("delete or undelete")
+def toggle_deletion(world):
+    if world.member.record and world.member.record.deleted:
+        change(world, f"undelete {NAME}")
+        _end_withdrawal(world)
+    else:
+        change(world, f"delete {NAME}")
+        world.ledger.withdraw()
+
+
+def _end_withdrawal(world: World) -> None:
+    world.ledger.is_withdrawn, world.ledger.withdrawn = False, frozenset()
+
+
+@event("revoke or grant")
+def toggle_grant(world):
+    only_if(world.member.record and world.member.record.grants)
+    change(world, f"{'revoke' if world.ledger.is_granted else 'grant'} {NAME} shop/{APPLICATION}")
+    world.ledger.is_granted = not world.ledger.is_granted
+    world.ledger.give_up(world.ledger.known)
+
+
+@event("the overlap passes")
+def wait(world):
+    world.outside.clock.seconds += 3600
+
+
+# Backups
+
+
+@event("backup")
+def take_backup(world):
+    member, outside = world.member, world.outside
+    only_if(not world.ledger.is_lost and not world.ledger.may_be_withdrawn)
+    if not member.store.get(RECOVERY_KEY):
+        change(world, f"put {RECOVERY_KEY}", base64.b64encode(member.recovery_key))
+    file, logins = world.loop.run_until_complete(member.backup()), logins_in(newest(world)) | outside.offered
+    snapshot, then = world.save()
+    outside.backup = Backup(file, snapshot, then.ledger, then.job.files, logins, Shape(world).present)
+
+
+@event("total loss")
+def lose_everything(world):
+    only_if(world.member.record)
+    world.start_member(None)
+    world.ledger.is_lost = True
+
+
+@event("restore")
+def restore(world):
+    """After a total loss as the runbook says, and otherwise with --replace."""
+    ledger, backup, before = world.ledger, world.outside.backup, world.member.record
+    is_plain = ledger.is_lost and not (before and (before.trying or ledger.may_be_withdrawn or not ledger.is_granted))
+    text = change(world, "backup restore -" + ("" if is_plain else " --replace --yes"), backup.file)
+    ledger.has_applier = backup.ledger.has_applier or bool(world.member.record.attributes.applier)
+    ledger.is_granted = backup.ledger.is_granted or (is_plain and before is not None)
+    ledger.is_lost = ledger.is_withdrawn = False
+    ledger.forced |= backup.ledger.forced
+    ledger.bring_back(backup.logins)
+    unchanged = (logins_in(backup.served) - backup.ledger.given_up) & world.outside.accepted
+    ledger.give_up(ledger.known - unchanged, was_told=is_warned(world, text))
+    if before is None:
+        restored = map(login_of, world.member.versions().values())
+        world.require(not backup.served or login_of(backup.served) in restored, "a backup lacks the login in use")
+
+
+# Pods
+
+
+@event("the applier is deleted")
+def delete_applier(world):
+    only_if(APPLIER in world.pods)
+    world.end_pod(APPLIER)
+
+
+@event("a healthy applier starts")
+def replace_applier(world):
+    world.start_pod(APPLIER)
+    world.outside.applier_confirms = True
+
+
+@event("the applier stops confirming")
+def break_applier(world):
+    only_if(APPLIER in world.pods and world.outside.applier_confirms)
+    world.outside.applier_confirms = False
+    world.disconnect(APPLIER)
+
+
+@event("an applier starts beside a stale member")
+def replace_applier_in_minority(world):
+    only_if(world.outside.backup.ledger.has_applier)
+    current, _ = world.save()
+    world.start_member(world.outside.backup.snapshot, stale=True)
+    replace_applier(world)
+    world.deliver(only=APPLIER)
+    world.start_member(current)
+
+
+@event("the worker restarts")
+def restart_worker(world):
+    only_if(world.outside.job.files)  # otherwise the new pod does not start, and the old one stays
+    world.start_pod(WORKER)
+
+
+@event("web goes offline or returns")
+def toggle_web(world):
+    only_if(WEB in world.pods)
+    world.pods[WEB].is_online = not world.pods[WEB].is_online
+    world.disconnect(WEB)
+
+
+@event("the applications are deleted", SETUP)
+def delete_applications(world):
+    world.end_pod(WEB)
+    world.end_pod(WORKER)
