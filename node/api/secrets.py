@@ -334,7 +334,7 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
         answer = await api.commit(_build_rollback(name, body, origin))
     await api.wait_until_applied(answer.index)
     record = api.services.store.get(name)
-    if record is None or not (brought_back := values.revived_fields(api, record, answer.version)):
+    if record is None or not (brought_back := values.revived_fields(api, record, answer.version, before)):
         return answer
     context.current().changes.setdefault(name, {})["brought_back"] = brought_back
     return replace(answer, brought_back=brought_back)

@@ -68,11 +68,13 @@ def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str
     return fields_by_version
 
 
-def revived_fields(api: AdminApi, record: Record, version: int) -> tuple[str, ...]:
+def revived_fields(api: AdminApi, record: Record, version: int, before: Record | None = None) -> tuple[str, ...]:
     """Return the generated fields of `version`, the result of a rollback, whose values pods did not accept before.
 
     The values are compared with those of the last earlier version that all pods had, so versions whose canary was
     superseded or undone are skipped. A version's `recipe` is its rotation settings, or None if they were not saved.
+
+    `before` is the secret before the rollback. A value also counts if a version that waited for the applier dropped it.
     """
     restored = record.content(record.recipe) if version == record.version else record.find(version)
     if restored is None or restored.recipe is None or not restored.recipe.generate:
@@ -81,6 +83,8 @@ def revived_fields(api: AdminApi, record: Record, version: int) -> tuple[str, ..
     accepted_digests = {
         _digest(value) for old in earlier_versions[-1:] for value in decrypt_version(api, record.name, old).values()
     }
+    if before is not None and before.is_held:
+        accepted_digests &= set(map(_digest, decrypt_version(api, record.name, before.settled().content()).values()))
     settings, values = restored.recipe.over(NONE), decrypt_version(api, record.name, restored)
     generated_fields = values.keys() & {*settings.patterns, *settings.companions}
     return tuple(sorted(field for field in generated_fields if _digest(values[field]) not in accepted_digests))
