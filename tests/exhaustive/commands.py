@@ -10,7 +10,7 @@ from msgspec import to_builtins
 from node.canaries.driver import audited_command
 from node.canaries.progress import Admission
 from node.committer import AuditEvent
-from node.errors import Rejected
+from node.errors import Rejected, Retry
 from node.generated.steps import next_step
 from node.model import requests, routes
 from node.rotations import applier
@@ -230,6 +230,9 @@ async def restore(world, intent):
     elif intent.applied is None:  # the backup brings the applier back, and pods keep what they have
         in_use = () if before is None else world.fields_of(before.settled()).values()
         intent = intent.but(applied=frozenset(in_use))
+    if saved.applied and (before is None or before.provisional or not before.released().version):
+        # Running pods may have these from a lost store, whose applier has confirmed them.
+        intent = intent.but(applied=intent.applied | saved.applied)
     if saved.settled is None or saved.deleted:
         held_back = intent.for_all_pods(saved.trial).but(deleted=True, withheld=True, granted=saved.granted)
         return Done(held_back, Action.RESTORE, answer, names_old_values=True)
@@ -392,4 +395,4 @@ async def wait(world, intent):
     return Done(intent, None, {})
 
 
-REFUSALS = (Rejected, NotApplicable)
+REFUSALS = (Rejected, Retry, NotApplicable)

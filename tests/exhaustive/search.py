@@ -207,8 +207,10 @@ def _remembered(step: Step) -> Intent:
     if before.trial and after.record and (settled := step.intent_before.settled):
         # A canary that first undoes the running one, and is then undone at once, hides the version in between.
         known.setdefault(before.trial.number + 1, settled)
-    left = before.values - after.values
-    never_passed = left - set(before.settled.fields.values() if before.settled else ())
+    left = (before.values | before.released | before.released_on_trial) - after.values
+    if step.done.action is not Action.ROTATE_NOW:  # otherwise a value is gone even while pods still have it
+        left -= after.released | after.released_on_trial
+    never_passed = left - before.released - set(before.settled.fields.values() if before.settled else ())
     gone, undone = (intent.gone | left) - after.values, (intent.undone | never_passed) - after.values
     return intent.but(known=known, gone=gone, undone=undone)
 

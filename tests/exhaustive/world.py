@@ -72,6 +72,9 @@ class View(NamedTuple):
     """The fields that each pod has, by the decisions of node/delivery/policy.py."""
     now_ms: int
     applier_files: dict[str, bytes] | None = None
+    released: frozenset[bytes] = frozenset()
+    """The values that pods outside a canary keep while a newer version waits for the applier."""
+    released_on_trial: frozenset[bytes] = frozenset()
 
     @property
     def versions(self) -> list[Version]:
@@ -218,7 +221,10 @@ class World:
         settled = None if outside.deleted else self._version(outside)
         trial = None if record.trying is None else self._version(record)
         applier_files = self._files(record, APPLIER, APPLIER) if record.attributes.applier else None
-        return View(record, settled, trial, {pod: self._files(record, pod) for pod in PODS}, self.now_ms, applier_files)
+        files = {pod: self._files(record, pod) for pod in PODS}
+        kept = (record.released(), record.released_trial()) if record.is_held else ()
+        released = (frozenset(self.fields_of(one).values() if one and one.version else ()) for one in kept)
+        return View(record, settled, trial, files, self.now_ms, applier_files, *released)
 
     def _version(self, record) -> Version:
         return Version(record.version, self.fields_of(record), record.attributes, record.rotation)

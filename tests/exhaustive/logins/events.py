@@ -159,6 +159,8 @@ def toggle_applier(world):
 @event("rollback --to 1", options="--to 1")
 def rollback(world, options=""):
     text = write(world, f"rollback {NAME} {options}")
+    is_leaked = login_of(newest(world)) in world.ledger.leaked and newest(world)["user"] != BY_HAND
+    world.require(not is_leaked or "brings back" in text, "a rollback brings back a leaked login without a warning")
     announced = (slot for slot in SLOTS if not slot or re.search(f"brings back .*password{slot}", text))
     world.ledger.bring_back({login_of(newest(world), slot) for slot in announced})
 

@@ -31,6 +31,7 @@ SEQUENCES = [
     "idle | it expires | put --canary | rotate --now",
     "idle | it expires | put --canary | patch --expires never",
     "idle | rotate | total loss | restore",
+    "idle | the applier is deleted | rotate --now | rollback",
     "canary | total loss | restore",
     "canary | delete or undelete | put --canary | rotate --now",
     "canary at startup | patch the same password | patch a refused password",
