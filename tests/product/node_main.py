@@ -25,10 +25,10 @@ def decide_when_allowed(self, record, *observed):
     return None
 
 
-async def advance_when_allowed(self, record):
+async def advance_when_allowed(self, record, *more):
     with contextlib.suppress(FileNotFoundError):
         if gate.read_text() == f"{record.name} version {record.version}":
-            await advance(self, record)
+            await advance(self, record, *more)
 
 
 def room_of(self, namespace, named, size, *more):
