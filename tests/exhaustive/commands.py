@@ -84,7 +84,8 @@ async def put(world, intent, settings=None, canary=False, keep_window=False, sta
     answer = await send(world, routes.PUT_SECRET, body)
     expected = Expected(fields, intent.kept_window if keep_window else window)
     intent = intent.on_trial(expected, answer.get("untried", False)) if canary else intent.for_all_pods(expected)
-    return Done(intent.but(granted=True), Action.PUT_CANARY if canary else Action.PUT, answer)
+    action = Action.PUT_CANARY if canary else Action.PUT
+    return Done(intent.but(granted=True), action, answer, may_end_change=answer.get("untried", False))
 
 
 @command("apply", settings=OVERLAP)
@@ -108,7 +109,13 @@ async def apply(world, intent, settings, canary=False, repeat=False):
     wrote_values = answer["result"] in ("created", "updated")
     action = (Action.APPLY_CANARY if canary else Action.APPLY) if wrote_values else None
     names_old_values = repeat and wrote_values
-    return Done(intent, action, answer, names_old_values, may_end_change="overlap" not in settings)
+    return Done(
+        intent,
+        action,
+        answer,
+        names_old_values,
+        may_end_change="overlap" not in settings or bool(answer.get("untried")),
+    )
 
 
 # Defective certificates
@@ -187,6 +194,8 @@ async def patch_expiry(world, intent, ends_in):
         return old._replace(window=(old.window[0], end))
 
     intent = intent.edited(with_end).but(before_deletion=intent.before_deletion and with_end(intent.before_deletion))
+    if end:  # also for a version that pods keep while the applier has a newer one
+        intent = intent.but(known={number: with_end(old) for number, old in intent.known.items()})
     return Done(intent, Action.SET_ACCESS, answer)
 
 
@@ -237,9 +246,17 @@ async def restore(world, intent):
         held_back = intent.for_all_pods(saved.trial).but(deleted=True, withheld=True, granted=saved.granted)
         return Done(held_back, Action.RESTORE, answer, names_old_values=True)
     intent = intent.for_all_pods(saved.settled).but(granted=saved.granted)
+    if saved.applied:
+        intent = with_restored_release(intent, world)
     if saved.trial:
         intent = intent.but(known=intent.known | {world.record.version - 1: saved.trial})
     return Done(intent, Action.RESTORE, answer, names_old_values=True)
+
+
+def with_restored_release(intent: Intent, world: World) -> Intent:
+    """If a version waited for the applier in the backup, a restore first writes the one that applications had."""
+    released = world.intent_of_backup.known[world.released_in_backup]
+    return intent.but(known={old.version: released for old in world.record.history} | intent.known)
 
 
 @command("delete", route=routes.DELETE_SECRET, action=Action.DELETE)

@@ -91,6 +91,13 @@ def is_open(window: tuple[int | None, int | None], now_ms: int) -> bool:
     return (window[0] or 0) <= now_ms and (window[1] is None or now_ms < window[1])
 
 
+def released_version_has_expired(step: Step) -> bool:
+    """While a version waits for the applier, the one that pods keep has its own window."""
+    record = step.after.record
+    released = record and record.is_held and step.done.intent.known.get(record.applying.released)
+    return bool(released) and not is_open((None, released.window[1]), step.after.now_ms)
+
+
 def pods_lose_the_secret_only_on_request(step: Step) -> None:
     intent, after = step.done.intent, step.after
     reachable = intent.granted and not intent.deleted
@@ -98,6 +105,8 @@ def pods_lose_the_secret_only_on_request(step: Step) -> None:
     has_trial = reachable and intent.trial is not None and is_open(intent.trial.window, after.now_ms)
     trial_has_expired = intent.trial is not None and not is_open((None, intent.trial.window[1]), after.now_ms)
     for pod in PODS:
+        if after.files[pod] is None and released_version_has_expired(step):
+            continue
         may_try = pod != PINNED_POD
         if after.files[pod] is None and intent.applied is not None and step.before.files[pod] is None:
             continue  # it may wait for the applier

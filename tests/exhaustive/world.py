@@ -143,7 +143,7 @@ class World:
         self._committer = Committer(self.node.raft, self.store, NodeAudit("safe-0", self.node.clock))
         self._decrypted: dict[bytes, dict[str, bytes]] = {}
         self._written = 0
-        self.backup, self.intent_of_backup = b"", None
+        self.backup, self.intent_of_backup, self.released_in_backup = b"", None, 0
 
     async def _unpaced(self, *_: object) -> None:
         """Replaces the wait for a namespace's turn, which depends on real time."""
@@ -170,6 +170,7 @@ class World:
 
     def take_backup(self) -> None:
         self._enter("backup.save", None)
+        self.released_in_backup = self.record.released().version
         self.backup = b"".join(backup._capture_backup(self.api))
 
     def _enter(self, action: str, name: str | None) -> context.RequestContext:
