@@ -177,6 +177,7 @@ class Editor:
         now_ms = self._origin["t"]
         versions = [] if self._was_withdrawn_unrecorded(record) else overlap.versions_in_use(record, now_ms)
         uses = [use for version in versions for use in overlap.uses_of(version, self.decrypt(version), now_ms)]
+        uses += self._reinstated_uses(record)
         if beside and beside == self._unreleased_settled(record):  # an undo will need room for all its logins
             uses += overlap.uses_of(record.settled(), beside, now_ms)
         try:
@@ -190,6 +191,15 @@ class Editor:
         except overlap.SlotsFull:
             raise overlap.slots_full_error(record, now_ms) from None
         return Edited(fields, edited.change, rotation)
+
+    def _reinstated_uses(self, record: Record) -> list[overlap.Use]:
+        """Return the released login if `rotate --now` has withdrawn it, and a later command has brought it back."""
+        released, settled = record.released(), record.settled()
+        if record.kept is None or not record.kept.withdrawn or not overlap.is_live(released, self._origin["t"]):
+            return []
+        fields, names = self.decrypt(released), released.attributes.patterns
+        is_back = overlap.login_in(fields, "", names) in overlap.logins_of(self.decrypt(settled), names)
+        return [overlap.Use(fields)] if names and is_back else []
 
     def _unreleased_settled(self, record: Record) -> Fields:
         """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""

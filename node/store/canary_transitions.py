@@ -53,7 +53,8 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     if old.mark == UNDONE:  # its only value was defective, so there is nothing that the other pods could keep
         return None
     # No application has any version yet. The applier may have refused the last one, so that is no fallback.
-    if level >= Level.EVIDENCE and _replaces_unreleased(old, put):
+    # A defective value needs it all the same, or its undo would delete the secret.
+    if level >= Level.EVIDENCE and not put.defect and _replaces_unreleased(old, put):
         return None
     version = old.version + 1
     # The canary of a deleted secret is not taken over. The new one starts from the settled version.

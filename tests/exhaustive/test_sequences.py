@@ -9,7 +9,7 @@ import pytest
 from node.store import canary_transitions
 from node.store.rules import TABLE, Action, Fate, Phase, Row
 
-from .search import STATES, Findings, search
+from .search import BACKUP, STATES, Findings, search
 
 PAGE = Path(__file__).parents[2] / "docs" / "changes.md"
 
@@ -39,6 +39,18 @@ async def test_every_command_in_every_state_keeps_the_invariants_and_reaches_its
         if fate is not Fate.REFUSED
     }
     assert findings.applied == allowed
+
+
+@pytest.mark.parametrize(
+    "sequence",
+    [
+        ["rotate --now", "rollback --to the oldest"],
+        ["delete", "put --canary --generate --not-before"],
+    ],
+)
+async def test_every_command_keeps_the_invariants_while_the_applier_is_absent(sequence, monkeypatch):
+    monkeypatch.setitem(STATES, "waiting", [*STATES["idle, with an applier"], BACKUP, *sequence])
+    assert (await search("waiting", depth=1)).shortest == {}
 
 
 async def test_search_reports_a_canary_that_loses_its_pods(monkeypatch):
