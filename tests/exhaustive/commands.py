@@ -61,6 +61,11 @@ async def send(world: World, route, body=None, **more) -> dict:
     return to_builtins(await world.request(route, body, **more))
 
 
+def skips_canary(intent: Intent, answer: dict) -> bool:
+    """A canary over a version that the applier never released acts like a plain write."""
+    return intent.applied is not None and answer.get("untried", False)
+
+
 def is_on_trial(answer: dict) -> bool:
     return answer.get("in_progress", {}).get("canary") == "joined"
 
@@ -84,8 +89,8 @@ async def put(world, intent, settings=None, canary=False, keep_window=False, sta
     answer = await send(world, routes.PUT_SECRET, body)
     expected = Expected(fields, intent.kept_window if keep_window else window)
     intent = intent.on_trial(expected, answer.get("untried", False)) if canary else intent.for_all_pods(expected)
-    action = Action.PUT_CANARY if canary else Action.PUT
-    return Done(intent.but(granted=True), action, answer, may_end_change=answer.get("untried", False))
+    action = Action.PUT_CANARY if canary and not skips_canary(intent, answer) else Action.PUT
+    return Done(intent.but(granted=True), action, answer)
 
 
 @command("apply", settings=OVERLAP)
@@ -107,14 +112,15 @@ async def apply(world, intent, settings, canary=False, repeat=False):
     else:
         intent = intent.for_all_pods(Expected(fields, intent.kept_window))
     wrote_values = answer["result"] in ("created", "updated")
-    action = (Action.APPLY_CANARY if canary else Action.APPLY) if wrote_values else None
+    is_tried = canary and not skips_canary(intent, answer)
+    action = (Action.APPLY_CANARY if is_tried else Action.APPLY) if wrote_values else None
     names_old_values = repeat and wrote_values
     return Done(
         intent,
         action,
         answer,
         names_old_values,
-        may_end_change="overlap" not in settings or bool(answer.get("untried")),
+        may_end_change="overlap" not in settings,
     )
 
 
