@@ -38,7 +38,7 @@ _UNREADABLE: Final = (
 )
 _SERVER_USAGES: Final = frozenset({ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE})
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
-_HOST_NAME: Final = re.compile(r"[\w*-]++(\.[\w-]++)++")
+_HOST_NAME: Final = re.compile(r"[\w*-]++(?>\.[\w-]++)++")
 
 
 class Half(enum.Enum):
