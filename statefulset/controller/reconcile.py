@@ -301,7 +301,7 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
 def _stored_status(resource: Resource, version: int, now: str, is_untried: bool = False) -> dict[str, Any]:
     """Return the Ready status for a version that is in the store, and end any trial."""
     message = f"version {version} is in the store" + (
-        ", without a canary: no pod could test it first" if is_untried else ""
+        ", without a canary: no pod tested it first" if is_untried else ""
     )
     message += "".join(f"; warning: {warning}" for warning in warnings(resource, now).values())
     status = _with_ready_condition(resource, True, "Stored", message, now)

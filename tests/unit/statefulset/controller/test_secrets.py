@@ -223,7 +223,7 @@ def test_running_canary_is_followed_after_the_spec_disables_canaries(look: Any, 
 
 def test_untried_value_is_ready_and_reported_as_untried(look: Any, admit: Any, api: Any) -> None:
     admit(4, untried=True)
-    assert look() == look() == "True Stored: version 2 is in the store, without a canary: no pod could test it first"
+    assert look() == look() == "True Stored: version 2 is in the store, without a canary: no pod tested it first"
     [event] = [each for each in api.cluster.list("", "events", "shop") if each["type"] == "Warning"]
     assert (event["reason"], event["involvedObject"]["uid"]) == (
         "CanaryUntried",

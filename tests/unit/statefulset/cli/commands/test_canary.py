@@ -107,6 +107,15 @@ def test_apply_starts_a_canary_that_the_file_requests(safe, tried):
     assert result.code == 2 and "neither true nor false" in result.error
 
 
+def test_status_says_when_a_canary_starts_later(safe, server):
+    safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
+    safe("put", "payments/db", "--canary", stdin=b"two")
+    assert "does not start" not in safe("rollout", "status", "payments/db").error
+    safe("put", "payments/db", "--canary", "--not-before", "2099-01-01", stdin=b"three")
+    result = safe("rollout", "status", "payments/db", "--wait", "--timeout", "1")
+    assert result.code == 3 and result.error.count("the canary does not start before 2099-01-01T00:00:00Z") == 1
+
+
 def test_output_does_not_mention_a_canary_if_there_is_none(safe, server):
     safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
     server.node.sidecars.add("api-0", {"payments/db": 1})
