@@ -31,7 +31,7 @@ class Program(NamedTuple):
 
     failure: str
     script: str
-    probe: str
+    probes: Document
     value_format: str = "{}"
     wrong_token: str = "typo"
 
@@ -45,10 +45,19 @@ _PROXY: Final = (
 _HEADER: Final = 'proxy_set_header Authorization "{}";'
 _BACKEND: Final = "exec nginx -c /programs/backend.conf"
 
-AT_ONCE: Final = Program("exits at once", f"export RETRY_SECONDS=0; {_CLIENT}", "tcpSocket")
-LATE: Final = Program("exits late", f"export RETRY_SECONDS=45; {_CLIENT}", "tcpSocket")
-NEVER_READY: Final = Program("never Ready", _PROXY, "httpGet", _HEADER)
-SILENT: Final = Program("reload fails silently", _PROXY, "httpGet", _HEADER, 'stray"quote')
+_HEALTH: Final = {"httpGet": {"path": "/health", "port": PORT}}
+_GUNICORN_PROBES: Final = {
+    "livenessProbe": _HEALTH | {"initialDelaySeconds": 10, "periodSeconds": 10},
+    "readinessProbe": _HEALTH | {"initialDelaySeconds": 5, "periodSeconds": 5},
+}
+"""From "Kubernetes Deployment" in gunicorn's manual (docs/content/guides/docker.md)."""
+_NGINX_PROBES: Final = {"readinessProbe": {"httpGet": {"path": "/", "port": PORT}}}
+"""From the nginx chart that `helm create` writes. Without its liveness probe, an unready pod keeps running."""
+
+AT_ONCE: Final = Program("exits at once", f"export RETRY_SECONDS=0; {_CLIENT}", _GUNICORN_PROBES)
+LATE: Final = Program("exits late", f"export RETRY_SECONDS=45; {_CLIENT}", _GUNICORN_PROBES)
+NEVER_READY: Final = Program("never Ready", _PROXY, _NGINX_PROBES, _HEADER)
+SILENT: Final = Program("reload fails silently", _PROXY, _NGINX_PROBES, _HEADER, 'stray"quote')
 """With a syntax error, a running nginx keeps its old configuration, and a new one exits."""
 FAILURES: Final = (AT_ONCE, LATE, NEVER_READY, SILENT)
 
@@ -62,7 +71,7 @@ _NOTIFY: Final = {
 def backend() -> list[Document]:
     """Return the backend, and the files of all programs."""
     files = {path.name: path.read_text() for path in PROGRAMS.iterdir() if path.is_file()}
-    pod = _pod([_container("app", _BACKEND, "tcpSocket")])
+    pod = _pod([_container("app", _BACKEND, _listens(PORT))])
     return [
         _object("v1", "ConfigMap", "programs", data=files),
         _object("v1", "Service", "backend", spec={"selector": {"app": "backend"}, "ports": [{"port": PORT}]}),
@@ -80,21 +89,21 @@ def consumers(name: str, secret: str, way: Way, program: Program, **spec: Any) -
     else:
         settings, setup = {"secrets": secret}, f"TOKEN_FILE=/run/secrets/raftsafe/{secret}"
     settings |= {"inject": "true"} | ({"notify": _NOTIFY[way]} if way in _NOTIFY else {})
-    server = _container("app", f"{setup}; export TOKEN_FILE; {program.script}", program.probe)
+    server = _container("app", f"{setup}; export TOKEN_FILE; {program.script}", program.probes)
     pod = _pod([server], name)
     if way == Way.SIGNAL:
         settings["user"] = "0"
     elif way == Way.HTTP:
-        pod["containers"].append(_container("reloader", f"{_GUNICORN} --bind=:9000 reloader", "tcpSocket", 9000))
+        pod["containers"].append(_container("reloader", f"{_GUNICORN} --bind=:9000 reloader", _listens(9000)))
     elif way == Way.SIDECAR:
         pod["initContainers"] = [server | {"restartPolicy": "Always"}]
-        pod["containers"] = [_container("main", "exec sleep infinity")]
+        pod["containers"] = [_container("main", "exec sleep infinity", {})]
     annotations = {f"raftsafe.io/{key}": value for key, value in settings.items()}
     metadata = {"labels": {"case": name}, "annotations": annotations}
     kind = {Way.JOB: "Job", Way.TWO: "StatefulSet"}.get(way, "Deployment")
     documents = [_object("v1", "ServiceAccount", name), _workload(kind, name, metadata, pod, **spec)]
     if way == Way.TWO:  # this one is restarted first, and works with any value
-        unaffected = _pod([_container("app", _BACKEND, "tcpSocket")], name)
+        unaffected = _pod([_container("app", _BACKEND, _listens(PORT))], name)
         documents.append(_workload("Deployment", f"front-{name}", metadata, unaffected))
     return documents
 
@@ -126,12 +135,16 @@ def _pod(containers: list[Document], account: str = "default") -> Document:
     }
 
 
-def _container(name: str, script: str, probe: str = "", port: int = PORT) -> Document:
-    """The probe has Kubernetes' defaults, except for a timeout that allows for a busy host."""
+def _listens(port: int) -> Document:
+    return {"readinessProbe": {"tcpSocket": {"port": port}}}
+
+
+def _container(name: str, script: str, probes: Document) -> Document:
+    """The probes get a timeout that allows for a busy host."""
     return {
         "name": name,
         "image": IMAGE,
         "command": ["sh", "-ec", script],
         "resources": {"requests": {"cpu": "20m"}},
         "volumeMounts": [{"name": volume, "mountPath": f"/{volume}"} for volume in ("programs", "shared")],
-    } | ({"readinessProbe": {probe: {"port": port}, "timeoutSeconds": 5}} if probe else {})
+    } | {kind: probe | {"timeoutSeconds": 5} for kind, probe in probes.items()}
