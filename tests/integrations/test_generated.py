@@ -87,6 +87,7 @@ def test_admission_names_a_missing_time_zone(plane, key):
     for moment in ("2030-01-31T12:00:00", "2030-01-31 12:00:00.5", "Thu Jan 31 12:00:00 2030"):
         refused = answer(moment)
         assert refused.status_code == 422 and "has no time zone" in refused.text, moment
+    assert "ambiguous time zone" in answer("2030-01-31 12:00:00 CST").text
     for moment in ("2030-01-31T12:00:00Z", "2030-01-31T12:00:00-05:00", "2030-01-31"):
         assert answer(moment).is_success, moment
 

@@ -5,6 +5,7 @@ show."""
 from __future__ import annotations
 
 import functools
+import re
 from typing import Any
 
 import celpy
@@ -12,6 +13,7 @@ import pytest
 from celpy import celtypes
 
 from statefulset import manifests
+from statefulset.client import timestamps
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.pods import IDENTITY
 
@@ -241,3 +243,24 @@ def test_a_window_that_never_opens_is_refused(window, good):
     program = environment.program(environment.compile(rule["rule"]))
     moments = celtypes.MapType({celtypes.StringType(key): celtypes.StringType(text) for key, text in window.items()})
     assert bool(program.evaluate({"self": moments})) is good
+
+
+@pytest.mark.parametrize("key", ["notBefore", "expires"])
+@pytest.mark.parametrize(
+    ("moment", "cause"),
+    [
+        ("2030-01-31 12:00:00 CST", "has an ambiguous time zone abbreviation"),
+        ("Thu Jan 31 12:00:00 CEST 2030", "has an ambiguous time zone abbreviation"),
+        ("Thu, 31 Jan 2030 12:00:00 EST", "has an ambiguous time zone abbreviation"),
+        ("2030-01-31 12:00:00", "has no time zone"),
+        ("2030-01-31 12:00:00 -0600 CST", ""),
+        ("Thu Jan 31 12:00:00 UTC 2030", ""),
+        ("Jan 31 12:00:00 2030 GMT", ""),
+    ],
+)
+def test_a_wrong_time_zone_is_named_as_by_the_cli(key, moment, cause):
+    (version,) = the("CustomResourceDefinition")["spec"]["versions"]
+    schema = version["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"][key]
+    assert any(re.search(form["pattern"], moment) for form in schema["anyOf"] if "pattern" in form)
+    broken = [each for each in schema["x-kubernetes-validations"] if not evaluate(each["rule"], self=moment)]
+    assert "".join(each["message"].partition(";")[0] for each in broken) == cause == timestamps.zone_problem(moment)
