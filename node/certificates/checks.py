@@ -40,9 +40,9 @@ async def check(
         return found
     new, old = Inventory(fields, parts), Inventory(before, old_parts)
     times = comparison.Times(now_ms, max(now_ms, not_before_ms or 0))
-    inherited = {finding.topic for finding in _own_defects(old)}
+    harmless = {finding.topic for finding in (*_own_defects(old), *comparison.harmless_truncations(old, new))}
     await asyncio.sleep(0)
-    found += [finding.as_warning() if finding.topic in inherited else finding for finding in _own_defects(new)]
+    found += [finding.as_warning() if finding.topic in harmless else finding for finding in _own_defects(new)]
     await asyncio.sleep(0)
     for about_pair in comparison.changes(old, new, times):
         found += about_pair

@@ -132,6 +132,22 @@ def _covered(hosts: Set[str], names: Set[str]) -> set[str]:
     return {host for host in hosts if host in names or f"*.{host.partition('.')[2]}" in names}
 
 
+def harmless_truncations(old: Inventory, new: Inventory) -> Iterator[Finding]:
+    """Yield the truncations after which a pair still loads, and has lost at most a root, which clients have."""
+    truncated = [part for part in new.parts if part.is_truncated]
+    loaded = {part for pair in new.usable_pairs() if pair.loads for part in pair} if truncated else set()
+    damaged = {part.field for part in truncated if part not in loaded or _has_lost_blocks(part, old.at(part))}
+    yield from (findings.truncated(part.field) for part in truncated if part.field not in damaged)
+
+
+def _has_lost_blocks(part: Part, former: Part | None) -> bool:
+    """Return whether a part has fewer keys than before, or a shorter chain without its root."""
+    if former is None:
+        return False
+    now, before = (sum(not each.is_self_signed for each in version.certificates) for version in (part, former))
+    return now < before or len(part.public_keys) < len(former.public_keys)
+
+
 def broken_json(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[Finding]:
     """Yield a finding for each field that was a JSON object or array, and no longer parses."""
     for field, value in new.items():

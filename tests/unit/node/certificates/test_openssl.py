@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 import collections
+import contextlib
 import random
 import re
 import ssl
 
+import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, PublicFormat
 
 from node.certificates import checks
@@ -15,6 +17,7 @@ from node.certificates import checks
 from ....fakes.certificates import NOW_MS, issue
 
 LAYOUTS = 600
+NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which `ssl` does not name
 ROOT = issue("root", ca=True, days=3650)
 LEAVES = [issue(kind, ROOT, kind=kind) for kind in ("ec", "rsa", "ed25519")]
 FORMER = issue("former", ROOT)
@@ -112,3 +115,48 @@ async def test_pair_is_undone_only_if_openssl_no_longer_loads_it(tmp_path):
             wrong.append((seed, defect, steps))
     assert not wrong
     assert min(outcomes[True], outcomes[False]) > LAYOUTS / 5
+
+
+def handshake_succeeds(directory, fields, root):
+    """Return whether OpenSSL loads the pair, and a client that trusts only the root accepts its chain."""
+    if not openssl_loads(directory, fields, NAMES[0]):
+        return False
+    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    server.load_cert_chain(*(directory / name for name in NAMES[0]))
+    client.load_verify_locations(cadata=root.crt.decode())
+    client.check_hostname = False
+    client.verify_flags |= NO_CHECK_TIME
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = client.wrap_bio(down, up), server.wrap_bio(up, down, server_side=True)
+    try:
+        for end in ends * 2:
+            with contextlib.suppress(ssl.SSLWantReadError):
+                end.do_handshake()
+    except ssl.SSLCertVerificationError:
+        return False
+    return True
+
+
+CUTS = {
+    "in the first line": lambda block: block[:15],
+    "in the data": lambda block: block[:100],
+    "without the first line": lambda block: block.partition(b"\n")[2],
+    "without a line of data": lambda block: re.sub(rb"\n.{64}", b"", block, count=1),
+}
+
+
+@pytest.mark.parametrize("cut", CUTS)
+@pytest.mark.parametrize("damaged", ["intermediate", "root", "block after the key"])
+async def test_truncated_block_is_undone_only_if_a_handshake_fails(tmp_path, damaged, cut):
+    middle = issue("intermediate", ROOT, ca=True, days=1000)
+    leaf = issue("web", middle)
+    before = {"tls.crt": leaf.crt + middle.crt + ROOT.crt, "tls.key": leaf.key}
+    changes = {
+        "intermediate": {"tls.crt": leaf.crt + CUTS[cut](middle.crt)},
+        "root": {"tls.crt": leaf.crt + middle.crt + CUTS[cut](ROOT.crt)},
+        "block after the key": {"tls.key": leaf.key + CUTS[cut](leaf.crt)},
+    }
+    fields = before | changes[damaged]
+    found = await checks.check(fields, NOW_MS, before)
+    assert handshake_succeeds(tmp_path, before, ROOT)
+    assert found and bool(checks.defect(found, fields)) != handshake_succeeds(tmp_path, fields, ROOT)
