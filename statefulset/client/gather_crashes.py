@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model import queries, routes
@@ -46,24 +46,29 @@ def uses_by_secret(pods: Sequence[PodHealth], uses: Uses) -> dict[str, dict[str,
 def of_rollout(client: Client, rollout: Rollout) -> list[Failure | HungPods]:
     """Return the workloads that crash with the version of a rollout, and the pods that hang with an undone one."""
     pods = () if rollout.tried or rollout.stale else (*rollout.init_pods, *rollout.pods)
-    return find(client, {(pod.namespace, pod.pod): {rollout.name: use} for pod in pods if (use := crashes.use_in(pod))})
+    uses = {(pod.namespace, pod.pod): {rollout.name: use} for pod in pods if (use := crashes.use_in(pod))}
+    return find(client, uses, [rollout.name] if rollout.canary else [])
 
 
-def find(client: Client, uses: Uses) -> list[Failure | HungPods]:
-    """Return which of these pods crash with a newest version, or hang with an undone one. This needs a kubeconfig."""
+def find(client: Client, uses: Uses, with_canary: Collection[str] = ()) -> list[Failure | HungPods]:
+    """Return which of these pods crash with a newest version, or keep an undone one. This needs a kubeconfig.
+
+    Ready pods are examined only for the secrets in `with_canary`, because each secret costs a request.
+    """
     if client.connection.tunnel is None:
         return []
     history = functools.cache(functools.partial(_history, client))
+    items = client.connection.tunnel.user.session.items
     failures: list[Failure | HungPods] = []
     with contextlib.suppress(UnavailableError, ClientError):
         for namespace in sorted({namespace for namespace, _ in uses} - {HIDDEN}):
             with contextlib.suppress(ForbiddenError):
-                failures += _in_namespace(client.connection.tunnel.user.session.items, namespace, uses, history)
+                failures += _in_namespace(items, namespace, uses, history, with_canary)
     return failures
 
 
 def _in_namespace(
-    items: Items, namespace: str, uses: Uses, history_of: Callable[[str], History | None]
+    items: Items, namespace: str, uses: Uses, history_of: Callable[[str], History | None], with_canary: Collection[str]
 ) -> Iterator[Failure | HungPods]:
     now_ms = time.time_ns() // 1_000_000
     listed = items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
@@ -75,10 +80,10 @@ def _in_namespace(
         for secret, by_pod in uses_by_secret(pods, uses).items():
             if (history := history_of(secret)) and (failure := crashes.blame(history, pods, by_pod, records=records)):
                 yield failure
-    unready = hung_pods.unready(observed)
-    for secret, by_pod in uses_by_secret(unready, uses).items():
-        if history := history_of(secret):
-            yield from hung_pods.find(history, unready, by_pod)
+    in_unready_pods = uses_by_secret(hung_pods.unready(observed), uses)
+    for secret, by_pod in uses_by_secret(observed, uses).items():
+        if (secret in in_unready_pods or secret in with_canary) and (history := history_of(secret)):
+            yield from hung_pods.find(history, observed, by_pod)
 
 
 def _event_messages(items: Items, namespace: str) -> dict[str, str]:

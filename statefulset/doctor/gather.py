@@ -209,7 +209,8 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         # The store's explanations of why pods do not receive the secrets that they wait for.
         facts["verdicts"] = gather_pods.verdicts(client, facts["sidecars"])
         if not isinstance(facts["sidecars"], Unknown):
-            facts["crashes"] = gather_crashes.find(client, gather_crashes.uses_by_pod(facts["sidecars"]))
+            with_canary = () if isinstance(facts["canaries"], Unknown) else facts["canaries"]
+            facts["crashes"] = gather_crashes.find(client, gather_crashes.uses_by_pod(facts["sidecars"]), with_canary)
         return facts
 
 

@@ -216,7 +216,8 @@ def test_doctor_rollout_status_and_the_event_agree(api, server, tls, make_safe, 
 
 
 @pytest.mark.slow
-def test_pod_that_hangs_since_an_undone_canary_is_named(api, server, make_safe) -> None:
+@pytest.mark.parametrize(("wave", "named"), [(1, "first hung"), (3, "first hung ready")])
+def test_pod_that_keeps_the_value_of_an_undone_canary_is_named(api, server, make_safe, wave, named) -> None:
     def apply(kind: Any, at: int, **more: Any) -> None:
         server.node.raft.index += 1
         command = kind(rid=b"%16d" % at, t=ms(at), actor="x", name=SECRET, **more)
@@ -224,14 +225,18 @@ def test_pod_that_hangs_since_an_undone_canary_is_named(api, server, make_safe) 
 
     content = {"fields": (("value", 1),), "generation": 1, "write_id": b"x", "sealed": b"t"}
     apply(commands.Put, -500, canary=True, grants=("payments/api",), **content)
+    apply(commands.Admit, -490, index=server.node.raft.index, wave=1, pod="payments/first")
+    if wave > 1:
+        apply(commands.Admit, -450, index=server.node.raft.index, wave=wave)
     apply(commands.Undo, -300, why="it was not Ready")
-    for name, created in {"hung": -400, "ready": -400, "replaced": -400, "earlier": -600, "later": -200}.items():
-        pod = healthy(name, created)
-        pod["status"]["conditions"][0]["status"] = str(name == "ready")
+    for name in ("hung", "replaced", "first", "ready", "reloads", "earlier", "later"):
+        created = {"earlier": -600, "later": -200}.get(name, -400)
+        pod = healthy(name, created, SAFE_NOTIFY="signal HUP nginx" if name == "reloads" else "none")
+        pod["status"]["conditions"][0]["status"] = str(name in ("first", "ready", "reloads"))
         placed(api.cluster, pod)
         pinned = {SECRET: 3} if name == "replaced" else {}
         server.node.sidecars.add(name, {SECRET: 4}, report=Report(started=pinned), pinned=frozenset(pinned))
     safe = make_safe()
     safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(api.kubeconfig("k", {"token": "good-token"})), **safe.alone}
     for text in (safe("rollout", "status", SECRET).error, safe("doctor", "--json").text):
-        assert "may still use version 3 of payments/db" in text and "`kubectl -n payments delete pod hung`" in text
+        assert "may still use version 3 of payments/db" in text and f"`kubectl -n payments delete pod {named}`" in text
