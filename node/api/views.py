@@ -88,7 +88,8 @@ def canary(record: Record) -> answers.Canary | None:
     """Return the secret's canary, if any. It names pods of any namespace, so responses must use node.api.privacy."""
     if (stored := record.canary) is None:
         return None
-    before = record.find(stored.before)
+    before, start_ms = record.find(stored.before), record.attributes.window[0] or 0
+    starts_later = not stored.undone and not stored.pods and start_ms > stored.since_ms
     return answers.Canary(
         version=stored.version,
         before=stored.before,
@@ -101,6 +102,7 @@ def canary(record: Record) -> answers.Canary | None:
         absent=before is not None and before.mark == DELETED,
         restarting="" if record.deleted else stored.restarting,
         restart_stage=stored.restart_stage,
+        not_before_ms=start_ms if starts_later else UNSET,
     )
 
 

@@ -6,6 +6,7 @@ The result is only shown. It decides nothing, and leaves out the secret's applie
 from __future__ import annotations
 
 import asyncio
+import functools
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -16,6 +17,7 @@ from node.clock import Clock
 from node.delivery import policy
 from node.model import pods
 from node.model.answers_consumers import Consumer, Consumers
+from node.model.evidence import RESTARTABLE_KINDS
 from node.rotations.census import Census, Pod, list_objects, scopes
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -24,11 +26,14 @@ TIMEOUT_SECONDS: Final = 3.5
 """Shorter than the deadline of a request, so that its response can give the cause."""
 _SCHEDULED_TIME: Final = re.compile(r"-\d{8,}$")
 """What a CronJob appends to its own name, to name a Job."""
+_API_GROUPS: Final = {"CronJob": "/apis/batch/v1"} | dict.fromkeys(RESTARTABLE_KINDS, "/apis/apps/v1")
+"""The kinds of workloads that can exist without a pod."""
 
 
-class _CronJob(NamedTuple):
+class _Workload(NamedTuple):
     namespace: str
-    serviceaccount: str
+    account: str
+    kind: str
     name: str
 
 
@@ -48,13 +53,13 @@ class ConsumerFinder:
                 listed = await self._census.of(record, with_unscheduled=True)
                 applications = [pod for pod in listed if pod.account != record.attributes.applier]
                 found += await self._describe_pods(record, applications)
-                cron_jobs = await self._list_cron_jobs(record)
+                podless = await self._list_podless(record)
         except ApiUnavailable as error:
             return Consumers(consumers=tuple(found), error=f"the API server does not list them: {error.reason}")
         except TimeoutError:
             return Consumers(consumers=tuple(found), error="the API server did not list them in time")
-        found += [Consumer(namespace=job.namespace, kind="CronJob", workload=job.name) for job in cron_jobs]
-        busy = {pod.account for pod in listed} | {f"{job.namespace}/{job.serviceaccount}" for job in cron_jobs}
+        found += [Consumer(namespace=each.namespace, kind=each.kind, workload=each.name) for each in podless]
+        busy = {pod.account for pod in listed} | {workload.account for workload in podless}
         idle = {grant for grant in record.grants if "*" not in grant} - busy - {record.attributes.applier}
         return Consumers(consumers=tuple(found), idle_accounts=tuple(sorted(idle)))
 
@@ -69,21 +74,27 @@ class ConsumerFinder:
         ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
         return [_describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready) for pod in listed]
 
-    async def _list_cron_jobs(self, record: Record) -> list[_CronJob]:
-        """List the CronJobs whose pods would get the secret. Most of the time, they have none."""
+    async def _list_podless(self, record: Record) -> list[_Workload]:
+        """List the CronJobs, and the workloads that are scaled to zero, whose pods would get the secret."""
+        found: set[_Workload] = set()
+        for namespace in sorted({namespace for namespace, _ in scopes(record.grants)}):
+            for kind, group in _API_GROUPS.items():
+                parse = functools.partial(self._parse_podless, record, kind)
+                found.update(await list_objects(self._api, group, f"{kind.lower()}s", namespace, parse))
+        return sorted(workload for workload in found if workload.account != record.attributes.applier)
 
-        def parse(cron_job: Mapping[str, Any]) -> _CronJob | None:
-            metadata, template = cron_job["metadata"], cron_job["spec"]["jobTemplate"]["spec"]["template"]
-            namespace, account = metadata["namespace"], template["spec"].get("serviceAccountName") or "default"
-            is_granted = policy.is_granted(record.grants, namespace, account)
-            if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
-                return _CronJob(namespace, account, metadata["name"])
+    def _parse_podless(self, record: Record, kind: str, workload: Mapping[str, Any]) -> _Workload | None:
+        metadata, spec = workload["metadata"], workload["spec"]
+        if kind == "CronJob":
+            spec = spec["jobTemplate"]["spec"]
+        elif workload["status"].get("desiredNumberScheduled") if kind == "DaemonSet" else spec.get("replicas", 1):
             return None
-
-        found: set[_CronJob] = set()
-        for namespace, _ in scopes(record.grants):
-            found.update(await list_objects(self._api, "/apis/batch/v1", "cronjobs", namespace, parse))
-        return sorted(found)
+        namespace, template = metadata["namespace"], spec["template"]
+        account = template["spec"].get("serviceAccountName") or "default"
+        is_granted = policy.is_granted(record.grants, namespace, account)
+        if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
+            return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"])
+        return None
 
 
 def _describe(

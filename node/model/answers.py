@@ -72,6 +72,7 @@ class Canary(Answer, frozen=True, kw_only=True):
         str,
         one_of("", "first", "all", description="first: one workload of `restarting` restarts. all: every workload."),
     ] = ""
+    not_before_ms: Annotated[Time, doc("No pod joins it before this time.")] | UnsetType = UNSET
 
     @property
     def blamed(self) -> str:

@@ -11,10 +11,10 @@ HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pod
 
 
 class Consumer(Answer, frozen=True, kw_only=True):
-    """A pod that is granted a secret and requests it, or a CronJob whose pods would."""
+    """A pod that is granted a secret and requests it, or a workload without pods whose pods would."""
 
     namespace: Annotated[str, doc(f"{HIDDEN} if you may not see it; its names are then placeholders.")]
-    pod: Annotated[str, doc("Empty for a CronJob itself.")] = ""
+    pod: Annotated[str, doc("Empty for a CronJob itself, or a workload that is scaled to zero.")] = ""
     kind: Annotated[str, doc("The kind of its workload; Pod if it has none.")]
     workload: str
     notify_kind: Annotated[str, doc("none, signal, http or restart.")] = "none"

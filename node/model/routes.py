@@ -186,7 +186,7 @@ CONSUMERS: Final = Route(
     "GET", _PATH + "/consumers", Nothing, Nothing, Consumers,
     action="secret.consumers", operation="secretConsumers", needs=(GET,), cost=100,
     errors=("not_found", "deleted", *_BUSY),
-    doc="Show how the pods and CronJobs that use a secret are configured, which decides what a canary can detect.\n\n"
+    doc="Show how the pods and workloads that use a secret are configured, which decides what a canary can detect.\n\n"
     "The node asks the API server, so any one node gives the whole list.",
 )
 GRANTS: Final = Route(

@@ -19,7 +19,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import Gap
 from node.model.pods import has_probe
 from node.model.workloads import not_replaced
-from statefulset.client import evidence
+from statefulset.client import canaries, evidence
 from statefulset.client.evidence import Witness
 from statefulset.client.merge import Rollout, full_name
 from statefulset.controller.restart_plan import Workload
@@ -97,7 +97,8 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
         *evidence.grouped(_find_risks(rollout, cluster, restarted)),
     ]
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
-    return Advice([f"warning: {warning}" for warning in warnings], wave_pods, len(restarted))
+    notes = [canaries.describe_later_start(rollout.canary), *(f"warning: {warning}" for warning in warnings)]
+    return Advice(list(filter(None, notes)), wave_pods, len(restarted))
 
 
 def _describe_untried(rollout: Rollout, witnesses: Sequence[Witness]) -> list[str]:

@@ -7,6 +7,7 @@ must restart to try the version. `absent` means that the secret was deleted befo
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
@@ -54,6 +55,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
             why = "the cause is visible in the secret's namespace"
         outcome = why if why.startswith("undone by ") else f"undone: {why}"
         return f"the canary of version {canary.version} was {outcome}"
+    if later := describe_later_start(canary):
+        return f"version {canary.version} is stored; {later}"
     if canary.restart_stage == "all":
         return f"version {canary.version} is in a canary; the remaining workloads restart with it"
     if canary.restarting:
@@ -66,6 +69,13 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         return f"version {canary.version} is in a canary that no pod has joined yet; pods {kept}"
     others = f"; the others {kept}" if canary.wave < canary.waves else ", in all pods that can take part"
     return f"version {canary.version} is in a canary, {wave}{others}"
+
+
+def describe_later_start(canary: Canary | None) -> str:
+    """Say when a canary starts, or return "" unless it waits for that time."""
+    if canary is None or not canary.not_before_ms or canary.not_before_ms <= time.time() * 1000:
+        return ""
+    return f"the canary does not start before {output.when(canary.not_before_ms)}"
 
 
 def pending_hint(secret: str, canary: Canary) -> str:

@@ -5,7 +5,7 @@ It combines what sidecars report (a `Standing`) with what Kubernetes shows (a `C
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.model import routes
@@ -23,6 +23,7 @@ MAX_NAMES_SHOWN: Final = 5
 """The number of workloads that one message names."""
 OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
 UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store nodes of 0.4.0 or later"
+_FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"
 _VERIFY: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH`"
 EXPLANATIONS: Final = {
@@ -56,6 +57,8 @@ class Witness(NamedTuple):
     has_old_node: bool = False
     """It reads the secret only at startup, and its store node is too old to let such a pod try a value."""
     template_unready: bool = False
+    is_unhealthy: bool = False
+    """Its sidecar reports a problem with the value that it had before the canary."""
 
     @property
     def proof(self) -> Proof:
@@ -118,8 +121,12 @@ def witnesses(rollout: Rollout, consumers: Consumers) -> list[Witness]:
         consumer = listed.pop(full_name(pod), None)
         if _is_witness(pod, consumer):
             found.append(_reporting_witness(pod, consumer))
-    others = [*listed.values(), *(consumer for consumer in consumers.consumers if not consumer.pod)]
+    others = [*listed.values(), *(consumer for consumer in consumers.consumers if _is_cron_job(consumer))]
     return found + [_listed_witness(consumer) for consumer in others if not consumer.leaving]
+
+
+def _is_cron_job(consumer: Consumer) -> bool:
+    return not consumer.pod and consumer.kind == "CronJob"
 
 
 def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
@@ -129,10 +136,12 @@ def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
 
 def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
     facts, has_old_node = facts_of(pod, consumer), pod.pinned and pod.tries_at_startup is None
+    is_unhealthy = pod.well is False and not (pod.in_canary or pod.started_on_trial)
     if consumer is None:
-        return Witness(pod.namespace, f"Pod {full_name(pod)}", facts, has_old_node=has_old_node)
+        name = f"Pod {full_name(pod)}"
+        return Witness(pod.namespace, name, facts, has_old_node=has_old_node, is_unhealthy=is_unhealthy)
     return _listed_witness(consumer)._replace(
-        facts=facts, is_running=consumer.ready is not False, has_old_node=has_old_node
+        facts=facts, is_running=consumer.ready is not False, has_old_node=has_old_node, is_unhealthy=is_unhealthy
     )
 
 
@@ -154,17 +163,32 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
     With `namespace`, the workloads of other namespaces are not named.
     """
     found = witnesses(rollout, consumers)
-    trying = {witness.workload for witness in found if witness.proof.tries and witness.is_running}
-    gaps = []
+    trying = {each.workload for each in found if each.proof.tries and each.is_running and not each.is_unhealthy}
+    gaps = list(_idle_gaps(rollout, consumers, namespace, with_accounts=bool(found)))
     for witness in found:
-        is_foreign = witness.namespace == HIDDEN or namespace not in ("", witness.namespace)
+        is_foreign = _is_foreign(witness, namespace)
         if text := _describe_gap(witness, is_foreign, workload_tries=witness.workload in trying):
-            gaps.append(("a workload in another namespace" if is_foreign else witness.workload, text))
-    idle = "will not try the value: it has no running pod; keep the old value valid until one has run"
-    connected = {f"{pod.namespace}/{pod.serviceaccount}" for pod in rollout.counted if pod.connected}
-    gaps += [(f"ServiceAccount {name}", idle) for name in consumers.idle_accounts if found and name not in connected]
+            gaps.append((_FOREIGN if is_foreign else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]
     return grouped(gaps) + (unchecked if consumers.error else [])
+
+
+def _is_foreign(witness: Witness, namespace: str) -> bool:
+    return witness.namespace == HIDDEN or namespace not in ("", witness.namespace)
+
+
+def _idle_gaps(
+    rollout: Rollout, consumers: Consumers, namespace: str, *, with_accounts: bool
+) -> Iterator[tuple[str, str]]:
+    """Yield the subject and the rest of a sentence for each workload and service account that has no pod."""
+    idle = "will not try the value: it has no running pod; keep the old value valid until one has run"
+    for consumer in consumers.consumers:
+        if not consumer.pod and not _is_cron_job(consumer):
+            witness = _listed_witness(consumer)
+            yield _FOREIGN if _is_foreign(witness, namespace) else witness.workload, idle
+    connected = {f"{pod.namespace}/{pod.serviceaccount}" for pod in rollout.counted if pod.connected}
+    if with_accounts:
+        yield from ((f"ServiceAccount {name}", idle) for name in consumers.idle_accounts if name not in connected)
 
 
 def _describe_gap(witness: Witness, is_foreign: bool, workload_tries: bool) -> str:
@@ -174,6 +198,8 @@ def _describe_gap(witness: Witness, is_foreign: bool, workload_tries: bool) -> s
         return "may not try the value: its rolling update has pods that are not Ready; check `kubectl rollout status`"
     if workload_tries and gap in (None, Gap.NOT_REPLACED):  # a partition keeps only some pods
         return ""
+    if gap is None and witness.is_running and witness.is_unhealthy:
+        return "may not try the value: it is already unhealthy; `safe doctor` shows why"
     if gap is None:
         return "may not try the value: none of its pods is Ready and connected; `safe doctor` may show why"
     if witness.is_unknown:

@@ -28,7 +28,7 @@ from jwt.algorithms import RSAAlgorithm
 from node import tls_key
 from statefulset.dev.errors import DevError
 from statefulset.dev.ports import HOST
-from statefulset.dev.reviews import ACCESS, AUDIENCE, CRON_JOBS, NODE, PODS, TOKENS, ReviewApi
+from statefulset.dev.reviews import ACCESS, AUDIENCE, NODE, PODS, TOKENS, WORKLOADS, ReviewApi
 from statefulset.dev.tokens import write
 
 ALGORITHM: Final = "RS256"
@@ -217,7 +217,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Serve metadata, the list of pods or the key set."""
         if "as=PartialObjectMetadata" in self.headers.get("Accept", ""):
             self._send_answer(*self.server.api.answer_metadata(self.path, self._bearer()))
-        elif PODS.fullmatch(self.path) or CRON_JOBS.fullmatch(self.path):
+        elif PODS.fullmatch(self.path) or WORKLOADS.fullmatch(self.path):
             self._forward_to_api({})
         # With the switch `away`, a test simulates an unavailable API server.
         elif self.path != KEYS_PATH or self.server.api.switches.away:

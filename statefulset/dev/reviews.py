@@ -24,7 +24,9 @@ from statefulset.dev.metadata import MetadataStore
 TOKENS: Final = "/apis/authentication.k8s.io/v1/tokenreviews"
 ACCESS: Final = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
 PODS: Final = re.compile(r"/api/v1(?:/namespaces/([^/?]+))?/pods\?(.*)")
-CRON_JOBS: Final = re.compile(r"/apis/batch/v1(?:/namespaces/[^/?]+)?/cronjobs\?.*")
+WORKLOADS: Final = re.compile(
+    r"/apis/(?:batch|apps)/v1(?:/namespaces/[^/?]+)?/(?:cronjobs|deployments|statefulsets|daemonsets)\?.*"
+)
 METADATA: Final = re.compile(r"/api/v1/(pods|serviceaccounts)\?(.*)")
 KINDS: Final = {
     TOKENS: ("TokenReview", "authentication.k8s.io/v1"),
@@ -113,8 +115,8 @@ class ReviewApi:
         if pod_list := PODS.fullmatch(path):
             # The groups of the pattern are the namespace, if there is one, and the query.
             return 200, self._list_pods(pod_list[1], parse_qs(pod_list[2]))
-        if CRON_JOBS.fullmatch(path):
-            return 200, {"kind": "CronJobList", "metadata": {}, "items": []}
+        if WORKLOADS.fullmatch(path):
+            return 200, {"kind": "List", "metadata": {}, "items": []}
         if self.switches.review_status:
             return self.switches.review_status, _problem(self.switches.review_status)
         spec = body.get("spec")

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.model.answers import Sidecar
+from node.model.answers import Canary, Sidecar
 from sidecar.wire import reasons
 from statefulset import DOCS, output
 from statefulset.client import merge, notify_checks
-from statefulset.client.canaries import describe_canary, pending_hint
+from statefulset.client.canaries import describe_canary, describe_later_start, pending_hint
 from statefulset.client.census import Census, is_lost, name_of
 from statefulset.client.merge import full_name
 from statefulset.doctor import appliers, commands, crashes, old_sidecars, outages
@@ -439,5 +439,10 @@ def canaries(facts: Facts) -> Iterator[Finding]:
         text = f"{name}: the canary has waited {minutes} minutes for new pods of {canary.restarting}"
         yield Finding("canaries", "warn", text, pending_hint(name, canary))
     if not undone and not slow:
-        running = [name for name, canary in facts.canaries.items() if canary.state == "running"]
-        yield Finding("canaries", "ok", f"in progress: {few(running)}" if running else "none in progress")
+        yield Finding("canaries", "ok", _describe_running(facts.canaries))
+
+
+def _describe_running(listed: Mapping[str, Canary]) -> str:
+    starts = {name: describe_later_start(canary) for name, canary in listed.items() if canary.state == "running"}
+    running = [f"{name} ({later})" if later else name for name, later in starts.items()]
+    return f"in progress: {few(running)}" if running else "none in progress"

@@ -13,7 +13,6 @@ respond, and has not reconnected.
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections import Counter
 from typing import TYPE_CHECKING
@@ -21,7 +20,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from node.model import queries, requests, routes
+from node.model import requests, routes
 from node.model.answers import HIDDEN, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
@@ -54,8 +53,8 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
     last_printed, patience = "", Patience(deadline)
     while True:
         progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
-        if not last_printed:
-            _note_later_start(client, progress)
+        if not last_printed and (later := canaries.describe_later_start(progress.canary)):
+            output.note(later)
         if follows_canary:
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
@@ -71,16 +70,6 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             output.note(line)
             last_printed = line
         time.sleep(min(pause, seconds_left))
-
-
-def _note_later_start(client: Client, progress: Rollout) -> None:
-    """Say so if the version on trial is not valid yet."""
-    if not progress.tried or any(pod.in_canary for pod in progress.pods):
-        return
-    with contextlib.suppress(ClientError):  # the status is useful without this
-        secret = client.get(routes.GET_SECRET, progress.name, query=queries.GetQuery(consistency="local")).data
-        if secret.not_before_ms and secret.not_before_ms > time.time() * 1000:
-            output.note(f"the canary does not start before {output.when(secret.not_before_ms)}")
 
 
 def _summarize(progress: Rollout) -> str:

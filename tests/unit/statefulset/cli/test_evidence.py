@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from types import SimpleNamespace
 
 import pytest
@@ -17,7 +18,7 @@ class Kubernetes:
     """The API server as a store node sees it. Adding a pod also connects its sidecar to the node."""
 
     def __init__(self, node):
-        self.node, self.lists, self.spec = node, {"pods": [], "cronjobs": []}, {}
+        self.node, self.lists, self.spec = node, defaultdict(list), {}
         self.status, self.permits_restarts = 200, True
 
     async def request(self, method, path, most):
@@ -28,7 +29,7 @@ class Kubernetes:
         return self.permits_restarts
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
-            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970):  # fmt: skip
+            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell=""):  # fmt: skip
         pod = f"{name}-{len(self.lists['pods'])}"
         env = {"SAFE_TARGET": "/run", "SAFE_NOTIFY": notify, "SAFE_VERIFY": "http" if verify else "none"}
         sidecar = {"name": "safe", "env": [{"name": key, "value": value} for key, value in env.items()]}
@@ -48,18 +49,19 @@ class Kubernetes:
                 {NAME: version},
                 namespace=namespace,
                 at_ms=1,
-                report=Report(told=1, started={}),
+                report=Report(told=1, started={}, unwell=unwell),
                 notify_kind="" if old else notify,
                 verifies=verify and not old,
                 tries_at_startup=notify == "restart",
                 pinned=frozenset([NAME] if variable or notify == "restart" else []),
             )
 
-    def add_cron_job(self, name, secrets, namespace="payments"):
+    def add_workload(self, plural, name, secrets="db", account="api", status=None, **spec):
         annotations = {"raftsafe.io/inject": "true", "raftsafe.io/secrets": secrets}
-        template = {"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": "api"}}
-        spec = {"jobTemplate": {"spec": {"template": template}}}
-        self.lists["cronjobs"].append({"metadata": {"name": name, "namespace": namespace}, "spec": spec})
+        spec["template"] = {"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": account}}
+        spec = {"jobTemplate": {"spec": spec}} if plural == "cronjobs" else spec
+        metadata = {"name": name, "namespace": "payments"}
+        self.lists[plural].append({"metadata": metadata, "spec": spec, "status": status or {}})
 
 
 @pytest.fixture
@@ -90,6 +92,12 @@ def put(safe, *options):
         ({"notify": "http"}, "StatefulSet payments/web may not notice", "add `raftsafe.io/verify: http GET"),
         ({"notify": "restart", "probe": False}, "StatefulSet payments/web may not notice", "`readinessProbe`"),
         ({"notify": "restart", "ready": False}, "StatefulSet payments/web may not try", "none of its pods is Ready"),
+        ({"verify": True, "unwell": "503"}, "StatefulSet payments/web may not try", "already unhealthy"),
+        (
+            {"verify": True, "unwell": "503", "notify": "restart"},
+            "StatefulSet payments/web may not",
+            "already unhealthy",
+        ),
     ],
 )
 def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, pod, start, remedy):
@@ -130,11 +138,39 @@ def test_workload_that_is_not_restarted_leaves_the_value_untried(safe, kubernete
 def test_cron_jobs_and_service_accounts_without_pods_are_named(safe, kubernetes):
     kubernetes.add("report-29000000", kind="Job")
     for name, secrets in (("report", "db"), ("nightly", "key, db"), ("unrelated", "key")):
-        kubernetes.add_cron_job(name, secrets)
+        kubernetes.add_workload("cronjobs", name, secrets)
     assert safe("grant", NAME, "payments/migrate").code == 0
     *_, jobs, idle = put(safe)
     assert jobs.startswith("warning: CronJob payments/nightly, CronJob payments/report will not try")
     assert idle.startswith("warning: ServiceAccount payments/migrate will not try")
+
+
+def test_workloads_that_are_scaled_to_zero_are_named_under_a_wildcard_grant(safe, kubernetes):
+    kubernetes.add(verify=True)
+    kubernetes.add_workload("statefulsets", "web", replicas=1)
+    kubernetes.add_workload("statefulsets", "queue", replicas=0)
+    kubernetes.add_workload("deployments", "worker", replicas=0)
+    kubernetes.add_workload("deployments", "other-secret", secrets="key", replicas=0)
+    kubernetes.add_workload("deployments", "not-granted", account="other", replicas=0)
+    kubernetes.add_workload("daemonsets", "gpu", status={"desiredNumberScheduled": 0})
+    assert put(safe)[1:] == [
+        "warning: DaemonSet payments/gpu, Deployment payments/worker, StatefulSet payments/queue will not try the "
+        "value: it has no running pod; keep the old value valid until one has run"
+    ]
+
+
+def test_one_unhealthy_pod_of_a_healthy_workload_is_no_gap(safe, kubernetes):
+    kubernetes.add(verify=True, unwell="503")
+    kubernetes.add(verify=True)
+    assert len(put(safe)) == 1
+
+
+def test_put_says_when_the_canary_starts(safe, kubernetes):
+    kubernetes.add(verify=True)
+    assert "the canary does not start before 2099-01-01T00:00:00Z" in put(safe, "--not-before", "2099-01-01")
+    for command in (("get", NAME), ("rollout", "status", NAME), ("doctor",)):
+        result = safe(*command)
+        assert "does not start before 2099-01-01T00:00:00Z" in " ".join((result.text + result.error).split()), command
 
 
 def test_put_says_that_it_could_not_check(safe, kubernetes):

@@ -201,6 +201,11 @@ def test_canary_from_git_is_followed_to_its_end_after_rotate_now(
     assert look() == "True Stored: version 4 is in the store" and server.node.value("shop/db")["pw"] == b"three"
 
 
+def test_status_says_when_a_canary_starts_later(look: Any) -> None:
+    assert "the canary does not start before 2099-01-01T00:00:00Z" in look(b"three", notBefore="2099-01-01")
+    assert "does not start" not in look(b"four", notBefore="2020-01-01")
+
+
 def test_a_revert_in_git_is_ready_at_once(look: Any, store: Store) -> None:
     store.change("POST", "/v1/secrets/shop/db/undo")
     assert look(b"one") == "True Stored: version 3 is in the store"
