@@ -65,9 +65,9 @@ def test_no_two_documents_are_one_object(documents):
     assert len(set(keys)) == len(keys)
 
 
-def test_store_nodes_may_only_get_workloads(documents):
+def test_store_nodes_may_only_read_workloads(documents):
     rows = [row for row in rights.table(documents) if row[0] == "raftsafe/safe-node" and ".apps" in row[3]]
-    assert [(verbs, what.count(".apps")) for _, _, verbs, what, _ in rows] == [("get", 3)]
+    assert [(verbs, what.count(".apps")) for _, _, verbs, what, _ in rows] == [("get,list", 3)]
 
 
 def test_who_may_do_what(documents, overlay):
@@ -142,6 +142,6 @@ def test_the_component_for_restarts_is_what_the_option_adds(kubectl, tmp_path):
     built = list(yaml.safe_load_all(done.stdout))
     assert built == manifests.install(manifests.load(), manifests.Options(restart_workloads=True))
     given = {row for row in rights.table(built) if "deployments.apps" in row[3]}
-    assert {(who, where) for who, where, verbs, *_ in given if verbs != "get"} == {
+    assert {(who, where) for who, where, verbs, *_ in given if verbs != "get,list"} == {
         ("raftsafe/safe-control", "everywhere")
     }

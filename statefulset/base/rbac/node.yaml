@@ -87,13 +87,10 @@ rules:
     resources: [serviceaccounts]
     verbs: [list, watch]
   # A canary does not wait for a workload whose pods a restart would not replace, such as a paused one.
-  - apiGroups: [apps]
-    resources: [deployments, statefulsets, daemonsets]
-    verbs: [get]
   # A put names the workloads that will not try its value because they are scaled to zero.
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
-    verbs: [list]
+    verbs: [get, list]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]
