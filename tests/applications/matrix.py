@@ -110,8 +110,8 @@ def _side_by_side(cases: Sequence[Case], step: Callable[[Case], None]) -> None:
 
 
 def summary(cases: Sequence[Case]) -> str:
-    cells = {(case.way, case.program): case.outcome for case in cases if isinstance(case, WrongValue)}
-    rows = [[way, *(cells.get((way, program), "-") for program in FAILURES)] for way in Way]
+    cells = {(case.way, case.program.failure): case.outcome for case in cases if isinstance(case, WrongValue)}
+    rows = [[way, *(cells.get((way, program.failure), "-") for program in FAILURES)] for way in Way]
     good = [case.outcome for case in cases if isinstance(case, GoodValue)]
     lines = [markdown(["Wrong value", *(program.failure for program in FAILURES)], rows), ""]
     lines.append(f"Good values: {good.count('passed')} of {len(good)} passed")
