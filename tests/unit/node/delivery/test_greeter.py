@@ -66,7 +66,7 @@ async def test_first_set_is_flushed_with_the_welcome(site, monkeypatch):
     monkeypatch.setattr(Connection, "flush", counted)
     client = await site.join()
     await client.until(lambda: client.full)
-    assert [frames for frames in handed_over if frames] == [3], "WELCOME, SECRET, SYNC"
+    assert next(filter(None, handed_over)) == 3, "WELCOME, SECRET, SYNC"  # a PING may follow
 
 
 async def test_sidecar_without_a_common_protocol_version_is_refused(site):
