@@ -18,6 +18,7 @@ import time
 from typing import Final
 
 from sidecar.files import manifest
+from sidecar.settings import replacement
 from sidecar.settings.environment import Settings, SettingsError, load
 from sidecar.settings.render_rules import ENVIRON
 
@@ -78,7 +79,8 @@ def _serve(settings: Settings) -> int:
     # Exclude the imported objects from all later collections.
     gc.freeze()
     gc.enable()
-    volume.prepare(settings.target, settings.allow_disk)
+    for directory in dict.fromkeys((settings.target, settings.visible_directory)):
+        volume.prepare(directory, settings.allow_disk)
     if volume.are_symlinks_protected(settings.target):
         _print_message(
             f"SAFE_TARGET {settings.target} is the root of the volume, where only user {os.geteuid()} can follow "
@@ -91,7 +93,9 @@ def _serve(settings: Settings) -> int:
             volume.check_group(settings.target, settings.file_group)
         # A pod that gets secrets as environment variables needs the launcher, the program that sets them.
         if any(rule.format == ENVIRON for rule in settings.render):
-            volume.place_launcher(settings.target)
+            volume.place_launcher(settings.visible_directory)
+        for container in settings.replaced.containers if settings.replaced else ():
+            volume.place_launcher(replacement.variables_directory(settings.target, container))
         return client.run(settings)
     finally:
         os.close(lock_descriptor)
@@ -102,6 +106,8 @@ def run(arguments: list[str], environment: dict[str, str]) -> int:
     if arguments in (["-h"], ["--help"]):
         sys.stdout.write(USAGE)
         return 0
+    if arguments[1:] == [replacement.ARGUMENT]:
+        arguments = arguments[:1]
     if len(arguments) > 1 or (arguments and arguments[0] not in ("run", "init", "check")):
         sys.stderr.write(USAGE)
         return 2

@@ -391,7 +391,7 @@ class Client:
         at_ms, rss = wall_ms(), memory.resident_kib()
         content = {"pod": self._settings.pod, "instance": self._instance, **status, "rss_kib": rss, "at_ms": at_ms}
         try:
-            tree.write_status(self._settings.target, content)
+            tree.write_status(self._settings.visible_directory, content)
         except OSError as error:
             log(f"the status file cannot be written: {describe_error(error)}")
 

@@ -23,7 +23,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from sidecar.files import in_use, room
-from sidecar.files.generations import Generations
+from sidecar.files.generations import Generations, View
 from sidecar.files.inventory import FilesUpdate, SavedState
 from sidecar.files.schedule import FileErrors
 from sidecar.files.tree import WriteError
@@ -33,7 +33,6 @@ from sidecar.settings.environment import Settings
 from sidecar.wire import names
 
 if TYPE_CHECKING:
-    from sidecar.files.plain_view import PlainView
     from sidecar.notify.run import Notifier
     from sidecar.wire import messages as m
 
@@ -74,13 +73,17 @@ class WriteListener(Protocol):
         """Handle the end of a background task, which may have raised an unexpected exception."""
 
 
-def _create_plain_view(settings: Settings) -> PlainView | None:
-    """Return the second directory in which rendered files do not hide secrets, or None if the pod has none."""
-    if not settings.plain_view:
-        return None
-    from sidecar.files.plain_view import PlainView  # imported here, because few pods need it
+def _create_view(settings: Settings) -> View | None:
+    """Return the other directories that show the pod's files, if any. Only a pod that has them imports their code."""
+    if settings.replaced:
+        from sidecar.files.mounted import MountedDirectories
 
-    return PlainView(settings.target, settings.optional_files, settings.file_group)
+        return MountedDirectories(settings.target, settings.replaced, settings.file_group)
+    if settings.plain_view:
+        from sidecar.files.plain_view import PlainView
+
+        return PlainView(settings.target, settings.optional_files, settings.file_group)
+    return None
 
 
 class FileWriter:
@@ -92,10 +95,10 @@ class FileWriter:
         # If the application reads some secrets only at startup, record the versions that it started with.
         track_started = settings.mode == "run" and bool(in_use.pinned_secrets(settings))
         self.files = Generations(
-            settings.target, settings.file_mode, settings.file_group, _create_plain_view(settings), track_started
+            settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started
         )
         """The generations in the pod's volume."""
-        self._renderer = Renderer(settings.render, self.files, settings.optional_files)
+        self._renderer = Renderer(settings.render, self.files, settings.optional_files, settings.private_secrets)
         self._room = room.UNKNOWN
         """The capacity that was last reported to a node."""
         self._rendering: asyncio.Task[None] | None = None

@@ -85,7 +85,7 @@ class Session:
     def __init__(self, settings: Settings, instance: str, saved: SavedState) -> None:
         self._settings = settings
         self._instance = instance
-        self._inventory = Inventory(settings.secrets, saved)
+        self._inventory = Inventory(settings.secrets, saved, settings.optional_secrets)
         self._writes = WriteSchedule(self._inventory)
         self._dials = DialSchedule(settings.nodes)
         self._heartbeat = Heartbeat()
@@ -440,6 +440,8 @@ class Session:
             tries_at_startup=in_use.restarts_on_change(self._settings) and keeps_running,
             notify_kind=self._settings.notify.kind if self._settings.notify else "none",
             verifies=self._settings.verify is not None,
+            optional=self._settings.optional_secrets,
+            excluded=self._settings.excluded_secrets,
         )
 
     def _should_switch(self, welcome: m.Welcome) -> bool:

@@ -52,7 +52,7 @@ def restartable_workloads(secret: str, reports: Collection[CanaryReport], listin
 
     def tries(pod: Pod) -> bool:
         is_unreported = pod.account in accounts or pod.group not in running
-        uses = not pod.variables or secret in pod.variables or any(named for _, named in pod.sidecars)
+        uses = not pod.variables or secret in pod.variables or any(sidecar.named for sidecar in pod.sidecars)
         facts = PodFacts(
             notify=pod.notify_kind,
             pinned=True,

@@ -56,6 +56,10 @@ class Receipt:
     """When the report arrived, by this node's clock, or 0 if it has only sent HELLO."""
     want: frozenset[str] = frozenset()
     """The secrets that it asks for. Empty means all that it is granted."""
+    optional: frozenset[str] = frozenset()
+    """The secrets that it asks for or names, but does not wait for."""
+    excluded: frozenset[str] = frozenset()
+    """The secrets that it does not want, even if they are granted."""
     report: m.Report | None = None
     """Further details, or None if the sidecar is too old to send them."""
     connected: bool = True
@@ -108,6 +112,7 @@ class Receipt:
             index=self.index,
             placed=dict(self.placed),
             want=tuple(sorted(self.want)),
+            optional=tuple(sorted(self.optional)),
             pinned=tuple(sorted(self.pinned)),
             tries_at_startup=self.tries_at_startup,
             notify_kind=self.known_notify_kind,

@@ -163,7 +163,8 @@ def concerns(record: Record, receipt: Receipt) -> bool:
         return False
     if record.name in receipt.placed or record.name in receipt.want or _in_use(record.name, receipt):
         return True
-    return record.name in receipt.former or (not receipt.want and _is_granted(record, receipt))
+    takes_it_if_granted = not receipt.want and record.name not in receipt.excluded
+    return record.name in receipt.former or (takes_it_if_granted and _is_granted(record, receipt))
 
 
 def is_listed(record: Record, receipt: Receipt) -> bool:

@@ -53,6 +53,10 @@ class Subscription:
     """The secrets that its application reads only at startup."""
     named: frozenset[str] = frozenset()
     """The secrets that the pod's variables and rendered files name."""
+    optional: frozenset[str] = frozenset()
+    """The secrets in `want` or `named` that the pod does not wait for."""
+    excluded: frozenset[str] = frozenset()
+    """The secrets that it does not want, even if they are granted."""
     room: int = 0
     """The size of its volume in bytes, or 0 if unknown."""
     inodes: int = 0
@@ -126,6 +130,7 @@ class Subscriber:
         "blocked",
         "denied",
         "error",
+        "excluded",
         "from_other_store",
         "held",
         "id",
@@ -143,6 +148,7 @@ class Subscriber:
         "namespace",
         "needs_sync",
         "notify_kind",
+        "optional",
         "overflow",
         "pending",
         "pending_full",
@@ -184,6 +190,8 @@ class Subscriber:
         self.mode = subscription.mode
         self.protocol = subscription.protocol
         self.want = subscription.want
+        self.optional = subscription.optional or NOTHING
+        self.excluded = subscription.excluded or NOTHING
         self.pinned = subscription.pinned or NOTHING
         self.since_ms = wall_ms
         self.volume: VolumeBudget | None = None
@@ -388,6 +396,8 @@ class Subscriber:
             agent=self.agent,
             at_ms=self.at_ms,
             want=self.want,
+            optional=self.optional,
+            excluded=self.excluded,
             report=report,
             protocol=self.protocol,
             pinned=self.pinned,

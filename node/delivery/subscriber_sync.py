@@ -345,7 +345,7 @@ class SubscriberSync:
 
     def _check_access(self, subscriber: Subscriber, name: str, due: Record | None) -> policy.Access:
         """Decide whether the subscriber may have this version now. One that lists its secrets gets no others."""
-        if due is None or (subscriber.want and name not in subscriber.want):
+        if due is None or name in subscriber.excluded or (subscriber.want and name not in subscriber.want):
             return policy.NOT_FOUND
         grants = self._context.wide_grants.as_set(name, due.grants)
         return policy.check_access(due, subscriber.namespace, subscriber.serviceaccount, self._now.wall_ms, grants)

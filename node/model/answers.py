@@ -320,6 +320,7 @@ class Sidecar(Pod, frozen=True, kw_only=True):
     index: int
     placed: Annotated[dict[str, int], doc("Secret -> the version in its files.")]
     want: Annotated[tuple[str, ...], doc("The secrets it requests; empty for all that are granted.")]
+    optional: Annotated[tuple[str, ...], doc("Secrets in `want` or `named` that it does not wait for.")] = ()
     pinned: Annotated[tuple[str, ...], doc("Secrets that the application reads only at startup; * for all.")] = ()
     tries_at_startup: Annotated[bool, doc("A new pod like this one can start with a version that is on trial.")] = False
     named: Annotated[
@@ -349,7 +350,7 @@ class Sidecar(Pod, frozen=True, kw_only=True):
         doc("Pinned secrets that changed after startup -> the version in use, 0 for none; null if unknown."),
     ] = None
     missing: Annotated[
-        tuple[str, ...] | None, doc("Secrets that a new pod would wait for, if this one has pinned secrets.")
+        tuple[str, ...] | None, doc("Secrets that a new pod would wait for, if this one has pinned or replaced ones.")
     ] = None
     denied: Annotated[dict[str, str], doc("Secret -> the code of the reason why it is not delivered.")] = {}
     former: Annotated[tuple[str, ...], doc("Secrets whose files are from a former store, and not in `placed`.")] = ()

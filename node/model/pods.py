@@ -6,14 +6,29 @@ exits after writing the files, and "run" if it keeps them updated.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+from sidecar.settings import replacement
+from sidecar.settings.replacement import Replacement
 
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
+_REPLACE: Final = "raftsafe.io/replace-secrets"
 _MESH_PROXIES: Final = ("istio-proxy", "linkerd-proxy")
+
+
+class Request(NamedTuple):
+    """What one sidecar asks for."""
+
+    mode: str
+    named: frozenset[str]
+    """The secrets that it names. If there are none, it gets all that are granted."""
+    excluded: frozenset[str] = frozenset()
+    """The secrets that it does not get, because they replace Secrets to which the pod has no reference."""
 
 
 def _sidecars(pod: Mapping[str, Any], store: str) -> Iterator[tuple[str, dict[str, str]]]:
@@ -33,22 +48,37 @@ def _sidecars(pod: Mapping[str, Any], store: str) -> Iterator[tuple[str, dict[st
                 yield "init" if exits else "run", env
 
 
-def requests(pod: Mapping[str, Any], store: str) -> list[tuple[str, frozenset[str]]]:
-    """Return the mode of each sidecar, and the secrets that it names.
-
-    A sidecar that names none gets all that are granted.
-    """
+def requests(pod: Mapping[str, Any], store: str) -> list[Request]:
+    """Return what each of the pod's sidecars asks for."""
     return [
-        (mode, frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split())) for mode, env in _sidecars(pod, store)
+        Request(mode, frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split()), _excluded(env))
+        for mode, env in _sidecars(pod, store)
     ]
 
 
+def _replacement(env: Mapping[str, str]) -> Replacement | None:
+    with contextlib.suppress(KeyError, ValueError):
+        return replacement.parse(env[replacement.VARIABLE])
+    return None
+
+
+def _excluded(env: Mapping[str, str]) -> frozenset[str]:
+    if (replaced := _replacement(env)) is None:
+        return frozenset()
+    words = set(_WORD.findall(f"{env.get('SAFE_ENV', '')} {env.get('SAFE_RENDER', '')}")) | replaced.referenced()
+    return frozenset(name for name in replaced.private if not {name, name.partition("/")[2]} & words)
+
+
 def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
-    """Return the secrets that the pod reads as environment variables.
+    """Return the secrets that the pod reads as environment variables, or from a replaced Secret only at startup.
 
     The set also has other words from SAFE_ENV, so use it only for membership tests.
     """
-    words = (word for _, env in _sidecars(pod, store) for word in _WORD.findall(env.get("SAFE_ENV", "")))
+    words: set[str] = set()
+    for _, env in _sidecars(pod, store):
+        words.update(_WORD.findall(env.get("SAFE_ENV", "")))
+        if replaced := _replacement(env):
+            words |= replaced.referenced() if restarts(pod, store) else replaced.pinned()
     return frozenset(word if "/" in word else f"{pod['metadata']['namespace']}/{word}" for word in words)
 
 
@@ -115,11 +145,27 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
     annotations = metadata.get("annotations") or {}
     if ((metadata.get("labels") or {}) | annotations).get("raftsafe.io/inject") != "true":
         return False
-    words = _WORD.findall(" ".join(annotations.values()))
-    return "raftsafe.io/secrets" not in annotations or any(secret in (word, f"{namespace}/{word}") for word in words)
+    spellings = {secret, secret.removeprefix(f"{namespace}/")}
+    is_named = any(spellings.intersection(_WORD.findall(text)) for key, text in annotations.items() if key != _REPLACE)
+    if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
+        return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
+    return is_named or "raftsafe.io/secrets" not in annotations
 
 
-def mode_for(sidecars: list[tuple[str, frozenset[str]]], secret: str) -> str:
+def _referenced_secrets(part: Any) -> Iterator[str]:
+    """Yield the Kubernetes Secrets that the variables and volumes in a part of a pod's spec refer to."""
+    if isinstance(part, list):
+        for item in part:
+            yield from _referenced_secrets(item)
+    elif isinstance(part, dict):
+        for key, value in part.items():
+            if key in ("secret", "secretRef", "secretKeyRef") and isinstance(value, dict):
+                yield value.get("secretName") or value.get("name") or ""
+            else:
+                yield from _referenced_secrets(value)
+
+
+def mode_for(sidecars: list[Request], secret: str) -> str:
     """Return the mode in which a pod with these `requests` gets a secret: "run", "init", or "" if it does not."""
-    modes = {mode for mode, named in sidecars if not named or secret in named}
+    modes = {mode for mode, named, excluded in sidecars if (secret in named if named else secret not in excluded)}
     return "run" if "run" in modes else "init" if modes else ""

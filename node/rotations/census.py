@@ -40,7 +40,7 @@ class Pod(NamedTuple):
     serviceaccount: str
     name: str
     created_ms: int
-    sidecars: list[tuple[str, frozenset[str]]]
+    sidecars: list[pods.Request]
     """The mode of each sidecar, and the secrets that it requests."""
     variables: frozenset[str] = frozenset()
     """The secrets that the application gets as environment variables."""

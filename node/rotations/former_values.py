@@ -33,9 +33,9 @@ def may_have_former_value(pod: Pod, record: Record, quiet_seconds: float) -> boo
     """Judge a pod that no node has reported on. One that names the secret cannot have started without a value."""
     if pod.created_ms > record.created_ms + MAX_CLOCK_SKEW_MS or not pod.has_started:
         return False
-    if any(record.name in names for _, names in pod.sidecars) or record.name in pod.variables:
+    if any(record.name in sidecar.named for sidecar in pod.sidecars) or record.name in pod.variables:
         return True
-    return any(mode == "run" for mode, _ in pod.sidecars) and quiet_seconds < RECONNECT_SECONDS
+    return any(sidecar.mode == "run" for sidecar in pod.sidecars) and quiet_seconds < RECONNECT_SECONDS
 
 
 def _report_key(record: Record) -> str:

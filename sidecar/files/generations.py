@@ -25,7 +25,6 @@ Other terms:
 - A *rendered file* is built from secrets by a template or a built-in format.
 - A set is *complete* once it has every secret that the pod requires. The application starts only then.
 - A *foreign* secret is from another namespace, and the pod does not name it.
-- The *plain view* is an optional second directory, in which rendered files do not hide a secret's own files.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from sidecar.files import in_use, manifest, tree
 from sidecar.files.inventory import FilesUpdate
@@ -44,9 +43,6 @@ from sidecar.files.manifest import Manifest
 from sidecar.files.tree import DATA, STATUS_TMP, WriteError, to_write_error
 from sidecar.wire import reasons
 from sidecar.wire.messages import Secret
-
-if TYPE_CHECKING:
-    from sidecar.files.plain_view import PlainView
 
 DATA_TMP: Final = "..data_tmp"
 GENERATION: Final = re.compile(r"\.\.g([0-9]{1,18})")
@@ -68,6 +64,19 @@ class RenderedFile:
     """The foreign secrets (see room.py) that the content could not include."""
 
 
+class View(Protocol):
+    """Other directories that show the files of the current generation: see plain_view.py and mounted.py."""
+
+    def show(self, generation: str, manifest: Manifest) -> None:
+        """Show a generation that is about to become current. Raises OSError and WriteError."""
+
+    def reset(self, generation: str, manifest: Manifest) -> None:
+        """Show this generation ("" for none), and remove what is left of all others. This never raises."""
+
+    def sweep(self, generations: Iterable[str]) -> None:
+        """Remove what is left of these superseded generations."""
+
+
 class Generations:
     """Manages the generations in one pod's volume. Hold volume.lock(), and call recover() before anything else.
 
@@ -79,13 +88,13 @@ class Generations:
         root: str,
         file_mode: int = 0o444,
         file_group: int | None = None,
-        view: PlainView | None = None,
+        view: View | None = None,
         track_started: bool = False,
     ) -> None:
         self._track_started = track_started
         self._root = root
         self.view = view
-        """The plain view, or None if the pod has none."""
+        """The other directories that show these files, or None if the pod has none."""
         self._mode = file_mode
         self._group = file_group
         self._current = ""
@@ -400,7 +409,7 @@ class Generations:
             yield
 
     def _reset_view(self) -> None:
-        """Rebuild the plain view from the current generation, if the pod has one."""
+        """Rebuild the view from the current generation, if the pod has one."""
         if self.view is not None:
             self.view.reset(self._current, self.manifest)
 

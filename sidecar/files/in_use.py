@@ -1,9 +1,10 @@
 """Computes which versions the application uses, which may be older than those in the files. It does no I/O.
 
-A secret is pinned if the application reads it only at startup: as a variable, or in a pod that is restarted for changes
-or has only an init container. The application starts once the first set is complete, so it uses the versions of that
-set. A container that restarts later reads newer ones without the sidecar noticing. The reported version is therefore
-the oldest that may be in use, even if the files later return to the same value.
+A secret is pinned if the application reads it only at startup: as a variable, through a subPath of a replaced volume,
+or in a pod that is restarted for changes or has only an init container. The application starts once the first set is
+complete, so it uses the versions of that set. A container that restarts later reads newer ones without the sidecar
+noticing. The reported version is therefore the oldest that may be in use, even if the files later return to the same
+value.
 
 A new version that changes nothing that the application uses counts as in use at once. It causes no restart, and does
 not delay a rotation.
@@ -60,8 +61,9 @@ def pinned_secrets(settings: Settings) -> tuple[str, ...]:
         return () if settings.followed else names.ALL_PINNED
     if restarts_on_change(settings):
         return names.ALL_PINNED
-    variables = {name for rule in settings.render if rule.format == ENVIRON for name in rule.secrets}
-    return tuple(sorted(variables)) if len(variables) <= names.MAX_PINNED else names.ALL_PINNED
+    pinned = {name for rule in settings.render if rule.format == ENVIRON for name in rule.secrets}
+    pinned |= settings.replaced.pinned() if settings.replaced else set()
+    return tuple(sorted(pinned)) if len(pinned) <= names.MAX_PINNED else names.ALL_PINNED
 
 
 def required_rules(settings: Settings) -> list[RenderRule]:
@@ -70,16 +72,18 @@ def required_rules(settings: Settings) -> list[RenderRule]:
 
 
 def named_secrets(settings: Settings, own_namespace: str) -> frozenset[str]:
-    """Return the secrets that `secrets`, `env` and `render` name. A new pod waits for each of them."""
+    """Return the secrets that the pod's annotations and required references name. A new pod waits for each of them."""
     rendered = (name for rule in required_rules(settings) for name in rule.secrets)
-    return names.qualified((*settings.secrets, *rendered), own_namespace)
+    return names.qualified((*settings.secrets, *rendered), own_namespace).difference(settings.optional_secrets)
 
 
 def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, own_namespace: str) -> bool:
     """Return whether the application can do without a change that leaves its variables and rendered files as they are.
 
     It may also read the files of a secret that `env` or `render` names, such as a certificate beside a password. So
-    only the overlap fields of such a secret count as unused."""
+    only the overlap fields of such a secret count as unused. A private secret has no files of its own."""
+    if secret in settings.private_secrets:
+        return True
     rendered = names.qualified((name for rule in required_rules(settings) for name in rule.secrets), own_namespace)
     if secret in rendered:
         changed = (field for field in old.keys() | new.keys() if old.get(field) != new.get(field))
@@ -91,8 +95,8 @@ def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, 
 def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
     """Return the versions that the application started with, and the secrets that are missing or omitted.
 
-    A pod without pinned secrets reports only the omitted ones. A former secret counts as missing, because the current
-    store would not deliver it to a new pod.
+    Without pinned or replaced secrets, a pod reports only the omitted ones. A former secret counts as missing, because
+    the current store would not deliver it to a new pod.
     """
     pinned_names = names.qualified(pinned_secrets(settings), own_namespace)
     # If several files omit a secret, the entry with the highest version comes last and is reported.
@@ -100,13 +104,13 @@ def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
         (version, path, name) for path, versions in files.omitted.items() for name, version in versions.items()
     )
     omitted = {name: (version, path) for version, path, name in omissions if name in files.secrets} or None
-    if not pinned_names:
+    if not pinned_names and not settings.replaced:
         return Usage(omitted=omitted)
     # The secrets that the pod names, and that the current store has not delivered.
     missing = named_secrets(settings, own_namespace) - (files.secrets.keys() - files.former)
     if any(rule.format == TEMPLATE and not rule.secrets for rule in required_rules(settings)):
         missing |= files.former  # the template may need any of them, and a new pod would not get them
-    if files.started is None:
+    if files.started is None or not pinned_names:
         return Usage(None, tuple(sorted(missing)), omitted)
     started = {name: version for name, version in files.started.items() if names.is_pinned(pinned_names, name)}
     return Usage(started, tuple(sorted(missing)), omitted)

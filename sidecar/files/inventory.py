@@ -67,9 +67,9 @@ class SavedState:
 class Inventory:
     """The secrets of one sidecar. An empty `want` requests everything that is granted to the pod."""
 
-    def __init__(self, want: tuple[str, ...], saved: SavedState) -> None:
-        self._want_in_order = want
-        """The secrets that the pod requests by name. `_want` has the same names as a set."""
+    def __init__(self, want: tuple[str, ...], saved: SavedState, optional: tuple[str, ...] = ()) -> None:
+        self._required = tuple(name for name in want if name not in optional)
+        """The secrets that the pod requests by name and waits for. `_want` also has the optional ones."""
         self._want = frozenset(want)
         self.held = dict(saved.held)
         """The version of each secret in the files."""
@@ -124,7 +124,7 @@ class Inventory:
 
     def missing(self) -> list[str]:
         """Return the secrets that the pod requests by name, but that are not in the files."""
-        return [name for name in self._want_in_order if name not in self.held]
+        return [name for name in self._required if name not in self.held]
 
     def reason_for(self, name: str) -> str:
         """Return the reason code for a missing secret.
@@ -366,7 +366,7 @@ class Inventory:
         """Return whether the first set is complete once the committed changes are written. It then stays complete."""
         kept = self.former - self._committed.keys()
         return self.complete or (
-            self.full and all(name in kept or self._upcoming_version(name) for name in self._want_in_order)
+            self.full and all(name in kept or self._upcoming_version(name) for name in self._required)
         )
 
     def _raised_floors(self) -> dict[str, int]:

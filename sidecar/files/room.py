@@ -54,8 +54,9 @@ def measure(settings: Settings, namespace: str, named: frozenset[str]) -> Volume
         return VolumeCapacity(namespace, named)
     size, page_bytes = volume.f_blocks * volume.f_frsize, volume.f_frsize
     # Each rendered file exists twice during a swap. Reserve a page for one that lists its secrets, and the size limit
-    # for one that has all of them, but at most a quarter of the volume.
-    rendered_bytes = sum(2 * (page_bytes if rule.secrets else names.MAX_SECRET_BYTES) for rule in settings.render)
+    # for one that has all of them or replaces a Secret, but at most a quarter of the volume.
+    sizes = (page_bytes if rule.secrets and not rule.replaces else names.MAX_SECRET_BYTES for rule in settings.render)
+    rendered_bytes = 2 * sum(sizes)
     reserved = RESERVED_PAGES * page_bytes + min(rendered_bytes, size // 4)
     with contextlib.suppress(OSError):
         # A pod that gets secrets as variables also has the program that sets them in its volume.

@@ -76,6 +76,13 @@ def make_directory(path: str, group: int | None = None) -> None:
     os.chmod(path, DIRECTORY_MODE | os.stat(path).st_mode & stat.S_ISGID)
 
 
+def make_directories(path: str, group: int | None = None) -> None:
+    """Create a directory and its parents like make_directory(), unless they exist."""
+    if not os.path.isdir(path):
+        make_directories(os.path.dirname(path), group)
+        make_directory(path, group)
+
+
 def link_or_copy(old: str, new: str, group: int | None) -> None:
     """Hard-link a file to a new path, or copy it if linking is not permitted, as for another user's file."""
     try:

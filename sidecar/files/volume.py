@@ -130,6 +130,7 @@ def place_launcher(target: str) -> None:
         with contextlib.suppress(FileNotFoundError), open(f"{target}/{ENV_PROGRAM}", "rb") as file:
             if file.read() == data:
                 return
+        tree.make_directories(target)
         tree.discard(temporary)
         tree.write(temporary, data, 0o555)
         os.rename(temporary, f"{target}/{ENV_PROGRAM}")

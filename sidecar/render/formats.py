@@ -78,11 +78,13 @@ def needed_secrets(
 ) -> list[str]:
     """Return the full names of the secrets that a file uses: those in its rule, or else all that are `present`.
 
-    Raises RenderError if one is missing, or RemovedSecretError if that one is in `removed`.
+    Raises RenderError if one is missing and not optional, or RemovedSecretError if that one is in `removed`.
     """
     if not rule.secrets:
         return sorted(present)
     wanted, available = [qualified(name, own_namespace) for name in rule.secrets], set(present)
+    absent_optional = rule.optional_secrets - available
+    wanted = [name for name in wanted if name not in absent_optional]
     for name in wanted:
         if name in removed and name not in available:
             raise RemovedSecretError(rule.path, name)
@@ -356,14 +358,19 @@ def _whole_secret_variables(rule: RenderRule, secrets: Secrets, own_namespace: s
 
 def _format_environ(variables: Mapping[str, str]) -> str:
     """Format variables with a NUL after each. Raises RenderError for one that Linux cannot pass to a program."""
-    if large := _oversized(variables):
-        raise RenderError(f"{_too_large_message(large[0])}; read it from its own file")
     for key, text in variables.items():
-        if "\0" in text:
-            raise RenderError(
-                f"{key} has a NUL byte, which an environment variable cannot contain; read it from its own file"
-            )
+        check_variable(key, text.encode())
     return "".join(f"{key}={text}\0" for key, text in variables.items())
+
+
+def check_variable(name: str, value: bytes) -> None:
+    """Raise RenderError if Linux cannot pass this variable to a program."""
+    if len(f"{name}=\0".encode()) + len(value) > MAX_VARIABLE_BYTES:
+        raise RenderError(f"{_too_large_message(name)}; read it from its own file")
+    if b"\0" in value:
+        raise RenderError(
+            f"{name} has a NUL byte, which an environment variable cannot contain; read it from its own file"
+        )
 
 
 def _format_properties(values: list[Value]) -> str:

@@ -103,15 +103,25 @@ class RenderPlan:
 
     @property
     def allows_start(self) -> bool:
-        """Whether an application can start with these files, because every failed file was at least partly written."""
-        return self.failures.keys() <= self.incomplete.keys()
+        """Whether an application can start with these files, because each required file is at least partly written."""
+        return self.failures.keys() <= self.incomplete.keys() and self.dropped.keys() <= self.optional
 
 
 class Renderer:
-    """Applies one pod's render rules to its secrets. `optional` are the paths that the pod can run without."""
+    """Applies one pod's render rules to its secrets.
 
-    def __init__(self, rules: tuple[RenderRule, ...], files: Generations, optional: Iterable[str] = ()) -> None:
+    `optional` are the paths that the pod can run without. A `private` secret is only in the files that list it.
+    """
+
+    def __init__(
+        self,
+        rules: tuple[RenderRule, ...],
+        files: Generations,
+        optional: Iterable[str] = (),
+        private: Iterable[str] = (),
+    ) -> None:
         self._rules = rules
+        self._private = frozenset(private)
         self._optional = frozenset(optional)
         self._warned: tuple[str, ...] = ()
         """The warnings of the previous plan, which are not logged again."""
@@ -160,7 +170,8 @@ class Renderer:
         """
         current_checksum = self._files.manifest.rendered.get(rule.path)
         listed = {formats.qualified(name, own_namespace) for name in rule.secrets}
-        changed = changes.keys() & listed if listed else set(changes)
+        changed = changes.keys() & listed if listed else changes.keys() - self._private
+        present = present if listed else present - self._private
         if any(changes[name] is None for name in changed):
             plan.may_hold_removed.add(rule.path)
         plan.outdated_if_failed[rule.path] = self._outdated_secrets(rule.path, listed or present, changed)
@@ -189,6 +200,10 @@ class Renderer:
             plan.templates.append((rule.path, template, names))
             plan.foreign[rule.path] = foreign_names
             plan.rendered[rule.path] = RenderedFile(checksum, None, rule.mode)
+        elif rule.replaces:
+            from sidecar.render import replaced  # imported here, because many pods do not need it
+
+            plan.rendered[rule.path] = RenderedFile(checksum, replaced.render(rule, secrets), rule.mode)
         else:
             self._render_built_in(plan, rule, checksum, secrets, foreign_names, own_namespace)
 
@@ -261,11 +276,12 @@ class Renderer:
         """
         hidden = {}
         for name, entry in self._files.manifest.secrets.items():
-            if entry.top != RAW:
+            if entry.top != RAW or name in self._private:
                 continue
             own_path = entry.path.removeprefix(f"{RAW}/")
             colliding = [rule for rule in self._rules if paths_collide(rule.path, own_path)]
-            if self._files.view and colliding and all(rule.path in self._optional for rule in colliding):
+            has_plain_view = self._files.view and not self._private
+            if has_plain_view and colliding and all(rule.path in self._optional for rule in colliding):
                 continue  # the plain view has its files
             if not any(rule.path == own_path and _uses_secret(rule, name, own_namespace) for rule in colliding):
                 path = colliding[0].path if colliding else own_path

@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from sidecar.settings import duration, notify_rule, render_rules
+from sidecar.settings import duration, notify_rule, render_rules, replacement
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from sidecar.settings.render_rules import RenderRule
+from sidecar.settings.replacement import Replacement
 from sidecar.wire import names
 
 ALLOW_DISK: Final = "write-plaintext-to-disk"
@@ -74,6 +75,32 @@ class Settings:
     plain_view: bool = False
     followed: bool = False
     """Whether a sidecar container runs after this init container."""
+    replaced: Replacement | None = None
+    """What replaces the pod's Kubernetes Secrets, or None. `render` includes its rules."""
+
+    @property
+    def visible_directory(self) -> str:
+        """The directory in which applications see the ordinary files."""
+        return self.replaced.files if self.replaced else self.target
+
+    @property
+    def private_secrets(self) -> tuple[str, ...]:
+        """The secrets that a container sees only through its references to a Kubernetes Secret."""
+        return self.replaced.private if self.replaced else ()
+
+    @property
+    def optional_secrets(self) -> tuple[str, ...]:
+        """The private secrets that the pod uses if they are delivered, but does not wait for."""
+        required = {name for rule in self.render for name in set(rule.secrets) - rule.optional_secrets}
+        optional = {name for rule in self.render for name in rule.optional_secrets} - required
+        return tuple(name for name in self.private_secrets if name in optional)
+
+    @property
+    def excluded_secrets(self) -> tuple[str, ...]:
+        """The private secrets that nothing in the pod refers to."""
+        listed = {name for rule in self.render for name in rule.secrets}
+        # A private secret is in the pod's namespace, which a rule may omit.
+        return tuple(name for name in self.private_secrets if not {name, name.partition("/")[2]} & listed)
 
 
 def _parse_node(text: str) -> Node:
@@ -150,6 +177,20 @@ def _parse_render_rules(text: str, variables: str) -> tuple[RenderRule, ...]:
     return rules
 
 
+def _parse_replacement(text: str, rules: tuple[RenderRule, ...]) -> tuple[Replacement | None, tuple[RenderRule, ...]]:
+    """Parse SAFE_REPLACE. Return it, and the pod's other `rules` followed by its own."""
+    if not text:
+        return None, rules
+    try:
+        replaced = replacement.parse(text)
+        added = render_rules.replacement_rules(replaced)
+    except ValueError as error:
+        raise VariableError(replacement.VARIABLE, f": {error}") from None
+    if taken := {rule.path.partition("/")[0] for rule in rules} & {rule.path for rule in added}:
+        raise VariableError("SAFE_RENDER", f": the path {min(taken)} is reserved; choose another")
+    return replaced, rules + added
+
+
 def _parse_notify(text: str) -> NotifyRule | None:
     try:
         return notify_rule.parse(text)
@@ -208,6 +249,8 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
     allow = env.get("SAFE_ALLOW_DISK", "")
     if allow not in ("", ALLOW_DISK):
         raise VariableError("SAFE_ALLOW_DISK", f" must be unset or exactly {ALLOW_DISK}")
+    rules = _parse_render_rules(env.get("SAFE_RENDER", ""), env.get("SAFE_ENV", ""))
+    replaced, rules = _parse_replacement(env.get(replacement.VARIABLE, ""), rules)
     return Settings(
         mode=mode,
         target=target,
@@ -219,7 +262,7 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         deadline=_read_seconds(env, "SAFE_DEADLINE", 60.0, 0.1),
         file_mode=_parse_file_mode(env.get("SAFE_FILE_MODE") or "0444"),
         file_group=_parse_file_group(env.get("SAFE_FILE_GROUP", "")),
-        render=_parse_render_rules(env.get("SAFE_RENDER", ""), env.get("SAFE_ENV", "")),
+        render=rules,
         notify=_parse_notify(env.get("SAFE_NOTIFY", "")),
         verify=_parse_verify(env.get("SAFE_VERIFY", "")),
         allow_disk=allow == ALLOW_DISK,
@@ -227,4 +270,5 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         optional_files=_split_list(env.get("SAFE_OPTIONAL_FILES", "")),
         plain_view=_read_flag(env, "SAFE_PLAIN_VIEW"),
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
+        replaced=replaced,
     )

@@ -15,12 +15,16 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
+from sidecar.settings import replacement
+from sidecar.settings.replacement import Replacement, Variables, Volume
 from sidecar.wire import names
 
 TEMPLATE: Final = "template"
 FORMATS: Final = ("env", "docker-env", "json", "yaml", "properties", TEMPLATE)
 ENVIRON: Final = "environ"
 """The internal format of the files that hold the variables of SAFE_ENV."""
+REPLACED: Final = "replaced"
+"""The internal format of the files that hold a volume or the variables of SAFE_REPLACE."""
 MAX_RULES: Final = 32
 """The rendered files that a pod may request. Every generation has to include each of them."""
 MAX_TEMPLATE_CHARACTERS: Final = 256 << 10
@@ -63,14 +67,22 @@ class RenderRule(NamedTuple):
     """The file mode, or None for SAFE_FILE_MODE."""
     variables: tuple[Variable, ...] = ()
     """The items of SAFE_ENV if any of them has a field, and otherwise empty."""
+    replaces: Volume | Variables = ()
+    """What a file in the format REPLACED holds."""
+
+    @property
+    def optional_secrets(self) -> set[str]:
+        """The secrets in `secrets` that the file can do without."""
+        return replacement.optional_secrets(self.replaces)
 
     def __repr__(self) -> str:
-        """Return the rule as text, without `variables` if that is empty.
+        """Return the rule as text, without `variables` and `replaces` if they are empty.
 
         A checksum of this text is stored with the pod's files, and a different one renders the file again. Earlier
-        releases had no `variables`, so the text must stay as they wrote it.
+        releases did not have these fields, so the text must stay as they wrote it.
         """
-        shown = (f"{key}={value!r}" for key, value in self._asdict().items() if value or key != "variables")
+        fields = self._asdict().items()
+        shown = (f"{key}={value!r}" for key, value in fields if value or key not in ("variables", "replaces"))
         return f"RenderRule({', '.join(shown)})"
 
 
@@ -279,3 +291,27 @@ def _env_rule(container: str, items: tuple[Variable, ...]) -> RenderRule:
     # If no item has a field, `secrets` says everything, and the rule stays as earlier releases built it.
     variables = items if any(item.field for item in items) else ()
     return checked_names(RenderRule(path, ENVIRON, secrets, variables=variables))
+
+
+def volume_path(volume: str) -> str:
+    """Return the path of the rendered file that holds a replaced volume."""
+    return f".volume-{volume}"
+
+
+def variables_path(container: str) -> str:
+    """Return the path of the rendered file that holds a container's replaced variables."""
+    return f".variables-{container}"
+
+
+def replacement_rules(replaced: Replacement) -> tuple[RenderRule, ...]:
+    """Return a rule for each volume and each container of SAFE_REPLACE."""
+    parts: dict[str, Volume | Variables] = {volume_path(name): volume for name, volume in replaced.volumes.items()}
+    parts |= {variables_path(name): sources for name, sources in replaced.containers.items()}
+    return tuple(_replacement_rule(path, part) for path, part in parts.items())
+
+
+def _replacement_rule(path: str, part: Volume | Variables) -> RenderRule:
+    secrets = tuple(dict.fromkeys(source.secret for source in replacement.references(part)))
+    if not secrets:
+        raise ValueError(f"{path} has no secret")
+    return RenderRule(path, REPLACED, secrets, mode=0o400, replaces=part)

@@ -81,6 +81,10 @@ class Hello(Declared):
     """How the application is notified: none, signal, http or restart. Empty from an older sidecar."""
     verifies: Annotated[Flag, OMIT_EMPTY] = False
     """The application has a health check."""
+    optional: Annotated[Names, OMIT_EMPTY] = ()
+    """The secrets in `want` or `named` that the pod does not wait for."""
+    excluded: Annotated[Names, OMIT_EMPTY] = ()
+    """The secrets that the pod does not want, even if they are granted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +115,7 @@ class Report(Declared):
     none. None if nothing is pinned, or if this is unknown.
     """
     missing: Annotated[Names, OMIT_EMPTY] = ()
-    """The secrets that a new pod would wait for. Only a pod with pinned secrets reports them."""
+    """The secrets that a new pod would wait for. Only a pod with pinned or replaced secrets reports them."""
     notify_check: Annotated[Text, OMIT_EMPTY] = ""
     """Why a signal would not reach the application now, and how to fix that. The application may still be starting."""
     omitted: Mapping[str, int] = field(default_factory=dict)

@@ -87,8 +87,13 @@ def lowest_current_version(secret: Secret | NodeRollout) -> int:
 
 
 def missing_secrets(receipt: Sidecar) -> list[str]:
-    """Return the secrets that a sidecar requests and does not have."""
-    return sorted(set(receipt.want) - receipt.placed.keys())
+    """Return the secrets that a sidecar requires and does not have."""
+    return sorted({*receipt.want, *(receipt.missing or ())} - set(receipt.optional) - receipt.placed.keys())
+
+
+def absent_optional_secrets(receipt: Sidecar) -> list[str]:
+    """Return the secrets that a pod runs without. That is a problem only if one exists, and is not granted to it."""
+    return sorted(set(receipt.optional) - receipt.placed.keys())
 
 
 def uses(receipt: Sidecar, secret: str) -> bool:

@@ -98,7 +98,7 @@ def outdated(
 
 def cannot_start(receipt: Sidecar) -> str:
     """Return why a new pod like this one would not start, or "" if it would."""
-    missing = {*(receipt.missing or ()), *merge.missing_secrets(receipt)}
+    missing = merge.missing_secrets(receipt)
     if missing:
         return f"they would wait for {output.few(sorted(missing), MAX_NAMED_SECRETS)}"
     return receipt.render or (receipt.error if receipt.error == reasons.RENDER_FAILED else "")

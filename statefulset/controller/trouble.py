@@ -51,6 +51,8 @@ class Trouble:
     """The pod's service account as `namespace/name`. It is set only if secrets are missing."""
     lacks: tuple[str, ...] = ()
     """The secrets that the pod lacks. If there are any, `with_verdicts` must supply the message."""
+    optional: tuple[str, ...] = ()
+    """The secrets in `lacks` that the pod runs without, unless they exist and only their grant is missing."""
     subject: str = ""
     """What the message is about. If this changes, the Event is updated at once."""
 
@@ -146,11 +148,11 @@ def cannot_notify(pods: Iterable[Mapping[str, Any]], receipts: Iterable[Sidecar]
 
 def _troubles_of_sidecar(metadata: Metadata, receipt: Sidecar, stale: Collection[str]) -> Iterator[Trouble]:
     """Yield the troubles that a connected sidecar's receipt shows."""
-    lacks = tuple(merge.missing_secrets(receipt))
-    if lacks:
+    optional = tuple(merge.absent_optional_secrets(receipt))
+    if lacks := (*merge.missing_secrets(receipt), *optional):
         account = f"{receipt.namespace}/{receipt.serviceaccount}"
         # The message stays empty until `with_verdicts` supplies the store's explanation.
-        yield Trouble(*_pod_identity(metadata), "SecretMissing", "", SHORT_DELAY_SECONDS, account, lacks)
+        yield Trouble(*_pod_identity(metadata), "SecretMissing", "", SHORT_DELAY_SECONDS, account, lacks, optional)
     if receipt.error in (reasons.NO_SPACE, reasons.WRITE_FAILED):
         yield _trouble_of(metadata, receipt.error, SHORT_DELAY_SECONDS)
     if receipt.render:
@@ -189,11 +191,15 @@ def with_verdicts(trouble: Trouble, verdicts: Sequence[Verdict]) -> Trouble | No
     """Return the trouble with the reason and message from the store's verdicts on its first missing secrets. Return
     None if all are allowed, since their delivery is then only pending.
     """
-    refused = [verdict for verdict in verdicts if not verdict.allowed]
+    refused = [
+        verdict
+        for verdict in verdicts
+        if not verdict.allowed and (verdict.secret not in trouble.optional or verdict.code == reasons.NOT_GRANTED)
+    ]
     if not refused:
         return None
     sentences = [_describe_denial(verdict, trouble.account) for verdict in refused]
-    if unexplained := len(trouble.lacks) - len(verdicts):
+    if unexplained := len(set(trouble.lacks[len(verdicts) :]) - set(trouble.optional)):
         sentences.append(f"{unexplained} more")
     return dataclasses.replace(trouble, reason=reasons.event(refused[0].code), message="; ".join(sentences))
 

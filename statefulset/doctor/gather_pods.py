@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from node.model import queries, routes
 from node.model.answers import Sidecar, Verdict
-from statefulset.client import notify_checks
+from statefulset.client import merge, notify_checks
 from statefulset.client.errors import ClientError
 from statefulset.client.links import FORWARD_GRACE_SECONDS
 from statefulset.client.together import BackgroundCall
@@ -161,8 +161,9 @@ def verdicts(client: Client, sidecars: Iterable[Sidecar] | Unknown) -> dict[tupl
     if isinstance(sidecars, Unknown):
         return sidecars
     missing = {(account_of(sidecar), name) for sidecar in sidecars for name in missing_secrets(sidecar)}
+    optional = {(account_of(sidecar), name) for sidecar in sidecars for name in merge.absent_optional_secrets(sidecar)}
     explanations = {}
-    for workload, name in sorted(missing)[:MAX_LOOKUPS]:
+    for workload, name in [*sorted(missing), *sorted(optional - missing)][:MAX_LOOKUPS]:
         try:
             answer = client.get(routes.EXPLAIN, workload, queries.ExplainQuery(secret=name, consistency="local")).data
         except ClientError as error:

@@ -110,8 +110,13 @@ def _check_former_store(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Fi
 
 def _overdue_secrets(facts: Facts, sidecar: Sidecar) -> list[str]:
     """Return the secrets that a pod requests and should have received by now."""
-    # A sidecar with an error is reported by another check.
-    return missing_secrets(sidecar) if not sidecar.error and facts.now_ms - sidecar.since_ms > DELIVERY_GRACE_MS else []
+    # Another check reports a sidecar that cannot write. A missing secret also keeps a file from being rendered.
+    if sidecar.error not in ("", reasons.RENDER_FAILED) or facts.now_ms - sidecar.since_ms <= DELIVERY_GRACE_MS:
+        return []
+    verdicts = {} if isinstance(facts.verdicts, Unknown) else facts.verdicts
+    optional = (verdicts.get((account_of(sidecar), name)) for name in merge.absent_optional_secrets(sidecar))
+    not_granted = [verdict.secret for verdict in optional if verdict and verdict.code == reasons.NOT_GRANTED]
+    return missing_secrets(sidecar) + (not_granted if sidecar.connected else [])
 
 
 def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:
@@ -228,7 +233,9 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
         remedy = "raise the annotation `raftsafe.io/size` in the workload's pod template"
         yield Finding("sidecars", "FAIL", f"the memory volume is full (no_space): {few(full)}", remedy)
     others = sorted(
-        f"{full_name(sidecar)} ({sidecar.error})" for sidecar in failing if sidecar.error != reasons.NO_SPACE
+        f"{full_name(sidecar)} ({': '.join(filter(None, (sidecar.error, sidecar.render)))})"
+        for sidecar in failing
+        if sidecar.error != reasons.NO_SPACE
     )
     if others:
         yield Finding("sidecars", "FAIL", f"{len(others)} cannot write: {few(others)}", DETAILS_HINT)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -162,6 +163,9 @@ def test_message_does_not_reveal_who_else_has_a_secret():
 
 def test_allowed_secret_that_is_pending_is_no_trouble():
     assert with_verdicts(LACKING, [verdict("shop/a", "")]) is None
+    optional = dataclasses.replace(LACKING, lacks=("shop/a",), optional=("shop/a",))
+    assert with_verdicts(optional, [verdict("shop/a", "not_found")]) is None
+    assert with_verdicts(optional, [verdict("shop/a", "not_granted")]).reason == "SecretNotGranted"
     found = with_verdicts(LACKING, [verdict("shop/a", ""), verdict("shop/b", "expired")])
     assert found is not None and found.reason == "SecretExpired" and "shop/a" not in found.message
     assert len(LACKING.lacks) > MAX_EXPLAINED_SECRETS

@@ -1,0 +1,94 @@
+"""Maintains the directories that containers mount in a pod with replaced Secrets (settings/replacement.py).
+
+No application can see such a pod's *generations*, the complete directories that hold all its secrets. Each mounted
+directory shows a part of the current one: a volume or a container's variables from their *bundle*
+(render/replaced.py), or the ordinary files without the replaced secrets.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+
+from sidecar.files import mirror
+from sidecar.files.manifest import RAW, Manifest
+from sidecar.files.mirror import Files, Mirror
+from sidecar.files.tree import WriteError
+from sidecar.settings import render_rules, replacement
+from sidecar.settings.replacement import Replacement
+
+
+class MountedDirectories:
+    """Mirrors the generations in `root`. Call reset() first. `group` applies only to the ordinary files."""
+
+    def __init__(self, root: str, replaced: Replacement, group: int | None) -> None:
+        self._root = root
+        self._private = frozenset(replaced.private)
+        self._ordinary = Mirror(replaced.files, group)
+        self._bundles: dict[str, Mirror] = {}
+        """The directory of each bundle, by the bundle's path in a generation."""
+        for name, volume in replaced.volumes.items():
+            self._bundles[render_rules.volume_path(name)] = Mirror(
+                replacement.volume_directory(root, name), None, volume.required_paths, volume.mount_points
+            )
+        for name in replaced.containers:
+            self._bundles[render_rules.variables_path(name)] = Mirror(replacement.variables_directory(root, name))
+        self._generation = ""
+        """The generation that is shown."""
+        self._superseded: dict[str, list[tuple[Mirror, str]]] = {}
+        """For each superseded generation, the copies that were replaced with it."""
+
+    def show(self, generation: str, manifest: Manifest) -> None:
+        """Show a generation. Raises OSError and WriteError; for lack of space, before any directory has changed."""
+        directories = self._directories()
+        prepared = [
+            directory.prepare(generation, self._files(bundle, generation, manifest))
+            for bundle, directory in directories.items()
+        ]
+        superseded = self._superseded.setdefault(self._generation, [])
+        for directory, copy in zip(directories.values(), prepared, strict=True):
+            if previous := directory.switch(copy):
+                superseded.append((directory, previous))
+        self._generation = generation
+
+    def reset(self, generation: str, manifest: Manifest) -> None:
+        """Show a generation ("" for none) and remove all others, after a crash, a failure or a removal in place.
+
+        A directory that differs and cannot be written is emptied, because it may hold a revoked secret. This never
+        raises.
+        """
+        self._generation, self._superseded = generation, {}
+        directories = self._directories()
+        for directory in directories.values():
+            directory.remove_copies(keep_current=True)  # first, to free their space
+        for bundle, directory in directories.items():
+            try:
+                self._replace(directory, generation, self._files(bundle, generation, manifest))
+            except (OSError, WriteError):
+                directory.remove_copies(keep_current=False)
+                with contextlib.suppress(OSError, WriteError):
+                    self._replace(directory, generation, self._files(bundle, generation, manifest))
+
+    def sweep(self, generations: Iterable[str]) -> None:
+        """Remove the copies that were replaced together with these generations."""
+        for generation in ("", *generations):  # "" stands for the empty copies before the first generation
+            for directory, copy in self._superseded.pop(generation, ()):
+                directory.remove(copy)
+
+    def _directories(self) -> dict[str, Mirror]:
+        """Return each directory by the path of its bundle, which is "" for the ordinary files."""
+        return {"": self._ordinary, **self._bundles}
+
+    def _replace(self, directory: Mirror, generation: str, files: Files) -> None:
+        directory.create()
+        directory.switch(directory.prepare(generation, files))
+        directory.remove_copies(keep_current=True)
+
+    def _files(self, bundle: str, generation: str, manifest: Manifest) -> Files:
+        """Read the files of one directory from a generation. Raises OSError."""
+        base = f"{self._root}/{generation}"
+        if bundle:
+            return mirror.unpack(mirror.read(f"{base}/{bundle}").data) if bundle in manifest.rendered else {}
+        entries = (entry for name, entry in manifest.secrets.items() if name not in self._private and entry.top != RAW)
+        paths = {path for entry in entries for _, path in entry.files()} | (manifest.rendered.keys() - self._bundles)
+        return {path: mirror.read(f"{base}/{path}") for path in paths}
