@@ -54,6 +54,7 @@ jobs:
           - healing
           - combined
           - applications
+          - charts
           - exhaustive
           - logins
           - product

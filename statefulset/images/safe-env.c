@@ -1,48 +1,251 @@
 /* safe-env FILE COMMAND [ARGUMENT...]
+ * safe-env --start|--exec DIRECTORY COMMAND [ARGUMENT...]
  *
- * Runs the command with the variables in FILE besides its own, as env(1) does with those on its command line, where
- * everybody could read them. A variable of the same name is replaced. The injector puts this before the command of a
- * container, and the sidecar writes FILE: each variable as NAME=value and a NUL, like /proc/PID/environ.
+ * Runs the command with variables that the sidecar has written, besides its own, as env(1) does with those on its
+ * command line, where everybody could read them. The injector puts this before the command of a container.
+ *
+ * The first form is for raftsafe.io/env. FILE has each variable as NAME=value and a NUL, like /proc/PID/environ. A
+ * variable of the same name is replaced.
+ *
+ * The second form is for raftsafe.io/replace-secrets, and finishes what the kubelet would have done with the Secrets;
+ * statefulset/injector/replacement/environment.py explains the positions, markers and placeholders. The file
+ * DIRECTORY/variables/values has `POSITION NAME=value` and a NUL for each variable of a secret, and `POSITION NAME` and
+ * a NUL where the pod's spec overrides one, ordered by position. --start is for the container's command, and saves a
+ * copy. --exec is for its probes and hooks, and reads that copy.
  *
  * It is in memory for a moment only: the command takes its place, process number included. Built as a static program,
  * since images of applications may hold nothing else.
  *
- * Exit codes are those of env(1): 125 for FILE, 126 if the command cannot be run, 127 if there is none.
+ * Exit codes are those of env(1): 125 for its own errors, 126 if the command cannot be run, 127 if there is none.
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-static int fail(int code, const char *what, const char *why)
+#define MARKER "RAFTSAFE_KEEP_"
+#define PLACEHOLDER_START "<raftsafe:"
+#define PLACEHOLDER_END ":raftsafe>"
+
+extern char **environ;
+
+/* Bytes that are followed by a NUL. */
+struct text {
+    char *bytes;
+    size_t size, capacity;
+};
+
+#define FOR_EACH_RECORD(record, file) \
+    for (char *record = (file).bytes; record < (file).bytes + (file).size; record += strlen(record) + 1)
+
+static void report(const char *what, const char *why)
 {
     /* Not by printf, which would double the program's size, and that is memory of each pod. */
     const char *line[] = {"safe-env: ", what, ": ", why, "\n"};
     for (int i = 0; i < 5; i++)
         if (write(2, line[i], strlen(line[i])) < 0)
             break;
-    return code;
+}
+
+static _Noreturn void fail(int code, const char *what, const char *why)
+{
+    report(what, why);
+    _exit(code);
+}
+
+static void append(struct text *text, const char *bytes, size_t size)
+{
+    if (text->size + size >= text->capacity) {
+        text->capacity = 2 * (text->size + size) + 1;
+        if (!(text->bytes = realloc(text->bytes, text->capacity)))
+            fail(125, "memory", strerror(errno));
+    }
+    memcpy(text->bytes + text->size, bytes, size);
+    text->size += size;
+    text->bytes[text->size] = 0;
+}
+
+static char *join(const char *first, const char *second)
+{
+    struct text joined = {0};
+    append(&joined, first, strlen(first));
+    append(&joined, second, strlen(second));
+    return joined.bytes;
+}
+
+/* Returns what follows the prefix, or NULL if the text does not start with it. */
+static char *after(char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) ? NULL : text + strlen(prefix);
+}
+
+/* Reads a file of records, each of which ends with a NUL. */
+static struct text read_records(const char *path)
+{
+    struct text records = {0};
+    char block[4096];
+    ssize_t size;
+    int file = open(path, O_RDONLY | O_CLOEXEC);
+    if (file < 0)
+        fail(125, path, strerror(errno));
+    while ((size = read(file, block, sizeof block)) > 0)
+        append(&records, block, size);
+    if (size < 0)
+        fail(125, path, strerror(errno));
+    if (records.size && records.bytes[records.size - 1])
+        fail(125, path, "it does not hold variables");
+    return records;
+}
+
+static void set_from_file(const char *path)
+{
+    struct text variables = read_records(path);
+    FOR_EACH_RECORD(variable, variables)
+        if (*variable == '=' || !strchr(variable, '=') || putenv(variable))
+            fail(125, path, "it does not hold variables");
+}
+
+/* Splits a position and one separator from the name that follows. Returns the name, or NULL if there is no position. */
+static char *split_position(char *text, long *position)
+{
+    if (!text || *text < '0' || *text > '9')
+        return NULL;
+    for (*position = 0; *text >= '0' && *text <= '9' && *position < INT_MAX / 10; text++)
+        *position = *position * 10 + (*text - '0');
+    return *text ? text + 1 : NULL;
+}
+
+/* Compares two names, each of which ends with = or a NUL. */
+static int is_same_name(const char *first, const char *second)
+{
+    size_t size = strcspn(first, "=");
+    return size == strcspn(second, "=") && !strncmp(first, second, size);
+}
+
+/* Returns the NAME=value that a secret gives a variable before `limit`, or NULL if the kubelet's value applies. */
+static char *look_up(struct text records, const char *name, long limit)
+{
+    char *found = NULL, *variable;
+    long found_at = 0, position;
+    FOR_EACH_RECORD(record, records)
+        if ((variable = split_position(record, &position)) && position < limit && is_same_name(variable, name)) {
+            found = strchr(variable, '=') ? variable : NULL;
+            found_at = position;
+        }
+    for (char **each = environ; found && *each; each++)
+        if ((variable = split_position(after(*each, MARKER), &position)) && is_same_name(variable, name)
+            && found_at < position && position < limit)
+            found = NULL;
+    return found;
+}
+
+/* Replaces each placeholder with a secret's value, or else with its fallback, which may hold further placeholders. */
+static char *expand(struct text records, char *text)
+{
+    struct text result = {0};
+    int depth = 0, replaced_depth = 0; /* the latter is 0 unless a fallback is being skipped */
+    long position;
+    append(&result, "", 0);
+    while (*text) {
+        char *name = split_position(after(text, PLACEHOLDER_START), &position);
+        if (name && strchr(name, '=')) {
+            char *variable = replaced_depth ? NULL : look_up(records, name, position);
+            depth++;
+            if (variable) {
+                char *value = strchr(variable, '=') + 1;
+                append(&result, value, strlen(value));
+                replaced_depth = depth;
+            }
+            text = strchr(name, '=') + 1;
+        } else if (depth && after(text, PLACEHOLDER_END)) {
+            if (depth-- == replaced_depth)
+                replaced_depth = 0;
+            text = after(text, PLACEHOLDER_END);
+        } else {
+            append(&result, text++, replaced_depth ? 0 : 1);
+        }
+    }
+    return result.bytes;
+}
+
+/* Returns a time that identifies this run of the container: the runtime creates the link /dev/fd for each.
+ * https://github.com/opencontainers/runtime-spec/blob/main/runtime-linux.md#dev-symbolic-links
+ */
+static struct timespec container_creation(void)
+{
+    struct stat link;
+    return lstat("/dev/fd", &link) ? (struct timespec){0} : link.st_ctim;
+}
+
+/* Saves the records for this run's probes and hooks. If that fails, they read the current ones. */
+static void save(const char *path, struct text records)
+{
+    char *temporary = join(path, "_tmp");
+    struct timespec times[] = {container_creation(), container_creation()};
+    unlink(path);
+    unlink(temporary);
+    int file = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400);
+    errno = file < 0 ? errno : ENOSPC; /* the cause of a short write */
+    if (file < 0 || write(file, records.bytes, records.size) != (ssize_t)records.size || futimens(file, times)
+        || link(temporary, path))
+        report(path, strerror(errno));
+    unlink(temporary);
+}
+
+/* A postStart hook can run before the container's command has replaced the copy of an earlier run. */
+static int is_from_this_run(const char *path)
+{
+    struct stat saved;
+    struct timespec created = container_creation();
+    return !stat(path, &saved) && saved.st_mtim.tv_sec == created.tv_sec && saved.st_mtim.tv_nsec == created.tv_nsec;
+}
+
+static void replace_secrets(const char *directory, int is_start, char **command)
+{
+    char *current = join(directory, "/variables/values"), *saved = join(directory, "/started/values");
+    struct text records = read_records(!is_start && is_from_this_run(saved) ? saved : current);
+    if (is_start)
+        save(saved, records);
+
+    for (char **argument = command; *argument; argument++)
+        *argument = expand(records, *argument);
+
+    /* The markers must stay in `environ` until the last look_up. */
+    struct text variables = {0};
+    for (char **each = environ; *each; each++)
+        if (!after(*each, MARKER) && !look_up(records, *each, LONG_MAX)) {
+            char *expanded = expand(records, *each);
+            append(&variables, expanded, strlen(expanded) + 1);
+        }
+    FOR_EACH_RECORD(record, records) {
+        long position;
+        char *variable = split_position(record, &position);
+        if (!variable)
+            fail(125, current, "it does not hold variables");
+        if (look_up(records, variable, LONG_MAX) == variable)
+            append(&variables, variable, strlen(variable) + 1);
+    }
+    clearenv();
+    FOR_EACH_RECORD(variable, variables)
+        if (putenv(variable))
+            fail(125, current, strerror(errno));
 }
 
 int main(int argc, char **argv)
 {
-    if (argc < 3)
-        return fail(125, "usage", "safe-env FILE COMMAND [ARGUMENT...]");
+    int is_start = argc > 1 && !strcmp(argv[1], "--start"), is_exec = argc > 1 && !strcmp(argv[1], "--exec");
+    char **command = argv + (is_start || is_exec ? 3 : 2);
+    if (command >= argv + argc)
+        fail(125, "usage", "safe-env FILE COMMAND [ARGUMENT...]");
 
-    struct stat about;
-    int file = open(argv[1], O_RDONLY | O_CLOEXEC);
-    if (file < 0 || fstat(file, &about) < 0)
-        return fail(125, argv[1], strerror(errno));
-    char *text = calloc(1, about.st_size + 1), *end = text + about.st_size;
-    if (!text || read(file, text, about.st_size) != about.st_size)
-        return fail(125, argv[1], errno ? strerror(errno) : "it was cut short");
+    if (is_start || is_exec)
+        replace_secrets(argv[2], is_start, command);
+    else
+        set_from_file(argv[1]);
 
-    for (char *each = text; each < end; each += strlen(each) + 1)
-        if (*each == '=' || !strchr(each, '=') || end[-1] || putenv(each))
-            return fail(125, argv[1], "it does not hold variables");
-
-    execvp(argv[2], argv + 2);
-    return fail(errno == ENOENT ? 127 : 126, argv[2], strerror(errno));
+    execvp(*command, command);
+    fail(errno == ENOENT ? 127 : 126, *command, strerror(errno));
 }

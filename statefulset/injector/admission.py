@@ -22,6 +22,7 @@ from statefulset.injector import merge, needs, pods, vault, workloads
 from statefulset.injector.annotations import PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
+from statefulset.injector.replacement import rewrite
 
 API_VERSION: Final = "admission.k8s.io/v1"
 SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "kube-public", "kube-node-lease"})
@@ -96,12 +97,14 @@ def review_workload(
     response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     namespace = request.get("namespace") or "default"
     if namespace not in SYSTEM_NAMESPACES | {own_namespace}:
+        kind, workload = request["kind"]["kind"], request["object"]
         try:
-            pod = workloads.predict_pod(request["kind"]["kind"], request["object"], policies or ())
+            pod = workloads.predict_pod(kind, workload, policies or ())
+            messages = _fit_warnings(list(workloads.warnings(kind, workload, pod)))
         except (KeyError, TypeError, AttributeError):
             raise ValueError("the workload has no valid pod template") from None
-        if pod_warnings := _pod_warnings(pod, namespace, injector, policies):
-            response["warnings"] = pod_warnings
+        if messages := messages + _pod_warnings(pod, namespace, injector, policies):
+            response["warnings"] = messages
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
@@ -175,11 +178,13 @@ def _patch_and_warnings(
             raise
         template_warnings = []  # the existing sidecar has its own settings
     options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
-    operations = patch(pod, options, injector)
+    rewritten, options, replacement_warnings = rewrite.rewrite(pod, options, namespace, injector.image)
+    operations = rewrite.operations(pod, rewritten) + patch(rewritten, options, injector)
     if translated and vault.must_disable_injector(annotations):
         # Vault's injector, if it is still installed, skips a pod with this annotation.
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
-    return operations, [*merge_warnings, *template_warnings, *warnings(pod, options), *vault_warnings]
+    missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
+    return operations, [*missing_files, *warnings(rewritten, options, original=pod), *vault_warnings]
 
 
 def _fit_warnings(messages: list[str]) -> list[str]:

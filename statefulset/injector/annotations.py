@@ -17,12 +17,16 @@ from dataclasses import dataclass, field, fields
 from fractions import Fraction
 from typing import Any, Final
 
-from sidecar.settings import render_rules
+from sidecar.settings import render_rules, replacement
 from sidecar.settings.render_rules import RenderRule
+from sidecar.wire.names import is_secret
+from statefulset.injector.entrypoint import Entrypoint
+from statefulset.injector.entrypoint import parse as parse_entrypoint
 
 PREFIX: Final = "raftsafe.io/"
 INJECT: Final = PREFIX + "inject"
 STATUS: Final = PREFIX + "status"
+REPLACE_SECRETS: Final = "replace-secrets"
 MODES: Final = ("native", "init", "classic")
 DEFAULT_PATH: Final = "/run/secrets/raftsafe"
 DEFAULT_SIZE: Final = "16Mi"
@@ -75,6 +79,12 @@ class Options:
     """The containers that get the files at `path`. Empty means all."""
     user: int | None = None
     """The sidecar's user ID. None means that of the pod or of the image."""
+    group: int | None = None
+    """The sidecar's group ID, which no annotation sets. None means that of the pod or of the image."""
+    replace_secrets: tuple[str, ...] = ()
+    """The Kubernetes Secrets that the store's secrets of the same names stand in for."""
+    entrypoint: Mapping[str, Entrypoint] = field(default_factory=dict)
+    """The images' commands, by container."""
     requests: Mapping[str, str] = field(default_factory=dict)
     limits: Mapping[str, str] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -88,6 +98,16 @@ class Options:
     bypass_mesh: bool = True
     policies: tuple[Mapping[str, Any], ...] | None = None
     """The namespace's LimitRanges and ResourceQuotas, or None if they are unknown."""
+
+    @property
+    def has_replacement(self) -> bool:
+        """Whether the pod's references to Secrets have been rewritten."""
+        return replacement.VARIABLE in self.environment
+
+    @property
+    def is_for_chart(self) -> bool:
+        """Whether the pod has an annotation for Helm charts, which put the same annotations on different pods."""
+        return bool(self.replace_secrets or self.entrypoint)
 
     @property
     def receivers(self) -> tuple[str, ...]:
@@ -170,6 +190,14 @@ def _parse_containers(text: str) -> tuple[str, ...]:
     return names
 
 
+def _parse_secret_names(text: str) -> tuple[str, ...]:
+    names = tuple(dict.fromkeys(text.replace(",", " ").split()))
+    # is_secret() needs a namespace, for which `own` is a placeholder.
+    if not all(is_secret(f"own/{name}") for name in names):
+        raise ValueError("names of Secrets in the pod's namespace, separated by commas")
+    return names
+
+
 def _parse_user(text: str) -> int:
     if not text.isascii() or not text.isdigit() or int(text) > (1 << 31) - 1:
         raise ValueError("a numeric user ID")
@@ -207,6 +235,8 @@ OPTIONS: Final[Mapping[str, Callable[[str], object]]] = {
     "user": _parse_user,
     "resources": _parse_resources,
     "bypass-mesh": _parse_boolean,
+    REPLACE_SECRETS: _parse_secret_names,
+    "entrypoint": parse_entrypoint,
 }
 """The parser of each annotation that shapes the pod, by its name after the prefix. A parser raises ValueError with a
 text that completes "annotation NAME must be".

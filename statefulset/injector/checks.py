@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from sidecar.settings.environment import SettingsError, VariableError, load
+from sidecar.settings import replacement
+from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
 from statefulset.injector import pod_files, pods, resources, restart, signals, variables, vault
-from statefulset.injector.annotations import PREFIX, VARIABLES, Options, PodDenied
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
 
 
@@ -32,7 +33,7 @@ def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
             f"annotation {PREFIX}notify: in mode init, no sidecar keeps running to detect changes; use native"
         )
     names = {container["name"] for container in pods.containers(pod)}
-    if missing := [name for name in options.containers if name not in names]:
+    if (missing := [name for name in options.containers if name not in names]) and not options.is_for_chart:
         raise PodDenied(f"annotation {PREFIX}containers: this pod has no container {', '.join(missing)}")
     if (existing := pods.volume(pod, VOLUME)) and (existing.get("emptyDir") or {}).get("medium") != "Memory":
         raise PodDenied(f"the pod already has a volume {VOLUME} that is not in memory; rename it")
@@ -98,6 +99,8 @@ def _with_annotation(error: VariableError) -> str:
     for name, variable in VARIABLES.items():
         if variable == error.variable:
             return f"annotation {PREFIX}{name}{error.detail}"
+    if error.variable == replacement.VARIABLE:
+        return f"annotation {PREFIX}{REPLACE_SECRETS}: a reference cannot be rewritten{error.detail}"
     return str(error)
 
 
@@ -110,6 +113,11 @@ def _check_sizes(environment: Mapping[str, str]) -> None:
                 f"program with one that exceeds {MAX_VARIABLE_BYTES} bytes; shorten it, or read templates from "
                 "configmap/NAME:KEY"
             )
+    if len(f"{replacement.VARIABLE}={environment.get(replacement.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
+        raise PodDenied(
+            f"annotation {PREFIX}{REPLACE_SECRETS}: the pod has too many references to pass them to the sidecar; "
+            "replace fewer Secrets"
+        )
 
 
 def _check_group(pod: Pod, options: Options) -> None:
@@ -129,15 +137,19 @@ def _check_group(pod: Pod, options: Options) -> None:
 
 
 # -- warnings ------------------------------------------------------------------------------------------------------
-def warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yield a warning for each thing that may not work as the pod's author expects. Call `check` first."""
+def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterator[str]:
+    """Yield a warning for each thing that may not work as the pod's author expects. Call `check` first.
+
+    `original` is the pod as its author wrote it, if its references to Secrets have been rewritten.
+    """
     access = pod_files.plan_access(pod, options)
     yield from access.warnings
     yield from _permission_warnings(pod, options)
-    yield from variables.warnings(pod, options)
+    yield from variables.warnings(original or pod, options)
     yield from _notification_warnings(pod, options)
     yield from restart.warnings(pod["metadata"])
     yield from _nested_mount_warnings(pod, options)
+    yield from _sub_path_warnings(pod)
     for container in pods.targets(pod, options.plain_containers) if options.plain_path else ():
         if cause := plain_mount_obstacle(pod, container, options.plain_path):
             yield f"container {container['name']} has no files in {options.plain_path}: it has {cause}"
@@ -152,7 +164,7 @@ def warnings(pod: Pod, options: Options) -> Iterator[str]:
                 )
     else:
         yield from resources.fit(pod, options).warnings
-    if options.user == 0:
+    if options.user == 0 and not (options.has_replacement and f"{PREFIX}user" not in pod["metadata"]["annotations"]):
         yield f"{PREFIX}user is 0: the sidecar runs as root, and a restricted namespace rejects the pod"
     dns_policy = pod["spec"].get("dnsPolicy") or "ClusterFirst"
     # With `hostNetwork`, Kubernetes treats the policy ClusterFirst like Default.
@@ -205,3 +217,17 @@ def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
                     f"{mount['mountPath']} would be inside the read-only {options.path}; choose another path"
                 )
                 return
+
+
+def _sub_path_warnings(pod: Pod) -> Iterator[str]:
+    """Warn about a mount of one secret. It binds the current generation, which any change replaces and deletes."""
+    for container in pods.targets(pod, ()):
+        for mount in container.get("volumeMounts") or ():
+            sub_path = pods.resolve_path(mount.get("subPath") or mount.get("subPathExpr") or "")
+            is_part = sub_path.startswith(f"/{pods.FILES_DIRECTORY}/") and not sub_path.endswith(f"/{PLAIN_VIEW}")
+            if mount["name"] == VOLUME and is_part:
+                yield (
+                    f"container {container['name']} mounts `subPath: {sub_path[1:80]}`: such a directory empties when "
+                    f"any secret changes, and a file is never updated; mount `subPath: {pods.FILES_DIRECTORY}`, or a "
+                    f"Secret volume with {PREFIX}{REPLACE_SECRETS}"
+                )

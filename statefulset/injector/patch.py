@@ -16,25 +16,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW
 from statefulset.injector import checks, mesh, pod_files, pods, resources, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
-from statefulset.injector.pods import IDENTITY, INIT, SIDECAR, VOLUME, Container, Pod
+from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, INIT, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
 from statefulset.installation import DELIVERY_AUDIENCE
 
 INJECTED: Final = PREFIX + "injected"
 """The label of injected pods. It lets the controller find the namespaces that need the CA without listing all pods."""
 IDENTITY_PATH: Final = "/run/raftsafe/identity"
-VOLUME_PATH: Final = "/run/raftsafe/volume"
-"""Where the sidecar mounts the whole secrets volume."""
-FILES_DIRECTORY: Final = "files"
-"""The subdirectory of the volume that applications mount. The sidecar creates it before they start.
-
-They cannot use the volume's root, because the kubelet mounts a tmpfs with mode 1777. In such a directory, most
-distributions let only a link's owner follow it, not even root, and applications usually run as another user.
-
-https://docs.kernel.org/admin-guide/sysctl/fs.html#protected-symlinks
-"""
+REPLACED_PATH: Final = "/run/raftsafe/replaced"
+"""Where the sidecar mounts the volume for replaced Secrets."""
 RESOLVER_OPTIONS: Final = "timeout:1 attempts:1"
 """The sidecar's resolv.conf(5) options. While no store node is up, a lookup of the Service falls through to external
 DNS servers. If those do not respond, it takes 20 s by default, which delays reconnecting.
@@ -111,10 +104,11 @@ def _volumes(options: Options, injector: InjectorSettings) -> list[Operation]:
 def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple[list[Operation], list[Operation]]:
     """Return the init containers and the regular containers to add for the pod's mode."""
     base = _base_container(pod, options, injector)
-    init_container = {**base, "name": INIT, "args": ["init"]}
+    flags = [replacement.ARGUMENT] if options.has_replacement else []
+    init_container = {**base, "name": INIT, "args": ["init", *flags]}
     if options.mode == "init":
         return [init_container], []
-    sidecar = {**base, "name": SIDECAR, "args": ["run"]}
+    sidecar = {**base, "name": SIDECAR, "args": ["run", *flags]}
     if options.mode == "classic":
         return [{**init_container, "env": [*base["env"], {"name": "SAFE_SIDECAR_FOLLOWS", "value": "true"}]}], [sidecar]
     # Any startup probe delays the application by one second, the period in which the kubelet polls containers. A
@@ -150,6 +144,7 @@ def _base_container(pod: Pod, options: Options, injector: InjectorSettings) -> O
         "volumeMounts": [
             {"name": VOLUME, "mountPath": VOLUME_PATH},
             {"name": IDENTITY, "mountPath": IDENTITY_PATH, "readOnly": True},
+            *([{"name": pods.REPLACED_VOLUME, "mountPath": REPLACED_PATH}] if options.has_replacement else []),
             *access.mounts,
         ],
     }
@@ -161,7 +156,7 @@ def _environment(options: Options, injector: InjectorSettings) -> dict[str, str]
         "SAFE_NODES": injector.nodes,
         "SAFE_CA_FILE": f"{IDENTITY_PATH}/ca.crt",
         "SAFE_TOKEN_FILE": f"{IDENTITY_PATH}/token",
-        "SAFE_TARGET": f"{VOLUME_PATH}/{FILES_DIRECTORY}",
+        "SAFE_TARGET": f"{REPLACED_PATH}/{replacement.TARGET}" if options.has_replacement else pods.FILES_PATH,
         "RES_OPTIONS": RESOLVER_OPTIONS,
         **options.environment,
     }
@@ -181,6 +176,8 @@ def _security_context(pod: Pod, options: Options, access: pod_files.FileAccess) 
     }
     if _needs_explicit_user(pod, options, access):
         context["runAsUser"] = user
+    if options.group is not None:
+        context["runAsGroup"] = options.group
     # On OpenShift, a security context constraint (SCC) either sets the profile for the whole pod or, like anyuid,
     # forbids it.
     if pods.SCC not in (pod["metadata"].get("annotations") or {}):
@@ -203,6 +200,7 @@ def _needs_explicit_user(pod: Pod, options: Options, access: pod_files.FileAcces
         options.custom_image
         or any(user is not None for user in users)
         or "SAFE_FILE_GROUP" in options.environment
+        or options.group is not None
         # The group matters for a file that is not world-readable, and for reading one of the pod's own volumes.
         or any(mode and not mode & 0o004 for mode in (options.file_mode, *(rule.mode for rule in options.rules)))
         or any(mount["name"] != pod_files.TEMPLATES_VOLUME for mount in access.mounts)
@@ -236,7 +234,8 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
                 f"{path}/volumeMounts", container.get("volumeMounts"), _mounts(pod, container, options)
             )
             if command := variables.wrap_command(pod, container, options, _files_path(container, options)):
-                operations.append({"op": "replace", "path": f"{path}/command", "value": command})
+                operation = "replace" if "command" in container else "add"
+                operations.append({"op": operation, "path": f"{path}/command", "value": command})
     return operations
 
 

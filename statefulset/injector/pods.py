@@ -4,13 +4,36 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final
 
+from sidecar.settings.render_rules import ENV_PROGRAM
+from sidecar.settings.replacement import VARIABLES
 from statefulset.injector import mesh
 from statefulset.injector.annotations import Options
 
 VOLUME: Final = "raftsafe"
+VOLUME_PATH: Final = "/run/raftsafe/volume"
+"""Where the sidecar mounts the whole secrets volume."""
+FILES_DIRECTORY: Final = "files"
+"""The subdirectory of the volume that applications mount. The sidecar creates it before they start.
+
+They cannot use the volume's root, because the kubelet mounts a tmpfs with mode 1777. In such a directory, most
+distributions let only a link's owner follow it, not even root, and applications usually run as another user.
+
+https://docs.kernel.org/admin-guide/sysctl/fs.html#protected-symlinks
+"""
+FILES_PATH: Final = f"{VOLUME_PATH}/{FILES_DIRECTORY}"
+REPLACED_VOLUME: Final = "raftsafe-replaced"
+"""The second memory volume of a pod with replaced Secrets; see sidecar/settings/replacement.py."""
+LAUNCHER_DIRECTORY: Final = "/.raftsafe"
+"""Where a container mounts its replaced variables. It is at the top, so that it is inside no other volume."""
+START_LAUNCHER: Final = (f"{LAUNCHER_DIRECTORY}/{VARIABLES}/{ENV_PROGRAM}", "--start", LAUNCHER_DIRECTORY)
+"""What precedes the command of a container with replaced variables; see statefulset/images/safe-env.c."""
+PROBE_LAUNCHER: Final = (START_LAUNCHER[0], "--exec", LAUNCHER_DIRECTORY)
+"""What precedes the commands of its probes and hooks."""
+PROBES: Final = ("startupProbe", "readinessProbe", "livenessProbe")
+HOOKS: Final = ("postStart", "preStop")
 IDENTITY: Final = "raftsafe-identity"
 SIDECAR: Final = "raftsafe-sidecar"
 INIT: Final = "raftsafe-init"
@@ -83,11 +106,21 @@ def security_context(pod: Pod) -> Mapping[str, Any]:
     return pod["spec"].get("securityContext") or {}
 
 
+def exec_actions(container: Container, kinds: Collection[str] = (*PROBES, *HOOKS)) -> list[dict[str, Any]]:
+    """Return the `exec` of each of the container's probes and lifecycle hooks that runs a command."""
+    handlers = {**container, **(container.get("lifecycle") or {})}
+    actions = ((handlers.get(kind) or {}).get("exec") or {} for kind in kinds)
+    return [action for action in actions if action.get("command")]
+
+
+def security_setting(pod: Pod, container: Container, name: str) -> Any:
+    """Return a field of the container's security context, or else of the pod's, or None."""
+    return (container.get("securityContext") or {}).get(name, security_context(pod).get(name))
+
+
 def user(pod: Pod, container: Container) -> int | None:
     """Return the container's `runAsUser` or else the pod's. None means that its image decides."""
-    user_id: int | None = (container.get("securityContext") or {}).get(
-        "runAsUser", security_context(pod).get("runAsUser")
-    )
+    user_id: int | None = security_setting(pod, container, "runAsUser")
     return user_id
 
 
@@ -114,12 +147,15 @@ def sidecar_user(pod: Pod, options: Options) -> int:
     if required_by_mesh := mesh_user(pod, options):
         return required_by_mesh
     application_users = [user(pod, container) for container in applications(pod)]
-    # Such a platform is recognized by OpenShift's annotation, or by user IDs above those that images use.
-    platform_assigns_ids = SCC in (pod["metadata"].get("annotations") or {}) or all(
-        (user_id or 0) >= MIN_ASSIGNED_USER for user_id in application_users
-    )
     return security_context(pod).get("runAsUser") or (
-        next(filter(None, application_users), DEFAULT_USER) if platform_assigns_ids else DEFAULT_USER
+        next(filter(None, application_users), DEFAULT_USER) if platform_assigns_users(pod) else DEFAULT_USER
+    )
+
+
+def platform_assigns_users(pod: Pod) -> bool:
+    """Return whether the pod has OpenShift's annotation, or only user IDs above those that images use."""
+    return SCC in (pod["metadata"].get("annotations") or {}) or all(
+        (user(pod, container) or 0) >= MIN_ASSIGNED_USER for container in applications(pod)
     )
 
 
@@ -155,7 +191,8 @@ def overlap(first: str, second: str) -> bool:
 # -- the kubelet's expansion of variables, command, arguments and subPathExpr --------------------------------------
 # `$(NAME)` becomes the value of a variable that the container declares, and `$$` becomes `$`.
 # https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/pod-v1/#environment-variables
-_TOKEN: Final = re.compile(r"\$\$|\$\(([^$()]+)\)")
+_TOKEN: Final = re.compile(r"\$\$|\$\(([^)]*+)(?:\)|\Z())")
+"""Matches `$$`, a reference, or a `$(` that is never closed. Only the last has the second group."""
 
 
 def escape(text: str) -> str:
@@ -165,9 +202,19 @@ def escape(text: str) -> str:
 
 def references(text: str) -> list[str]:
     """Return the names of the variables that `text` references as `$(NAME)`."""
-    return [name for name in _TOKEN.findall(text) if name]
+    return [match[1] for match in _TOKEN.finditer(text) if match[1] and match[2] is None]
+
+
+def substitute(text: str, replace: Callable[[str], str | None]) -> str:
+    """Return `text` with each reference replaced by what `replace` returns for its name, unless that is None."""
+
+    def replacement(match: re.Match[str]) -> str:
+        result = replace(match[1]) if match[1] and match[2] is None else None
+        return match[0] if result is None else result
+
+    return _TOKEN.sub(replacement, text)
 
 
 def prefix_references(text: str, prefix: str, names: Collection[str]) -> str:
     """Return `text` with `prefix` added to each reference to one of `names`."""
-    return _TOKEN.sub(lambda match: f"$({prefix}{match[1]})" if match[1] in names else match[0], text)
+    return substitute(text, lambda name: f"$({prefix}{name})" if name in names else None)

@@ -15,14 +15,15 @@ from typing import Final
 
 from sidecar.settings import render_rules
 from sidecar.settings.render_rules import RenderRule
-from statefulset.injector import pods
-from statefulset.injector.annotations import PREFIX, Options, PodDenied
+from statefulset.injector import commands, pods
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import Container, Pod
 
 _NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
 """Matches the variable names that a field can get. A reference such as `$(date)` is meant for a shell."""
 _SERVICE_VARIABLE: Final = re.compile(r".+_SERVICE_(HOST|PORT(_.+)?)|.+_PORT_[0-9]+_(TCP|UDP|SCTP)(_.+)?")
 """Variables that the kubelet adds itself."""
+_SHELL_REFERENCE: Final = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
 _WITHOUT_FIELDS: Final = re.compile(r"/sidecar:v?0\.[12]\.[0-9]+(@|$)")
 """Images of the releases whose SAFE_ENV takes only whole secrets."""
 
@@ -30,25 +31,24 @@ _WITHOUT_FIELDS: Final = re.compile(r"/sidecar:v?0\.[12]\.[0-9]+(@|$)")
 def check(pod: Pod, options: Options) -> None:
     """Raise PodDenied if `env` names an unknown container, or one that has no command or cannot read the files."""
     rules, targets, injected = _rules(options), pods.targets(pod, options.containers), pods.sidecar(pod) is not None
-    if missing := sorted(rules.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets}):
+    missing = sorted(rules.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets})
+    if missing and not options.is_for_chart:
         raise PodDenied(
             f"annotation {PREFIX}env: this pod has no container {', '.join(missing)} that receives the files; "
             f"{render_rules.NAMING_HINT}"
         )
-    for container in targets:
-        rule = _rule_for(rules, pod, container)
-        if rule is not None and not injected:
+    launched = [
+        container
+        for container in targets
+        if _rule_for(rules, pod, container) is not None and not _is_added_later(pod, container, options)
+    ]
+    commands.check_unnamed_entrypoint(launched, options)
+    for container in launched:
+        if not injected:
             _check_readable(pod, options, container)
-        # A container added after injection comes from another webhook or from `kubectl debug --copy-to`. The rule for
-        # every container was not meant for it.
-        if rule is None or container.get("command") or (injected and container["name"] not in rules):
+        if commands.command_of(container, options) is not None:
             continue
-        image = container.get("image") or "IMAGE"
-        text = (
-            f"annotation {PREFIX}env: container {container['name']} has no `command` in the pod's spec. Copy it from "
-            f"the image, as shown by `docker inspect {image}` or `crane config {image}`: Entrypoint as command, Cmd "
-            "as args"
-        )
+        text = commands.missing_command(container, "env")
         if container["name"] not in rules:
             with_command = [target["name"] for target in targets if target.get("command")] or ["NAME"]
             items = (item.strip() for item in re.split(r"[,;\n]", options.environment["SAFE_ENV"]))
@@ -81,32 +81,62 @@ def _check_readable(pod: Pod, options: Options, container: Container) -> None:
 
 
 def warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yield a warning for each container with `$(NAME)` references that seem to expect a secret's value.
-
-    The kubelet expands references before the container has its secrets, so it leaves these as they are.
-    """
+    """Yield a warning for each place in a container that seems to expect a secret's variable, and does not get it."""
     rules = _rules(options)
     for container in pods.targets(pod, options.containers):
-        if (rule := _rule_for(rules, pod, container)) is None or not container.get("command"):
+        if (rule := _rule_for(rules, pod, container)) is None or commands.command_of(container, options) is None:
             continue
-        names = _undeclared_references(container)
-        # Warn about a name that the rule sets, or that looks like a variable and is not one that Kubernetes sets for a
-        # Service.
-        likely = {name for name in names if _NAME.fullmatch(name) and not _SERVICE_VARIABLE.fullmatch(name)}
-        if unexpanded := sorted(likely | (names & {variable.name for variable in rule.variables})):
+        if unexpanded := sorted(_unexpanded_references(container, rule)):
             yield (
                 f"{PREFIX}env: {', '.join(f'$({name})' for name in unexpanded)} in container {container['name']} gets "
                 "no value from a secret: the kubelet expands it before the container starts; let a shell expand $NAME"
             )
+        if unset := sorted(_named_variables(rule) & _probe_variables(container)):
+            yield (
+                f"{PREFIX}env: a probe or hook of container {container['name']} reads {', '.join(unset)}, which only "
+                f"the container's command gets from the secret; read its file, or use {PREFIX}{REPLACE_SECRETS}"
+            )
 
 
-def _undeclared_references(container: Container) -> set[str]:
-    """Return the variables that the container's command, arguments, `env` or probes reference but `env` lacks."""
-    env = container.get("env") or ()
-    texts = [*container["command"], *(container.get("args") or ()), *(entry.get("value") or "" for entry in env)]
-    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
-        texts += ((container.get(probe) or {}).get("exec") or {}).get("command") or ()
-    return {name for text in texts for name in pods.references(text)} - {entry["name"] for entry in env}
+def _named_variables(rule: RenderRule) -> set[str]:
+    """Return the variables that the rule names. Those of a whole secret are unknown here."""
+    return {variable.name for variable in rule.variables if variable.name}
+
+
+def _unexpanded_references(container: Container, rule: RenderRule) -> set[str]:
+    """Return the variables that the container references as `$(NAME)`, and that the rule sets or may be meant to set.
+
+    The kubelet expands references before the container has its secrets.
+    """
+    referenced = {name for text in _expanded_texts(container) for name in pods.references(text)}
+    unexpanded = referenced & _named_variables(rule)
+    # Any other name that looks like a variable, and that nothing else can provide, is probably meant for a secret too.
+    prefixes = tuple(source.get("prefix") or "" for source in container.get("envFrom") or ())
+    return unexpanded | {
+        name
+        for name in referenced - {entry["name"] for entry in container.get("env") or ()}
+        if _NAME.fullmatch(name) and not _SERVICE_VARIABLE.fullmatch(name) and not name.startswith(prefixes)
+    }
+
+
+def _expanded_texts(container: Container) -> Iterator[str]:
+    """Yield the container's texts in which the kubelet expands `$(NAME)`."""
+    yield from container.get("command") or ()
+    yield from container.get("args") or ()
+    yield from (entry.get("value") or "" for entry in container.get("env") or ())
+    for action in pods.exec_actions(container, pods.PROBES):
+        yield from action["command"]
+
+
+def _probe_variables(container: Container) -> set[str]:
+    """Return the variables that a shell in one of the container's probes or hooks would read."""
+    scripts = [" ".join(action["command"]) for action in pods.exec_actions(container)]
+    # A script may set the variable itself, for example from the secret's file.
+    return {name for script in scripts for name in _SHELL_REFERENCE.findall(script) if not _assigns(script, name)}
+
+
+def _assigns(script: str, name: str) -> bool:
+    return re.search(rf"\b{name}=(?![\"']?\$\{{?{name}\b)", script) is not None
 
 
 def wrap_command(pod: Pod, container: Container, options: Options, files_path: str) -> list[str]:
@@ -114,18 +144,32 @@ def wrap_command(pod: Pod, container: Container, options: Options, files_path: s
 
     `files_path` is where the container sees the files, or "" if it does not. Call `check` first. Raises PodDenied.
     """
-    rule = _rule_for(_rules(options), pod, container)
-    original: list[str] = list(container.get("command") or ())
-    # A command that already starts with the program was wrapped in an earlier review.
-    if rule is None or not original or original[0].endswith(f"/{render_rules.ENV_PROGRAM}"):
+    rule, command = _rule_for(_rules(options), pod, container), commands.command_of(container, options)
+    if rule is None or command is None or _is_added_later(pod, container, options):
+        return []
+    # The launcher for replaced Secrets stays first, so that this one overrides its variables.
+    first = len(pods.START_LAUNCHER) if command[:1] == [pods.START_LAUNCHER[0]] else 0
+    # A command that has the program was wrapped in an earlier review. Another webhook may have prefixed it since.
+    searched = command[first:] if options.is_for_chart else command[:1]
+    if any(word.endswith(f"/{render_rules.ENV_PROGRAM}") for word in searched):
         return []
     if not files_path:
         raise PodDenied(
             f"annotation {PREFIX}env: container {container['name']} mounts only part of the secrets volume; remove "
             "that mount, or mount `subPath: files` too"
         )
+    launcher = (pods.escape(f"{files_path}/{name}") for name in (render_rules.ENV_PROGRAM, rule.path))
     # The original command is not escaped, so the kubelet expands it as it would without injection.
-    return [*(pods.escape(f"{files_path}/{name}") for name in (render_rules.ENV_PROGRAM, rule.path)), *original]
+    return [*command[:first], *launcher, *command[first:]]
+
+
+def _is_added_later(pod: Pod, container: Container, options: Options) -> bool:
+    """Return whether a container without a command was added after injection, and no annotation names it.
+
+    It comes from another webhook or from `kubectl debug --copy-to`. The rule for every container was not meant for it.
+    """
+    is_named = container["name"] in _rules(options) or container["name"] in options.entrypoint
+    return pods.sidecar(pod) is not None and not container.get("command") and not is_named
 
 
 def _rules(options: Options) -> dict[str, RenderRule]:

@@ -1,4 +1,4 @@
-"""Predicts the pod that the injector would receive for a workload. Pure.
+"""Predicts the pod that the injector would receive for a workload, and finds annotations that cannot reach it. Pure.
 
 A pod differs from its template: the workload's controller, the API server's defaults and the built-in admission plugins
 change it before any webhook is called. This module repeats the changes that affect a warning. It cannot know what other
@@ -8,16 +8,18 @@ webhooks add.
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from statefulset.injector import resources
+from statefulset.injector import resources, restart
+from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, STATUS
 from statefulset.injector.pods import Pod
 
 KINDS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"})
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
 """Where the ServiceAccount admission plugin mounts the token."""
 TOKEN_VOLUME: Final = "kube-api-access"  # noqa: S105 - a volume's name
+_POD_ANNOTATIONS: Final = frozenset(PREFIX + name for name in KNOWN) - {STATUS}
 
 Document = dict[str, Any]
 
@@ -34,6 +36,33 @@ def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mappi
     _default_requests(spec)
     _apply_limit_ranges(spec, policies)
     return {"metadata": metadata, "spec": spec}
+
+
+def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
+    """Yield a warning for annotations that have no effect because of where they are, or of how pods are updated."""
+    annotations = pod["metadata"].get("annotations") or {}
+    inject = annotations.get(INJECT, (pod["metadata"].get("labels") or {}).get(INJECT))
+    template = "spec.jobTemplate.spec.template" if kind == "CronJob" else "spec.template"
+    if misplaced := _own_settings(workload) - annotations.keys() - ({INJECT} if inject else set()):
+        yield f"no effect on the {kind} itself; move to {template}.metadata.annotations: {', '.join(sorted(misplaced))}"
+    if inject is None and (ignored := _POD_ANNOTATIONS & annotations.keys()):
+        yield f'no effect without `{INJECT}: "true"` in {template}.metadata.annotations: {", ".join(sorted(ignored))}'
+    updates_on_delete = (workload["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
+    if inject == "true" and updates_on_delete and restart.wants_restart(annotations):
+        yield (
+            f"{restart.NOTIFY}: with the update strategy OnDelete, pods are not restarted after a change; use "
+            "RollingUpdate, or delete the pods yourself"
+        )
+
+
+def _own_settings(workload: Mapping[str, Any]) -> set[str]:
+    """Return the pod annotations, and the label, that are on the workload itself or on a CronJob's Job template."""
+    found: set[str] = set()
+    for owner in (workload, workload["spec"].get("jobTemplate") or {}):
+        metadata = owner.get("metadata") or {}
+        found |= _POD_ANNOTATIONS.intersection(metadata.get("annotations") or ())
+        found |= {INJECT}.intersection(metadata.get("labels") or ())
+    return found
 
 
 def _containers(spec: Document) -> list[Document]:

@@ -93,15 +93,16 @@ def patched(folder: Path, source: Path = ROOT) -> list[Path]:
         return list(pool.map(one, NAMES))
 
 
-def static(archive: Path, image: str, program: str, code: str) -> Path:
-    """An image with nothing but /bin/`program`, compiled from this C code."""
+def static(archive: Path, image: str, program: str, code: str, *config: str) -> Path:
+    """An image with nothing but /bin/`program`, compiled from this C code. `config`: options of `buildah config`."""
     with _committed("scratch", archive, image) as (container, root), tempfile.TemporaryDirectory() as folder:
         run("gcc", "-static", "-Os", "-s", "-o", f"{folder}/{program}", "-x", "c", "-", stdin=code)
         (root / "bin").mkdir()
         shutil.copy(f"{folder}/{program}", root / "bin")
         for each in (root, root / "bin", root / "bin" / program):
             each.chmod(0o755)
-        run("buildah", "config", "--env", "PATH=/bin", "--entrypoint", json.dumps([f"/bin/{program}"]), container)
+        entrypoint = json.dumps([f"/bin/{program}"])
+        run("buildah", "config", "--env", "PATH=/bin", "--entrypoint", entrypoint, *config, container)
     return archive
 
 

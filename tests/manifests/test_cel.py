@@ -43,10 +43,28 @@ def the(kind: str, name: str = "") -> dict[str, Any]:
 )
 def test_only_pods_that_may_want_injection_are_sent(metadata, sent):
     assert called({"metadata": metadata, "spec": {}}) == [sent, sent]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "sent"),
+    [
+        ({}, False),
+        ({"labels": {"app": "web", "raftsafe.io/injected": "true"}, "annotations": {"a": "b"}}, False),
+        ({"labels": {"raftsafe.io/inject": "true"}}, True),
+        ({"annotations": {"raftsafe.io/inject": "true"}}, True),
+        ({"annotations": {"a": "b", "raftsafe.io/env": "db"}}, True),
+    ],
+)
+def test_only_workloads_that_mention_raftsafe_are_sent(metadata, sent):
     (hook,) = the("ValidatingWebhookConfiguration")["webhooks"]
     (condition,) = hook["matchConditions"]
-    spec = {"template": {"metadata": metadata}}
-    for workload in ({"spec": spec}, {"spec": {"jobTemplate": {"spec": spec}}}):
+    spec, plain = {"template": {"metadata": metadata}}, {"template": {}}
+    for workload in (
+        {"spec": spec},
+        {"spec": {"jobTemplate": {"spec": spec}}},
+        {"metadata": metadata, "spec": plain},
+        {"spec": {"jobTemplate": {"metadata": metadata, "spec": plain}}},
+    ):
         assert evaluate(condition["expression"], object=workload) == sent
 
 

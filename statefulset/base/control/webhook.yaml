@@ -130,7 +130,7 @@ webhooks:
           || request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller'
 ---
 # Returns the warnings that a workload's pods would get, so that `kubectl apply` prints them. It receives only workloads
-# whose pod template requests injection, never denies one, and is skipped if it fails, as with replicas of 0.3.0.
+# with annotations or the label of raftsafe, never denies one, and is skipped if it fails, as with replicas of 0.3.0.
 # safe-control sets caBundle, and restores this object if it is deleted or modified.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -173,11 +173,11 @@ webhooks:
         - key: raftsafe.io/store
           operator: DoesNotExist
     matchConditions:
-      # The injector's condition, for the pod template. The list of one element only gives the template a name.
-      - name: template-requests-injection
+      # The workload or one of its templates has an annotation of raftsafe, or the label.
+      - name: mentions-raftsafe
         expression: >-
-          [has(object.spec.jobTemplate) ? object.spec.jobTemplate.spec.template : object.spec.template].exists(pod,
-          has(pod.metadata) && (has(pod.metadata.annotations) && 'raftsafe.io/inject' in pod.metadata.annotations
-          ? pod.metadata.annotations['raftsafe.io/inject'] != 'false'
-          : has(pod.metadata.labels) && 'raftsafe.io/inject' in pod.metadata.labels
-          && pod.metadata.labels['raftsafe.io/inject'] != 'false'))
+          (has(object.spec.jobTemplate)
+          ? [dyn(object), dyn(object.spec.jobTemplate), dyn(object.spec.jobTemplate.spec.template)]
+          : [dyn(object), dyn(object.spec.template)]).exists(part, has(part.metadata) && (
+          has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
+          || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels))

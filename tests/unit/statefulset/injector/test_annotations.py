@@ -50,7 +50,7 @@ def test_misspelled_annotation_gets_a_suggestion():
 
 
 def test_number_of_annotations_stays_small():
-    assert 10 <= len(KNOWN) <= 18
+    assert 10 <= len(KNOWN) <= 20
 
 
 @pytest.mark.parametrize(

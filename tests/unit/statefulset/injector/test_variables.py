@@ -56,7 +56,7 @@ def test_container_without_a_command_is_denied():
     bare = {"name": "web", "image": "w:1"}
     assert denial(pod({"raftsafe.io/env": "db"}, containers=[bare])).endswith("raftsafe.io/env: NAME=db")
     said = denial(pod({"raftsafe.io/env": "web=db; worker=queue"}, containers=[bare, app("worker")]))
-    assert said.endswith("Cmd as args"), "it was named, so it needs them"
+    assert "If it needs no variables" not in said, "it was named, so it needs them"
 
 
 @pytest.mark.parametrize("mode", ["native", "init", "classic"])

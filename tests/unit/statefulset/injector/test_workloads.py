@@ -114,3 +114,31 @@ async def test_the_server_reviews_workloads_and_rejects_other_requests():
         assert SHARE in (await answer.json())["response"]["warnings"][0]
         for body in ([], review_of("Pod", pod()), review_of("Job", None), review_of("Job", {"spec": {}})):
             assert (await client.post("/validate", json=body)).status == 400
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_annotations_on_the_workload_instead_of_its_template_are_named(kind):
+    def found(metadata, template):
+        body = review_of(kind, template)
+        body["request"]["object"]["metadata"] |= metadata
+        return review_workload(body, INJECTOR, "raftsafe")["response"].get("warnings", [])
+
+    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/secrets": "db"}
+    (warning,) = found({"annotations": annotations}, {"spec": pod()["spec"]})
+    assert f"on the {kind} itself" in warning and warning.endswith("raftsafe.io/inject, raftsafe.io/secrets")
+    (warning,) = found({"annotations": annotations}, pod())
+    assert warning.endswith("annotations: raftsafe.io/secrets")
+    assert len(found({"labels": {"raftsafe.io/inject": "true"}}, {"spec": pod()["spec"]})) == 1
+    assert found({"annotations": annotations}, pod(annotations)) == [], "a chart may put them on both"
+
+
+@pytest.mark.parametrize("name", ["env", "replace-secrets"])
+def test_annotations_without_inject_are_named(name):
+    (warning,) = warnings("Deployment", {**pod(), "metadata": {"annotations": {f"raftsafe.io/{name}": "db"}}})
+    assert 'without `raftsafe.io/inject: "true"`' in warning and warning.endswith(name)
+
+
+def test_restart_cannot_work_with_on_delete():
+    template = pod({"raftsafe.io/notify": "restart"})
+    (warning,) = warnings("StatefulSet", template, updateStrategy={"type": "OnDelete"})
+    assert "OnDelete" in warning and warnings("StatefulSet", pod(), updateStrategy={"type": "OnDelete"}) == []

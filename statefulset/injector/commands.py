@@ -1,0 +1,45 @@
+"""Finds the command that a container runs, so that the launcher can be put before it. Pure.
+
+The *launcher* (statefulset/images/safe-env.c) sets variables from the sidecar's files, and then executes the command.
+No registry is asked for an image's command: that would need its credentials, mirrors and CA.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX, Options, PodDenied
+from statefulset.injector.entrypoint import ANY_CONTAINER
+from statefulset.injector.pods import Container
+
+
+def command_of(container: Container, options: Options) -> list[str] | None:
+    """Return what must precede the container's `args`, as in a pod's spec, or None if only its image says."""
+    if container.get("command"):
+        return list(container["command"])
+    entrypoint = options.entrypoint.get(container["name"], options.entrypoint.get(ANY_CONTAINER))
+    if entrypoint is None:
+        return None
+    # With a command in the spec, the runtime ignores the image's Cmd. The kubelet expands neither of the image's parts.
+    return list(map(pods.escape, (*entrypoint.command, *(() if container.get("args") else entrypoint.default_args))))
+
+
+def missing_command(container: Container, annotation: str) -> str:
+    """Return the message for a container that needs the launcher because of `annotation`, and has no command."""
+    name, image = container["name"], shlex.quote(container.get("image") or "IMAGE")
+    return (
+        f"annotation {PREFIX}{annotation}: container {name} has no `command` in the pod's spec. Add the annotation "
+        f"`{PREFIX}entrypoint: {name}=OUTPUT`, with the output of `docker inspect {image} -f "
+        f"'{{{{json .Config.Entrypoint}}}} {{{{json .Config.Cmd}}}}'` or of `crane config {image} | jq -c "
+        "'.config | .Entrypoint, .Cmd'`"
+    )
+
+
+def check_unnamed_entrypoint(launched: Sequence[Container], options: Options) -> None:
+    """Raise PodDenied if one entrypoint would start different images. `launched` are the containers that need one."""
+    unnamed = [each for each in launched if not each.get("command") and each["name"] not in options.entrypoint]
+    if ANY_CONTAINER in options.entrypoint and len({container.get("image") for container in unnamed}) > 1:
+        suggestion = "; ".join(f"{container['name']}=COMMAND" for container in unnamed)
+        raise PodDenied(f"annotation {PREFIX}entrypoint: the containers have different images, so write {suggestion}")

@@ -1,0 +1,216 @@
+"""Rewrites a container whose variables come from replaced Secrets. Pure.
+
+The references are removed, and the *launcher* (statefulset/images/safe-env.c) sets the variables instead. It must
+arrive at the kubelet's result, although the webhook knows the keys of no Secret and no ConfigMap:
+
+- Each entry of `envFrom` and `env` has a *position*. The last one that defines a variable wins.
+- An entry that is not replaced may override a secret's variable. If it certainly does, the sidecar is told so. If that
+  depends on a ConfigMap or another Secret, the entry is repeated as a *marker*, under a prefix with its position. The
+  launcher sees which markers the kubelet has set, and removes them.
+- A `$(NAME)` that may refer to a secret becomes the *placeholder* `<raftsafe:POSITION:NAME=$(NAME):raftsafe>`. The
+  kubelet expands the inner reference from all other sources. The launcher replaces the placeholder with the secret's
+  value at that position, or else with that result.
+
+The kubelet's rules are in makeEnvironmentVariables (pkg/kubelet/kubelet_pods.go).
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from sidecar.settings.replacement import STARTED, VARIABLES, Variables, VariableSource
+from sidecar.wire import names
+from statefulset.injector import commands, pods
+from statefulset.injector.annotations import REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.pods import LAUNCHER_DIRECTORY, PROBE_LAUNCHER, REPLACED_VOLUME, START_LAUNCHER, Container
+
+FIRST_ENV_POSITION: Final = 100_000
+"""The position of the first entry of `env`. Those of `envFrom` start at 0, and no object is large enough for more."""
+COMMAND_POSITION: Final = 2 * FIRST_ENV_POSITION
+"""The position of the command and its arguments, which see the final variables."""
+MARKER: Final = "RAFTSAFE_KEEP_"
+_PLACEHOLDER: Final = re.compile(r"<raftsafe:[0-9]+:[^=]*=(\$\([^)]*\)):raftsafe>")
+
+Document = dict[str, Any]
+
+
+def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[Document, Variables]:
+    """Return the container without its references, and their sources, which are empty if it has none.
+
+    `replaced` maps each Secret to the full name of the store's secret. Raises PodDenied.
+    """
+    sources: list[VariableSource] = []
+    env_from = _rewrite_env_from(container.get("envFrom") or (), replaced, sources)
+    env = _rewrite_env(container.get("env") or (), replaced, sources)
+    rewritten = copy.deepcopy(dict(container))
+    if not sources:
+        return rewritten, ()
+    if (command := commands.command_of(container, options)) is None:
+        raise PodDenied(commands.missing_command(container, REPLACE_SECRETS))
+    _set_list(rewritten, "envFrom", env_from)
+    _set_list(rewritten, "env", env)
+    rewritten["command"] = [*START_LAUNCHER, *(_with_placeholders(word, sources, COMMAND_POSITION) for word in command)]
+    _set_list(
+        rewritten, "args", [_with_placeholders(word, sources, COMMAND_POSITION) for word in container.get("args") or ()]
+    )
+    _check_sub_path_expressions(rewritten, sources)
+    for action in pods.exec_actions(rewritten, pods.PROBES):
+        action["command"] = [_keep_probe_text(word, container, rewritten) for word in action["command"]]
+    for action in pods.exec_actions(rewritten):
+        action["command"] = [*PROBE_LAUNCHER, *action["command"]]
+    rewritten["volumeMounts"] = [*_mounts(container["name"]), *(rewritten.get("volumeMounts") or ())]
+    return rewritten, tuple(sources)
+
+
+def _rewrite_env_from(
+    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
+) -> list[Document]:
+    """Return the entries that stay, followed by their markers, and add the others to `sources`."""
+    kept, markers = [], []
+    for position, entry in enumerate(entries):
+        reference, prefix = entry.get("secretRef") or {}, entry.get("prefix") or ""
+        if secret := replaced.get(reference.get("name", "")):
+            sources.append(VariableSource(position, prefix, secret, optional=bool(reference.get("optional"))))
+            continue
+        kept.append(entry)
+        if any(prefix.startswith(source.name) or source.name.startswith(prefix) for source in sources):
+            markers.append({**entry, "prefix": f"{MARKER}{position}_{prefix}"})
+    return kept + markers
+
+
+def _rewrite_env(
+    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
+) -> list[Document]:
+    """Return the entries that stay, followed by their markers, and add to `sources` what the launcher must know."""
+    kept, markers = [], []
+    for position, entry in enumerate(entries, FIRST_ENV_POSITION):
+        name, value_from = entry["name"], entry.get("valueFrom") or {}
+        reference = value_from.get("secretKeyRef") or {}
+        if secret := replaced.get(reference.get("name", "")):
+            if not reference.get("key"):
+                raise PodDenied(f"the variable {name[:100]} has a secretKeyRef without a key")
+            sources.append(VariableSource(position, name, secret, reference["key"], bool(reference.get("optional"))))
+            continue
+        value = entry.get("value")
+        kept.append({**entry, "value": _with_placeholders(value, sources, position)} if value else entry)
+        if not _may_be_secret(name, sources):
+            continue
+        if any(body and body.get("optional") for body in value_from.values()):
+            markers.append({**entry, "name": f"{MARKER}{position}_{name}"})
+        else:
+            sources.append(VariableSource(position, name))
+    return kept + markers
+
+
+def _last_source(name: str, sources: Sequence[VariableSource]) -> VariableSource | None:
+    """Return the last source that can define the variable."""
+    for source in reversed(sources):
+        has_all_keys = source.secret and not source.key
+        if has_all_keys and name.startswith(source.name) and names.is_field(name.removeprefix(source.name)):
+            return source
+        if not has_all_keys and name == source.name:
+            return source
+    return None
+
+
+def _may_be_secret(name: str, sources: Sequence[VariableSource]) -> bool:
+    """Return whether a secret may define the variable after these sources."""
+    source = _last_source(name, sources)
+    return source is not None and bool(source.secret)
+
+
+def _with_placeholders(text: str, sources: Sequence[VariableSource], position: int) -> str:
+    def placeholder(name: str) -> str | None:
+        return f"<raftsafe:{position}:{name}=$({name}):raftsafe>" if _may_be_secret(name, sources) else None
+
+    return pods.substitute(text, placeholder)
+
+
+def _keep_probe_text(text: str, original: Container, rewritten: Container) -> str:
+    """Expand the references in a probe that the kubelet would now expand differently.
+
+    For a probe, it uses only the literal `value` of each entry of `env`, so a Secret's variable is empty.
+    """
+    before, after = (
+        {entry["name"]: entry.get("value") or "" for entry in container.get("env") or ()}
+        for container in (original, rewritten)
+    )
+    changed = {name: pods.escape(value) for name, value in before.items() if after.get(name) != value}
+    return pods.substitute(text, changed.get)
+
+
+def _check_sub_path_expressions(container: Container, sources: Sequence[VariableSource]) -> None:
+    """Raise PodDenied if the kubelet needs a secret's value for a mount of the rewritten container."""
+    with_placeholder: set[str] = set()
+    for entry in container.get("env") or ():
+        value = entry.get("value") or ""
+        with_placeholder.discard(entry["name"])
+        if _PLACEHOLDER.search(value) or with_placeholder.intersection(pods.references(value)):
+            with_placeholder.add(entry["name"])
+    for mount in container.get("volumeMounts") or ():
+        for name in pods.references(mount.get("subPathExpr") or ""):
+            source = _last_source(name, sources)
+            if name in with_placeholder or (source and source.key):
+                raise PodDenied(
+                    f"container {container['name']} mounts {mount['mountPath']} with $({name}) in its subPathExpr, and "
+                    "the kubelet cannot expand a variable of a replaced Secret; use a ConfigMap or a literal value"
+                )
+
+
+def _mounts(container: str) -> list[Document]:
+    """Return the launcher's mounts. The kubelet creates the second directory, which every user can write to."""
+    variables, started = (
+        {"name": REPLACED_VOLUME, "mountPath": f"{LAUNCHER_DIRECTORY}/{part}", "subPath": f"{part}/{container}"}
+        for part in (VARIABLES, STARTED)
+    )
+    return [{**variables, "readOnly": True}, started]
+
+
+def _set_list(container: Document, key: str, entries: Sequence[Any]) -> None:
+    """Set a list, or omit it if it is empty, as the API server does."""
+    container.pop(key, None)
+    if entries:
+        container[key] = list(entries)
+
+
+def restore(container: Container, sources: Variables) -> Document:
+    """Undo rewrite(), and keep what other webhooks have added since. The command and probes stay equivalent."""
+    restored = copy.deepcopy(dict(container))
+    _restore_variables(restored, sources)
+    for key in ("command", "args"):
+        words = _without(restored.get(key) or (), START_LAUNCHER)
+        _set_list(restored, key, [_PLACEHOLDER.sub(r"\1", word) for word in words])
+    for action in pods.exec_actions(restored):
+        action["command"] = _without(action["command"], PROBE_LAUNCHER)
+    own_paths = {mount["mountPath"] for mount in _mounts(container["name"])}
+    mounts = restored.get("volumeMounts") or ()
+    _set_list(restored, "volumeMounts", [mount for mount in mounts if mount["mountPath"] not in own_paths])
+    return restored
+
+
+def _restore_variables(restored: Document, sources: Variables) -> None:
+    """Remove the markers and placeholders from `envFrom` and `env`, and insert the references again."""
+    env_from = [entry for entry in restored.get("envFrom") or () if not (entry.get("prefix") or "").startswith(MARKER)]
+    env = [entry for entry in restored.get("env") or () if not entry["name"].startswith(MARKER)]
+    for entry in (entry for entry in env if entry.get("value")):
+        entry["value"] = _PLACEHOLDER.sub(r"\1", entry["value"])
+    for source in (source for source in sources if source.secret):
+        reference = {"name": source.secret.partition("/")[2], "optional": source.optional}
+        if source.key:
+            value_from = {"secretKeyRef": {**reference, "key": source.key}}
+            env.insert(source.position - FIRST_ENV_POSITION, {"name": source.name, "valueFrom": value_from})
+        else:
+            env_from.insert(source.position, {"prefix": source.name, "secretRef": reference})
+    _set_list(restored, "envFrom", env_from)
+    _set_list(restored, "env", env)
+
+
+def _without(words: Sequence[str], launcher: Sequence[str]) -> list[str]:
+    """Remove the launcher from a command, before which another webhook may have put its own program."""
+    if launcher[0] not in words:
+        return list(words)
+    start = words.index(launcher[0])
+    return [*words[:start], *words[start + len(launcher) :]]

@@ -1,0 +1,103 @@
+"""Chooses the sidecar's user and group, so that the same containers can read a replaced volume's files. Pure.
+
+The kubelet's files belong to root, and to the pod's fsGroup or else group 0. The sidecar has no capabilities, so its
+files belong to its own user. That user is root only where nothing else would let a container read them.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from sidecar.settings.replacement import Volume
+from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX, Options
+from statefulset.injector.pods import Container, Pod
+from statefulset.injector.replacement import volumes
+
+_OWNER_READS, _GROUP_READS, _ALL_READ = 0o400, 0o040, 0o004
+_NEED_OWN_USER: Final = frozenset({"SAFE_FILE_MODE", "SAFE_FILE_GROUP"})
+"""The settings with which the pod's author relies on the sidecar's usual user and group."""
+
+
+def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Options:
+    """Return the options with the sidecar's user and group for a pod that has not been rewritten."""
+    if not replaced or _NEED_OWN_USER & options.environment.keys() or any(rule.mode for rule in options.rules):
+        return options
+    if any(_reads_as_group_0(pod, container, mode) for _, container, mode in _restricted_files(pod, replaced)):
+        options = replace(options, group=0)
+    is_user_fixed = (
+        options.user is not None
+        or pods.mesh_user(pod, options)
+        or pods.platform_assigns_users(pod)
+        or options.environment.get("SAFE_NOTIFY", "").split()[:1] == ["signal"]
+    )
+    if is_user_fixed:
+        return options
+    if any(_reads_only_as_owner(pod, container, mode) for _, container, mode in _restricted_files(pod, replaced)):
+        return replace(options, user=0)
+    # Some programs, such as ssh, reject a key that is their own user's and that others can read.
+    users = {pods.user(pod, container) for container in pods.applications(pod)}
+    if pods.sidecar_user(pod, options) in users:
+        return replace(options, user=next(user for user in itertools.count(pods.DEFAULT_USER) if user not in users))
+    return options
+
+
+def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iterator[str]:
+    """Yield a warning for each container that could have read the kubelet's files, but may not read the sidecar's."""
+    user = pods.sidecar_user(pod, options)
+    unreadable = {
+        (volume, container["name"], mode)
+        for volume, container, mode in _restricted_files(pod, replaced)
+        if (user != 0 and _reads_only_as_owner(pod, container, mode))
+        or (options.group != 0 and _reads_as_group_0(pod, container, mode) and pods.user(pod, container) != user)
+    }
+    for volume, name, mode in sorted(unreadable):
+        yield (
+            f"{PREFIX}replace-secrets: container {name} may be unable to read the volume {volume}: its files have mode "
+            f"{mode:04o}, and belong to user {user} instead of root; set the pod's fsGroup"
+        )
+
+
+def _restricted_files(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[tuple[str, Container, int]]:
+    """Yield the volume, a container that mounts it, and a mode for which the files' owner or group matters."""
+    if pods.security_context(pod).get("fsGroup") is not None:
+        return  # every container is in this group, and the group can read every file
+    for name, volume in replaced.items():
+        modes = {mode for source in volume.sources for mode in [item.mode for item in source.items] or [source.mode]}
+        for container, _ in volumes.mounts_of(pod, name):
+            yield from ((name, container, mode) for mode in modes if not mode & _ALL_READ)
+
+
+def _may_be_root(pod: Pod, container: Container) -> bool:
+    user = pods.user(pod, container)
+    return user == 0 or (user is None and not pods.security_setting(pod, container, "runAsNonRoot"))
+
+
+def _overrides_permissions(container: Container) -> bool:
+    """Return whether root keeps a capability in this container with which it can read any file."""
+    context = container.get("securityContext") or {}
+    added, dropped = (
+        {name.upper().removeprefix("CAP_") for name in (context.get("capabilities") or {}).get(key) or ()}
+        for key in ("add", "drop")
+    )
+    is_added = added & {"ALL", "DAC_OVERRIDE", "DAC_READ_SEARCH"}
+    return bool(context.get("privileged") or is_added or not dropped & {"ALL", "DAC_OVERRIDE"})
+
+
+def _reads_only_as_owner(pod: Pod, container: Container, mode: int) -> bool:
+    is_plain_root = _may_be_root(pod, container) and not _overrides_permissions(container)
+    return is_plain_root and bool(mode & _OWNER_READS) and not _reads_as_group_0(pod, container, mode)
+
+
+def _reads_as_group_0(pod: Pod, container: Container, mode: int) -> bool:
+    """Return whether the container may depend on group 0, which a user gets if the image does not list it."""
+    if pods.user(pod, container) == 0 and _overrides_permissions(container):
+        return False
+    groups = (
+        pods.security_setting(pod, container, "runAsGroup") or 0,
+        *(pods.security_context(pod).get("supplementalGroups") or ()),
+    )
+    return bool(mode & _GROUP_READS) and 0 in groups

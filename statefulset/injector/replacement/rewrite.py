@@ -1,0 +1,166 @@
+"""Rewrites a pod's references to replaced Secrets, before the sidecar is injected. Pure.
+
+A pod is reviewed again after other webhooks have changed it. Its references are then restored from the sidecar's
+settings and rewritten once more, so that what those webhooks added is treated like the rest.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from sidecar.settings import replacement
+from sidecar.settings.replacement import Replacement, Variables, Volume
+from statefulset.injector import commands, pods
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.pods import REPLACED_VOLUME, Pod
+from statefulset.injector.replacement import environment, owner, volumes
+
+ANNOTATION: Final = PREFIX + REPLACE_SECRETS
+_OLD_IMAGE: Final = re.compile(r"/sidecar:v?0\.[1-4]\.[0-9]+(@|$)")
+"""Images of the releases that cannot replace Secrets."""
+_CREDENTIAL_FIELDS: Final = ("secretRef", "nodePublishSecretRef", "secretName")
+"""The fields in which other kinds of volume name the Secret that the kubelet mounts them with."""
+
+Document = dict[str, Any]
+
+
+class Rewritten(NamedTuple):
+    pod: Pod
+    options: Options
+    warnings: list[str]
+
+
+def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten:
+    """Return the pod without its references, and the options that tell the sidecar about them. Raises PodDenied."""
+    if not options.replace_secrets:
+        return Rewritten(pod, options, [])
+    if options.plain_path:
+        raise PodDenied(f'annotation {ANNOTATION}: write Vault\'s `agent-inject` as "true", or remove it')
+    earlier = _earlier_replacement(pod)
+    draft = _restore(pod, earlier) if earlier else copy.deepcopy(dict(pod))
+    replaced = {name: f"{namespace}/{name}" for name in options.replace_secrets}
+    found = volumes.find(draft, replaced, options)
+    warnings = list(_kept_reference_warnings(draft, replaced))
+    if pods.sidecar(pod) is None:
+        _check_new_pod(pod, image)
+        options = owner.choose(draft, found, options)
+        warnings += owner.warnings(draft, found, options)
+    containers = _rewrite_containers(draft, replaced, found, options)
+    if pods.sidecar(pod) and not earlier:
+        if found or containers:
+            raise PodDenied(f"annotation {ANNOTATION}: the pod declares a sidecar of its own; remove that container")
+        return Rewritten(pod, options, warnings)
+    _replace_volumes(draft, found, options)
+    private = tuple(secret for secret in replaced.values() if secret not in options.secrets)
+    plan = Replacement(pods.FILES_PATH, private, found, containers)
+    settings = {replacement.VARIABLE: replacement.unparse(plan)}
+    if options.secrets:
+        settings["SAFE_SECRETS"] = ",".join(dict.fromkeys((*options.secrets, *sorted(plan.referenced()))))
+    _update_sidecar(draft, settings)
+    return Rewritten(draft, dataclasses.replace(options, environment={**options.environment, **settings}), warnings)
+
+
+def operations(pod: Pod, rewritten: Pod) -> list[Document]:
+    """Return the JSON patch that turns the pod into the rewritten one."""
+    return [
+        {"op": "add", "path": f"/spec/{key}", "value": rewritten["spec"][key]}
+        for key in ("volumes", "initContainers", "containers")
+        if rewritten["spec"].get(key) != pod["spec"].get(key)
+    ]
+
+
+def _check_new_pod(pod: Pod, image: str) -> None:
+    if _OLD_IMAGE.search(image):
+        raise PodDenied(
+            f"annotation {ANNOTATION} requires sidecar 0.5.0 or later, but this installation injects {image}; upgrade "
+            "its sidecar image"
+        )
+    if pods.volume(pod, REPLACED_VOLUME):
+        raise PodDenied(f"the pod already has a volume {REPLACED_VOLUME}; rename it")
+
+
+def _rewrite_containers(
+    draft: Document, replaced: Mapping[str, str], found: Mapping[str, Volume], options: Options
+) -> dict[str, Variables]:
+    """Rewrite the draft's containers, and return the sources of those that get variables. Raises PodDenied."""
+    after_sidecar = {container["name"] for container in pods.targets(draft, ())}
+    sources_by_container, launched = {}, []
+    for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
+        for position, container in enumerate(containers):
+            rewritten, sources = environment.rewrite(container, replaced, options)
+            volumes.rewrite_mounts(rewritten, found)
+            if rewritten != container and container["name"] not in after_sidecar:
+                raise PodDenied(
+                    f"annotation {ANNOTATION}: container {container['name']} refers to a replaced Secret, but starts "
+                    "before the sidecar; keep that Secret, and remove it from the annotation"
+                )
+            containers[position] = rewritten
+            if sources:
+                sources_by_container[container["name"]] = sources
+                launched.append(container)
+    commands.check_unnamed_entrypoint(launched, options)
+    return sources_by_container
+
+
+def _replace_volumes(draft: Document, found: Mapping[str, Volume], options: Options) -> None:
+    """Remove the replaced volumes from the draft, and add the one in which the sidecar writes their files."""
+    kept = [volume for volume in draft["spec"].get("volumes") or () if volume["name"] not in found]
+    if not pods.volume(draft, REPLACED_VOLUME):
+        kept.append({"name": REPLACED_VOLUME, "emptyDir": {"medium": "Memory", "sizeLimit": options.size}})
+    draft["spec"]["volumes"] = kept
+
+
+def _kept_reference_warnings(pod: Pod, replaced: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each reference that the kubelet needs before any container runs."""
+    references = [("imagePullSecrets", entry.get("name")) for entry in pod["spec"].get("imagePullSecrets") or ()]
+    for volume in pod["spec"].get("volumes") or ():
+        bodies = (body for kind, body in volume.items() if kind != "secret" and isinstance(body, dict))
+        for value in (body.get(field) for body in bodies for field in _CREDENTIAL_FIELDS):
+            references.append((f"the volume {volume['name']}", value.get("name") if isinstance(value, dict) else value))
+    for place, name in references:
+        if name in replaced:
+            yield (
+                f"{ANNOTATION}: the Secret {name} is not replaced in {place}, because the kubelet needs it before the "
+                "sidecar runs; do not delete that Secret"
+            )
+
+
+def _sidecar_variables(pod: Pod) -> Iterator[Document]:
+    for container in pods.containers(pod):
+        if container["name"] in pods.INJECTED_CONTAINERS:
+            yield from container.get("env") or ()
+
+
+def _earlier_replacement(pod: Pod) -> Replacement | None:
+    """Return what an earlier review has replaced, or None if there was none. Raises PodDenied."""
+    for variable in _sidecar_variables(pod):
+        if variable["name"] == replacement.VARIABLE:
+            try:
+                return replacement.parse((variable.get("value") or "").replace("$$", "$"))
+            except ValueError as error:
+                raise PodDenied(f"the sidecar's variable {replacement.VARIABLE}: {error}") from None
+    return None
+
+
+def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
+    """Change the settings of a sidecar that an earlier review has added."""
+    for variable in _sidecar_variables(draft):
+        if variable["name"] in settings:
+            variable["value"] = pods.escape(settings[variable["name"]])
+
+
+def _restore(pod: Pod, earlier: Replacement) -> Document:
+    """Return a copy of the pod with the references that an earlier review has removed."""
+    draft = copy.deepcopy(dict(pod))
+    for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
+        for position, container in enumerate(containers):
+            if sources := earlier.containers.get(container["name"]):
+                containers[position] = environment.restore(container, sources)
+            volumes.restore_mounts(containers[position])
+    restored = (volumes.restore(name, volume) for name, volume in earlier.volumes.items())
+    draft["spec"]["volumes"] = [*restored, *(draft["spec"].get("volumes") or ())]
+    return draft

@@ -1,0 +1,143 @@
+"""Rewrites the volumes of replaced Secrets. Pure.
+
+The volume is removed, and each of its mounts becomes a read-only mount of a directory that the sidecar writes. The
+kubelet's rules are in pkg/volume/secret and pkg/volume/projected.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from sidecar.settings.replacement import VOLUMES, Item, Volume, VolumeSource
+from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.pods import REPLACED_VOLUME, Container, Pod
+
+DEFAULT_MODE: Final = 0o644
+FS_GROUP_MODE: Final = 0o440
+"""The permissions that the kubelet adds to each file if the pod has an fsGroup."""
+_SUB_PATH_KEYS: Final = ("subPath", "subPathExpr")
+
+Document = dict[str, Any]
+
+
+def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, Volume]:
+    """Return the mounted volumes that refer to replaced Secrets, by name. The kubelet ignores any that is not mounted.
+
+    `replaced` maps each Secret to the full name of the store's secret. Raises PodDenied.
+    """
+    found = {}
+    for volume in pod["spec"].get("volumes") or ():
+        mounts = [mount for _, mount in mounts_of(pod, volume["name"])]
+        if mounts and (sources := _sources(pod, volume, replaced)):
+            sub_paths = sorted({path for mount in mounts if (path := _path_in_volume(mount.get("subPath") or ""))})
+            found[volume["name"]] = Volume(
+                sources,
+                pinned=bool(sub_paths) or any(mount.get("subPathExpr") for mount in mounts),
+                required_paths=tuple(path for path in sub_paths if _is_required(path, sources)),
+                mount_points=tuple(sorted(set(_mount_points(pod, volume["name"], options)))),
+            )
+    return found
+
+
+def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
+    """Yield each mount of a volume, with its container."""
+    for container in pods.containers(pod):
+        yield from ((container, mount) for mount in container.get("volumeMounts") or () if mount["name"] == volume)
+
+
+def _sources(pod: Pod, volume: Mapping[str, Any], replaced: Mapping[str, str]) -> tuple[VolumeSource, ...]:
+    """Return the volume's sources if they are replaced Secrets. Raises PodDenied if only some are."""
+    if body := volume.get("secret"):
+        projections = [{"secret": {**body, "name": body.get("secretName")}}]
+    else:
+        body = volume.get("projected") or {}
+        projections = body.get("sources") or []
+    secrets = [secret for each in projections if (secret := each.get("secret") or {}).get("name") in replaced]
+    if secrets and len(secrets) < len(projections):
+        raise PodDenied(
+            f"annotation {PREFIX}{REPLACE_SECRETS}: the volume {volume['name']} projects the Secret "
+            f"{secrets[0]['name']} together with sources that are not replaced; mount it as a volume of its own, or "
+            "keep this Secret and remove it from the annotation"
+        )
+    added_mode = 0 if pods.security_context(pod).get("fsGroup") is None else FS_GROUP_MODE
+
+    def mode(declared: int | None) -> int:
+        return next(each for each in (declared, body.get("defaultMode"), DEFAULT_MODE) if each is not None) | added_mode
+
+    return tuple(
+        VolumeSource(
+            replaced[secret["name"]],
+            mode(None),
+            bool(secret.get("optional")),
+            tuple(
+                Item(item["key"], posixpath.normpath(item["path"]), mode(item.get("mode")))
+                for item in secret.get("items") or ()
+            ),
+        )
+        for secret in secrets
+    )
+
+
+def _path_in_volume(sub_path: str) -> str:
+    """Return the file or directory that a subPath names, or "" for the whole volume."""
+    parts = [part for part in sub_path.split("/") if part not in ("", ".")]
+    return "/".join(parts[1:] if parts[:1] == ["..data"] else parts)
+
+
+def _is_required(path: str, sources: Sequence[VolumeSource]) -> bool:
+    """Return whether a path must exist, because no optional Secret could be meant to provide it."""
+    listing = [source for source in sources if any(pods.is_within(item.path, path) for item in source.items)]
+    if listing:
+        return not all(source.optional for source in listing)
+    unlisted = [source for source in sources if not source.items]
+    return not any(source.optional for source in unlisted or sources)
+
+
+def _mount_points(pod: Pod, volume: str, options: Options) -> Iterator[str]:
+    """Yield the directories in the volume on which other volumes are mounted, as the kubelet creates them."""
+    for container, mount in mounts_of(pod, volume):
+        if any(_path_in_volume(mount.get(key) or "") for key in _SUB_PATH_KEYS):
+            continue
+        root = posixpath.normpath(mount["mountPath"])
+        paths = {posixpath.normpath(other["mountPath"]) for other in container["volumeMounts"]}
+        if not options.containers or container["name"] in options.containers:
+            paths.add(options.path)  # injection adds this mount
+        nested = (path for path in paths - {root} if pods.is_within(path, root))
+        yield from (posixpath.relpath(path, root) for path in nested)
+
+
+def rewrite_mounts(container: Document, volumes: Iterable[str]) -> None:
+    """Point the container's mounts of these volumes to the sidecar's directories."""
+    for mount in container.get("volumeMounts") or ():
+        if mount["name"] in volumes:
+            key = "subPathExpr" if mount.get("subPathExpr") else "subPath"
+            directory = f"{VOLUMES}/{mount['name']}"
+            mount[key] = f"{directory}/{mount[key]}" if mount.get(key) else directory
+            mount.update(name=REPLACED_VOLUME, readOnly=True)
+
+
+def restore_mounts(container: Document) -> None:
+    """Undo rewrite_mounts(). The mounts stay read-only, as the kubelet makes those of Secrets."""
+    for mount in container.get("volumeMounts") or ():
+        key = "subPathExpr" if mount.get("subPathExpr") else "subPath"
+        if mount["name"] == REPLACED_VOLUME and (mount.get(key) or "").startswith(f"{VOLUMES}/"):
+            mount["name"], _, sub_path = mount.pop(key).removeprefix(f"{VOLUMES}/").partition("/")
+            mount.update({key: sub_path} if sub_path else {})
+
+
+def restore(name: str, volume: Volume) -> Document:
+    """Return a volume for which find() gives the same sources."""
+    projections = [
+        {
+            "secret": {
+                "name": source.secret.partition("/")[2],
+                "optional": source.optional,
+                "items": [item._asdict() for item in source.items],
+            }
+        }
+        for source in volume.sources
+    ]
+    return {"name": name, "projected": {"defaultMode": volume.sources[0].mode, "sources": projections}}

@@ -1,0 +1,145 @@
+"""What the webhook makes of a pod with `raftsafe.io/replace-secrets`. tests/charts compares such pods in a cluster."""
+
+from __future__ import annotations
+
+import copy
+import json
+
+import pytest
+
+from node.model import pods as pod_facts
+from statefulset.injector.pods import START_LAUNCHER
+
+from ....charts.generator import Generator
+from ....charts.manifests import from_key, mount, replacing, secret_volume
+from .conftest import ask, container, denial, env, injected, pod
+
+PASSWORD = from_key("PASSWORD", "db", "password")
+
+
+def web(name="web", **fields):
+    return {"name": name, "image": "web:1", "command": ["/web"], **fields}
+
+
+def random_pod(seed):
+    case = Generator(seed).case()
+    return case, json.loads(json.dumps({"metadata": {"annotations": case.annotations}, "spec": case.spec}))
+
+
+def secret_references(part):
+    if isinstance(part, list):
+        return {name for item in part for name in secret_references(item)}
+    if not isinstance(part, dict):
+        return set()
+    bodies = [part[key] for key in ("secret", "secretRef", "secretKeyRef") if key in part]
+    return {body.get("name") or body["secretName"] for body in bodies} | secret_references(list(part.values()))
+
+
+@pytest.mark.parametrize("seed", range(25))
+def test_a_random_pod_needs_only_its_other_secrets_and_a_second_review_changes_nothing(seed):
+    case, asked = random_pod(seed)
+    created = injected(asked)
+    mounted = {each["name"] for owner in created["spec"]["containers"] for each in owner["volumeMounts"]}
+    mounted |= {each["name"] for owner in created["spec"]["initContainers"] for each in owner["volumeMounts"]}
+    used = {**created["spec"], "volumes": [each for each in created["spec"]["volumes"] if each["name"] in mounted]}
+    assert secret_references(used) <= {f"kept-{case.seed}"}
+    assert mounted <= {each["name"] for each in created["spec"]["volumes"]}
+    assert injected(created) == created
+
+
+def test_another_webhooks_command_and_container_are_kept_and_rewritten():
+    created = injected(pod(replacing("db"), containers=[web(env=[PASSWORD], args=["$(PASSWORD)"])]))
+    changed = copy.deepcopy(created)
+    changed["spec"]["containers"][0]["command"].insert(0, "/wrapper")
+    changed["spec"]["containers"].append(web("added", env=[PASSWORD]))
+    again = injected(changed)
+    assert container(again, "web")["command"] == [*START_LAUNCHER, "/wrapper", "/web"]
+    assert container(again, "web")["args"] == container(created, "web")["args"]
+    assert container(again, "added")["command"] == [*START_LAUNCHER, "/web"] and not secret_references(again)
+    assert '"added"' in env(container(again, "raftsafe-sidecar"))["SAFE_REPLACE"]
+
+
+def test_without_the_annotation_references_and_commands_stay():
+    original = web(env=[PASSWORD], volumeMounts=[mount("db", "/db")])
+    created = injected(pod(containers=[original], volumes=[secret_volume("db", "db")]))
+    assert container(created, "web") | {"volumeMounts": original["volumeMounts"]} == original
+    assert "replace" not in json.dumps(created).lower()
+
+
+def test_secrets_and_containers_that_the_pod_does_not_have_are_no_error():
+    annotations = replacing("db", "tls", entrypoint="absent=/x", containers="absent, web")
+    response = ask(pod(annotations))
+    assert response["allowed"] and "warnings" not in response
+
+
+def test_a_pod_is_not_counted_for_a_secret_to_which_it_has_no_reference():
+    created = injected(pod(replacing("db", "tls"), containers=[web(env=[PASSWORD])]))
+    created["metadata"]["namespace"] = "shop"
+    requests = pod_facts.requests(created, "raftsafe")
+    assert [pod_facts.mode_for(requests, f"shop/{name}") for name in ("db", "tls", "other")] == ["run", "", "run"]
+    assert pod_facts.variables(created, "raftsafe") == {"shop/db"}
+    template = pod(replacing("db", "tls"), containers=[web(env=[PASSWORD])])
+    wanted = [pod_facts.template_requests(template, "shop", "raftsafe", f"shop/{name}") for name in ("db", "tls")]
+    assert wanted == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("spec", "words"),
+    [
+        (
+            {"containers": [{"name": "web", "image": "web:1", "env": [PASSWORD]}]},
+            ["container web", "raftsafe.io/entrypoint", "docker inspect web:1"],
+        ),
+        (
+            {
+                "containers": [web(volumeMounts=[mount("both", "/both")])],
+                "volumes": [
+                    {"name": "both", "projected": {"sources": [{"secret": {"name": "db"}}, {"configMap": {}}]}}
+                ],
+            },
+            ["volume both", "Secret db", "a volume of its own"],
+        ),
+        (
+            {"containers": [web(env=[PASSWORD], volumeMounts=[mount("data", "/data", subPathExpr="$(PASSWORD)")])]},
+            ["/data", "$(PASSWORD)", "ConfigMap"],
+        ),
+    ],
+)
+def test_what_cannot_work_is_denied_with_its_reference_and_remedy(spec, words):
+    message = denial(pod(replacing("db"), **spec))
+    assert [word for word in words if word not in message] == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "place"),
+    [
+        ({"imagePullSecrets": [{"name": "db"}]}, "imagePullSecrets"),
+        ({"volumes": [{"name": "disk", "csi": {"nodePublishSecretRef": {"name": "db"}}}]}, "the volume disk"),
+        ({"volumes": [{"name": "disk", "azureFile": {"secretName": "db"}}]}, "the volume disk"),
+    ],
+)
+def test_a_reference_that_the_kubelet_needs_stays_with_a_warning(spec, place):
+    (warning,) = ask(pod(replacing("db"), **spec))["warnings"]
+    assert place in warning and "do not delete that Secret" in warning
+    assert '"db"' in json.dumps(injected(pod(replacing("db"), **spec))["spec"][next(iter(spec))])
+
+
+@pytest.mark.parametrize("sub_path", ["files/db", "files/mail/user"])
+def test_a_sub_path_of_the_ordinary_files_gets_a_warning(sub_path):
+    (warning,) = ask(pod(containers=[web(volumeMounts=[mount("raftsafe", "/db", subPath=sub_path)])]))["warnings"]
+    assert f"subPath: {sub_path}" in warning
+    assert "warnings" not in ask(pod(containers=[web(volumeMounts=[mount("raftsafe", "/db", subPath="files")])]))
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"env": [PASSWORD, {"name": "URL", "value": "db://$(PASSWORD)"}]}, "$(PASSWORD) in container web"),
+        ({"livenessProbe": {"exec": {"command": ["sh", "-c", "login $PASSWORD"]}}}, "a probe or hook"),
+        ({"envFrom": [{"configMapRef": {"name": "settings"}}], "args": ["$(PORT)"]}, ""),
+        ({"livenessProbe": {"exec": {"command": ["sh", "-c", "PASSWORD=`cat f`; login $PASSWORD"]}}}, ""),
+    ],
+)
+def test_env_warns_exactly_where_its_value_does_not_arrive(fields, expected):
+    asked = pod({"raftsafe.io/env": "db:password as PASSWORD, mail:*"}, containers=[web(**fields)])
+    assert [expected in text for text in ask(asked).get("warnings", [])] == [True] * bool(expected)

@@ -1,0 +1,121 @@
+"""The webhook, the sidecar's renderer and the real launcher together give a process what the kubelet would have given.
+
+The model of the kubelet follows makeEnvironmentVariables, and Expand in third_party/forked/golang/expansion.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import subprocess
+
+import pytest
+
+from sidecar.files.mirror import unpack
+from sidecar.render import replaced
+from sidecar.settings import render_rules, replacement
+from statefulset.injector.pods import INJECTED_CONTAINERS, START_LAUNCHER
+
+from ....charts.generator import Generator
+from ....fakes.programs import build, variables
+from .conftest import env, injected
+
+
+@pytest.fixture(scope="module")
+def programs(tmp_path_factory):
+    return build(tmp_path_factory.mktemp("launcher") / "built")
+
+
+def expand(text, values):
+    result, position = "", 0
+    while position < len(text):
+        if text.startswith("$$", position):
+            result, position = result + "$", position + 2
+        elif text.startswith("$(", position) and (end := text.find(")", position)) > 0:
+            result, position = result + values.get(text[position + 2 : end], text[position : end + 1]), end + 1
+        else:
+            result, position = result + text[position], position + 1
+    return result
+
+
+def kubelet(container, objects):
+    """Return the container's variables and its expanded command. `objects` are the Secrets and ConfigMaps by name."""
+    values = {}
+    for source in container.get("envFrom", ()):
+        fields = objects.get((source.get("secretRef") or source["configMapRef"])["name"], {})
+        values |= {source.get("prefix", "") + key: value for key, value in fields.items()}
+    for entry in container.get("env", ()):
+        (reference,) = entry.get("valueFrom", {"": None}).values()
+        if reference is None:
+            values[entry["name"]] = expand(entry.get("value", ""), values)
+        elif "fieldPath" in reference:
+            values[entry["name"]] = "pod"
+        elif reference["key"] in objects.get(reference["name"], {}):
+            values[entry["name"]] = objects[reference["name"]][reference["key"]]
+    return values, [expand(word, values) for word in (*container.get("command", ()), *container.get("args", ()))]
+
+
+def as_text(fields):
+    return {key: value.decode(errors="replace") for key, value in fields.items()}
+
+
+def launched_containers(seed):
+    """Yield each container that gets the launcher: its variables file, and what the kubelet makes of both versions."""
+    case = Generator(seed).case()
+    kept, config_map = case.others
+    others = {
+        kept["metadata"]["name"]: as_text({key: base64.b64decode(value) for key, value in kept["data"].items()}),
+        config_map["metadata"]["name"]: config_map["data"],
+    }
+    everything = others | {name: as_text(fields) for name, fields in case.replaced.items()}
+    spec = injected(json.loads(json.dumps({"metadata": {"annotations": case.annotations}, "spec": case.spec})))["spec"]
+    created = {each["name"]: each for each in (*spec["initContainers"], *spec["containers"])}
+    sidecar = next(each for name, each in created.items() if name in INJECTED_CONTAINERS)
+    plan = replacement.parse(expand(env(sidecar)["SAFE_REPLACE"], {}))
+    rules = {rule.path: rule for rule in render_rules.replacement_rules(plan)}
+    secrets = {f"shop/{name}": fields for name, fields in case.replaced.items()}
+    for original in (*case.spec["initContainers"], *case.spec["containers"]):
+        if rule := rules.get(render_rules.variables_path(original["name"])):
+            records = unpack(replaced.render(rule, secrets))[replacement.VALUES_FILE].data
+            yield records, kubelet(original, everything), kubelet(created[original["name"]], others)
+
+
+def launch(programs, directory, mode, command, values):
+    done = subprocess.run([programs[0], mode, directory, *command], env=values, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, b"")
+    return done.stdout
+
+
+def write_values(directory, records):
+    for part in (replacement.VARIABLES, replacement.STARTED):
+        (directory / part).mkdir(exist_ok=True)
+    (directory / replacement.VARIABLES / replacement.VALUES_FILE).write_bytes(records)
+
+
+@pytest.mark.parametrize("first_seed", [0, 20, 40])
+def test_random_containers_get_the_kubelets_variables_and_arguments(programs, tmp_path, first_seed):
+    containers = [each for seed in range(first_seed, first_seed + 20) for each in launched_containers(seed)]
+    assert len(containers) > 50
+    for records, (expected_values, expected_words), (values, words) in containers:
+        write_values(tmp_path, records)
+        shown = variables(launch(programs, tmp_path, "--start", [programs[1]], values))
+        assert {name.decode(): value.decode() for name, value in shown.items()} == expected_values
+        assert words[: len(START_LAUNCHER)] == list(START_LAUNCHER)
+        printed = launch(programs, tmp_path, "--start", ["/usr/bin/printf", r"%s\0", *words], values)
+        found = printed.decode().split("\0")[:-1]
+        assert found[len(found) - len(expected_words) :] == expected_words  # the image's command may precede them
+
+
+def test_a_probe_gets_the_values_that_its_container_started_with(programs, tmp_path):
+    def shown(mode):
+        return variables(launch(programs, tmp_path, mode, [programs[1]], {}))
+
+    write_values(tmp_path, b"0 A=first\0")
+    assert shown("--start") == {b"A": b"first"}
+    write_values(tmp_path, b"0 A=second\0")
+    assert shown("--exec") == {b"A": b"first"}
+    assert shown("--start") == {b"A": b"second"}
+    (tmp_path / replacement.VARIABLES / replacement.VALUES_FILE).unlink()
+    assert shown("--exec") == {b"A": b"second"}
+    restarted = subprocess.run([programs[0], "--start", tmp_path, programs[1]], capture_output=True, check=False)
+    assert (restarted.returncode, restarted.stdout) == (125, b"")
