@@ -1,8 +1,8 @@
 """Watches the pods and service accounts that tokens are bound to, so that the tokens need no periodic reviews.
 
 A watch covers the whole cluster, so it only runs on a node with enough streams to make it cheaper than their reviews.
-After any failure both resources are listed again. Resuming would be cheaper, but after etcd is restored from a backup,
-a watch from a later resourceVersion misses changes without an error.
+A throttled request is repeated. After any other failure both resources are listed again, because after etcd is restored
+from a backup, a watch from a later resourceVersion misses changes without an error.
 """
 
 from __future__ import annotations
@@ -69,6 +69,8 @@ class BindingWatch:
 
     @property
     def state(self) -> WatchState:
+        if self._pods.is_throttled or self._accounts.is_throttled:
+            return WatchState.FAILING
         return WatchState.WORKING if self._pods.is_current and self._accounts.is_current else self._state_unless_current
 
     def presence(self, binding: PodBinding) -> Presence:

@@ -41,6 +41,10 @@ class ApiUnavailable(Exception):
         self.after = after
 
 
+class Throttled(ApiUnavailable):
+    """The API server asked for the same request to be sent again later."""
+
+
 class KubeApi:
     """A client for the API server at the https address `server`. Call `close` at the end.
 
@@ -116,7 +120,7 @@ class KubeApi:
         """Send a GET request, and return its status. With status 200, `receive` gets the body in parts as they arrive.
 
         Raises ApiUnavailable unless the response ends properly within `timeout` seconds, or if `receive` raises
-        Malformed.
+        Malformed. Raises Throttled for a temporary error that has a Retry-After header.
         """
         return await self._guard(self._stream(path, media_type, receive), timeout)
 
@@ -140,6 +144,8 @@ class KubeApi:
             if response.status == 200:
                 async for chunk in response.content.iter_any():
                     receive(chunk)
+            elif "Retry-After" in response.headers and (response.status == 429 or response.status >= 500):
+                raise Throttled(*_describe_error_status(response.status, response.headers))
             return response.status
 
     async def _send(

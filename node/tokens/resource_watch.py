@@ -11,15 +11,18 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import logging
 import math
-from collections.abc import Callable
-from typing import Final, NoReturn
+from collections.abc import Awaitable, Callable
+from typing import Final, NoReturn, TypeVar
 from urllib.parse import urlencode
 
 from node.clock import Clock
 from node.tokens import metadata
-from node.tokens.kube_api import ApiUnavailable, KubeApi
+from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled
 from node.tokens.reviews import Malformed
+
+Result = TypeVar("Result")
 
 WATCH_SECONDS: Final = 5
 """How long one watch request lasts."""
@@ -38,6 +41,10 @@ DELETION_LEEWAY_SECONDS: Final = 60.0 + CLOCK_SKEW_SECONDS
 """How long after its deletionTimestamp an object counts as deleted. The API server accepts its tokens for 60 s."""
 MAX_LAG_SECONDS: Final = 5.0
 """For how long a watch may deliver no change although one is known to have happened."""
+THROTTLE_BACKOFF_SECONDS: Final = (1.0, 30.0)
+"""The first and the longest pause after a throttled request, unless Retry-After asks for more."""
+
+log = logging.getLogger("node.tokens")
 
 
 class Presence(enum.Enum):
@@ -81,6 +88,8 @@ class ResourceWatch:
         """Until when the objects count as known, in monotonic seconds."""
         self._change_due_at = math.inf
         """By when a change must arrive, because an object was created after the last one, in monotonic seconds."""
+        self.is_throttled = False
+        """Whether the API server has throttled a request, and has not accepted it since."""
 
     def __len__(self) -> int:
         return len(self._live) + len(self._terminating)
@@ -111,6 +120,7 @@ class ResourceWatch:
         """Forget all objects."""
         self._live, self._terminating = set(), {}
         self._current_until, self._change_due_at = -math.inf, math.inf
+        self.is_throttled = False
 
     async def list(self, max_objects: int) -> None:
         """Read all objects, one page at a time. Raises ApiUnavailable or TooManyObjects.
@@ -121,7 +131,7 @@ class ResourceWatch:
         self._changed_at = self._clock.wall_ms() / 1000
         query: dict[str, object] = {"limit": OBJECTS_PER_PAGE}
         while True:
-            page = await self._get_page(query)
+            page = await self._repeat_while_throttled(lambda: self._get_page(query))
             for item in page.items or ():
                 self._store(item.metadata)
             count = len(self) + (page.metadata.remaining_item_count or 0)
@@ -135,8 +145,7 @@ class ResourceWatch:
     async def follow(self) -> NoReturn:
         """Apply changes until cancelled. Raises ApiUnavailable, after which only a new list helps."""
         while True:
-            due_at = self._clock.now() + WATCH_SECONDS
-            await self._watch()
+            due_at = await self._repeat_while_throttled(self._watch)
             if self._clock.now() > self._change_due_at:
                 raise ApiUnavailable(f"its watch of {self._resource} is lagging: it lacks one that a token names")
             if self._clock.now() >= due_at - EARLY_SECONDS:
@@ -145,6 +154,23 @@ class ResourceWatch:
             else:
                 # The API server is shutting down, or has dropped this watch for being slow. Events may be missing.
                 await asyncio.sleep(WATCH_SECONDS / 10)
+
+    async def _repeat_while_throttled(self, request: Callable[[], Awaitable[Result]]) -> Result:
+        """Send a request until the API server accepts it. Starting over with a list would add to its load."""
+        backoff, max_backoff = THROTTLE_BACKOFF_SECONDS
+        while True:
+            try:
+                result = await request()
+            except Throttled as error:
+                pause = max(error.after, backoff)
+            else:
+                self.is_throttled = False
+                return result
+            if not self.is_throttled:
+                log.warning("tokens are reviewed periodically while the watch of %s is throttled", self._resource)
+            self.is_throttled, self._current_until = True, -math.inf
+            await asyncio.sleep(self._clock.uniform(pause, 1.5 * pause))
+            backoff = min(max_backoff, 2 * backoff)
 
     async def _get_page(self, query: dict[str, object]) -> metadata.Page:
         body = bytearray()
@@ -160,8 +186,9 @@ class ResourceWatch:
         except Malformed as error:
             raise ApiUnavailable(f"its list of {self._resource} is invalid: {error}") from None
 
-    async def _watch(self) -> None:
-        """Send one watch request, and apply its events as they arrive."""
+    async def _watch(self) -> float:
+        """Send one watch request, and apply its events as they arrive. Return when it was due to end."""
+        due_at = self._clock.now() + WATCH_SECONDS
         parser = metadata.EventParser()
 
         def receive(chunk: bytes) -> None:
@@ -177,6 +204,7 @@ class ResourceWatch:
         await self._get("watch", query, metadata.WATCH_MEDIA_TYPE, receive)
         if not parser.is_between_events:
             raise ApiUnavailable(f"its watch of {self._resource} ended within an event")
+        return due_at
 
     async def _get(
         self, verb: str, query: dict[str, object], media_type: str, receive: Callable[[bytes], None]
@@ -187,12 +215,12 @@ class ResourceWatch:
         if status == 403:
             raise ApiUnavailable(f"this node may not {verb} {self._resource}; apply the manifests of this release")
         if status != 200:
-            raise ApiUnavailable(f"it returned {status} for a {verb} of {self._resource}")
+            raise _error(status, f"it returned {status} for a {verb} of {self._resource}")
 
     def _apply(self, event: metadata.Event) -> None:
         """Apply one event. Raises ApiUnavailable for an error, such as 410 Gone."""
         if event.type == "ERROR":
-            raise ApiUnavailable(f"it ended a watch of {self._resource} with status {event.object.code}")
+            raise _error(event.object.code, f"it ended a watch of {self._resource} with status {event.object.code}")
         changed = event.object.metadata
         self._version = changed.resource_version
         if event.type == "BOOKMARK":
@@ -210,3 +238,7 @@ class ResourceWatch:
         else:
             self._live.discard(existing.uid)
             self._terminating[existing.uid] = existing.deletion_timestamp.timestamp()
+
+
+def _error(status: int, reason: str) -> ApiUnavailable:
+    return Throttled(reason) if status == 429 else ApiUnavailable(reason)

@@ -6,7 +6,9 @@ Every task is idempotent, so a restart or a brief overlap of two workers does no
 from __future__ import annotations
 
 import logging
+import math
 import threading
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -14,12 +16,14 @@ from node.errors import describe_unexpected
 from statefulset.controller.lease import Lease
 from statefulset.controller.tasks import Task, Tasks
 from statefulset.kube.api import Api, Document
-from statefulset.kube.errors import ForbiddenError, UnavailableError
+from statefulset.kube.errors import ForbiddenError, ThrottledError, UnavailableError
 
 log = logging.getLogger("safe-control")
 
 WATCH_SECONDS: Final = 240
-"""How long one watch lasts. Each starts with all existing objects, so this is also the resync period."""
+"""The resync period: how often a watch starts over, with all existing objects."""
+FROM_START: Final = "0"
+"""The resourceVersion with which a watch starts over."""
 PAUSE_SECONDS: Final = 2.0
 """The delay before a failed watch is retried, and the longest sleep of the worker."""
 
@@ -32,21 +36,41 @@ class Watch(threading.Thread):
     ):
         super().__init__(name=f"watch {path}", daemon=True)
         self._api, self._path, self._on_event, self._stop_event, self._query = api, path, on_event, stop, query
+        self._version, self._resync_at = FROM_START, 0.0
+        """From where the next request continues, and the monotonic time at which it starts over regardless."""
 
     def run(self) -> None:
         while not self._stop_event.is_set():
             try:
-                for event in self._api.watch(self._path, WATCH_SECONDS, **self._query):
-                    if event["type"] in ("ADDED", "MODIFIED", "DELETED"):
-                        self._on_event(event["type"], event["object"])
-                    if self._stop_event.is_set():
-                        return
+                self._follow()
+            except ThrottledError as error:
+                log.warning("watch of %s: %s", self._path, error)
+                self._stop_event.wait(min(max(error.seconds, PAUSE_SECONDS), WATCH_SECONDS))
             except (UnavailableError, ForbiddenError, KeyError) as error:
                 log.warning("watch of %s: %s", self._path, error)
-                self._stop_event.wait(PAUSE_SECONDS)
+                self._start_over()
             except Exception as error:  # nothing would restart this thread
                 log.error("watch of %s: internal error: %s", self._path, describe_unexpected(error))
-                self._stop_event.wait(PAUSE_SECONDS)
+                self._start_over()
+
+    def _start_over(self) -> None:
+        self._version = FROM_START
+        self._stop_event.wait(PAUSE_SECONDS)
+
+    def _follow(self) -> None:
+        """Send one watch request. It continues where the last one ended, unless a resync is due."""
+        now = time.monotonic()
+        if self._version == FROM_START or self._resync_at - now < 1:
+            self._version, self._resync_at = FROM_START, now + WATCH_SECONDS
+        query = {**self._query, "resourceVersion": self._version, "allowWatchBookmarks": "true"}
+        for event in self._api.watch(self._path, math.ceil(self._resync_at - now), **query):
+            if event["type"] in ("ADDED", "MODIFIED", "DELETED"):
+                self._on_event(event["type"], event["object"])
+            # The existing objects come first, as ADDED and in any order. Only another type shows that all have arrived.
+            if event["type"] != "ADDED" or self._version != FROM_START:
+                self._version = event["object"]["metadata"]["resourceVersion"]
+            if self._stop_event.is_set():
+                return
 
 
 class Loop:

@@ -105,7 +105,8 @@ class Api:
 
     def watch(self, path: str, seconds: int, accept: str = _NAME_ONLY, **query: str) -> Iterator[Document]:
         """Yield watch events, by default with metadata only, for at most `seconds`: first ADDED for every object, and
-        then each change. The watch may end early. An ERROR event, such as 410, raises UnavailableError.
+        then each change. With a `resourceVersion` other than "0", yield only the changes since then. The watch may end
+        early. An ERROR event, such as 410, raises UnavailableError.
         """
 
         def request(**_: object) -> Any:

@@ -22,7 +22,7 @@ import urllib3
 from kubernetes.client import ApiClient, ApiException, Configuration
 from kubernetes.client.rest import RESTClientObject, RESTResponse
 
-from statefulset.kube.endpoint import Endpoint
+from statefulset.kube.endpoint import Endpoint, retry_after_seconds
 from statefulset.kube.errors import UnavailableError, describe_connection_error, error_for_status
 
 TIMEOUTS_SECONDS: Final = (3.0, 10.0)
@@ -95,7 +95,7 @@ class Client(ApiClient):
             response = self._endpoint.exchange(send, method, url.removeprefix(origin), None, MAX_RETRY_WAIT_SECONDS)
         if not 200 <= response.status < 300 and response.status not in OUTCOMES:
             response.close()
-            raise error_for_status(response.status)
+            raise error_for_status(response.status, retry_after_seconds(response))
         return RESTResponse(response)
 
     def _rest(self) -> Any:

@@ -169,7 +169,7 @@ class Endpoint:
                     if redirects > MAX_REDIRECTS:
                         raise ForbiddenError("the server redirects the request too many times")
                     continue
-                retry_after = _retry_after(response)
+                retry_after = retry_after_seconds(response)
                 if retry_after is None or retries == MAX_RETRIES or retry_after > max_wait:
                     return response
                 response.close()
@@ -288,7 +288,7 @@ def _read(path: Path) -> str:
     return text
 
 
-def _retry_after(response: Answer) -> int | None:
+def retry_after_seconds(response: Answer) -> int | None:
     """Return the seconds after which to retry, or None for no retry. Like client-go, ignore a date in Retry-After."""
     text = response.headers.get("retry-after") or ""
     transient = response.status == 429 or response.status >= 500

@@ -14,6 +14,14 @@ class UnavailableError(Exception):
     """The API server cannot be reached, or asks to come back later. Trying again may help."""
 
 
+class ThrottledError(UnavailableError):
+    """The API server asks for the same request again, in `seconds` or more."""
+
+    def __init__(self, message: str, seconds: int = 0) -> None:
+        super().__init__(message)
+        self.seconds = seconds
+
+
 class ForbiddenError(Exception):
     """The API server answered and refused: repeating it changes nothing until somebody changes a right or an object."""
 
@@ -22,10 +30,12 @@ class CredentialsError(ForbiddenError):
     """The user's credentials cannot be obtained, or the API server does not accept them."""
 
 
-def error_for_status(status: int) -> UnavailableError | ForbiddenError:
-    """Return the error for an HTTP status that is not a success."""
-    # A retry may help after a timeout (408), an expired list or watch (410), throttling (429) or a server error.
-    if status in (408, 410, 429) or status >= 500:
+def error_for_status(status: int, retry_after: int | None = None) -> UnavailableError | ForbiddenError:
+    """Return the error for an HTTP status that is not a success. `retry_after` is that header, in seconds."""
+    if status == 429 or retry_after is not None:
+        return ThrottledError(f"the API server returned status {status}", retry_after or 0)
+    # A retry may help after a timeout (408), an expired list or watch (410), or a server error.
+    if status in (408, 410) or status >= 500:
         return UnavailableError(f"the API server returned status {status}")
     return (CredentialsError if status == 401 else ForbiddenError)(f"the API server refused with status {status}")
 

@@ -157,3 +157,17 @@ async def test_deleted_pods_lose_access_while_reviews_fail(server, api):
         assert (await checks.workload(live)).pod == "c"
     finally:
         await checks.close()
+
+
+async def test_throttled_watch_waits_as_asked_and_resumes_without_a_list(watch, api, monkeypatch, caplog):
+    lists, page = [], api.metadata["pods"].page
+    monkeypatch.setattr(api.metadata["pods"], "page", lambda *query: lists.append(query) or page(*query))
+    watch.start(lambda: MIN_STREAMS)
+    await until(lambda: watch.state is WatchState.WORKING)
+    throttled_at = time.monotonic()
+    api.switches = Switches(status=429)  # with Retry-After: 1
+    await until(lambda: "watch of pods is throttled" in caplog.text)
+    api.metadata["pods"].delete("pod")
+    api.switches = Switches()
+    await until(lambda: watch.presence(WEB) is Presence.ABSENT)
+    assert len(lists) == 1 and time.monotonic() - throttled_at >= 1

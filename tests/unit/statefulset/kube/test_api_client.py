@@ -37,6 +37,7 @@ class Scripted(socketserver.ThreadingTCPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.script, self.methods, self.ended = [], [], threading.Event()
+        self.targets = []
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.api = Api(Endpoint(self.url, lambda: Login("Bearer canary-token")))
         self.plain = client.ApiClient(client.Configuration(self.url, proxy=""))
@@ -44,7 +45,9 @@ class Scripted(socketserver.ThreadingTCPServer):
 
 class Handler(socketserver.StreamRequestHandler):
     def handle(self):
-        self.server.methods.append(self.rfile.readline().split()[0].decode())
+        method, target, _ = self.rfile.readline().decode().split()
+        self.server.methods.append(method)
+        self.server.targets.append(target)
         headers = dict(line.decode().lower().split(":", 1) for line in iter(self.rfile.readline, b"\r\n"))
         self.rfile.read(int(headers.get("content-length", 0)))
         script = self.server.script
