@@ -6,6 +6,7 @@ A token comes from a file or a kubeconfig, never from the command line or the en
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -71,6 +72,8 @@ class Connection:
     tunnel: Tunnel | None = None
     notice: str = ""
     """A note to show to the user, such as whose token is used."""
+    addresses: Mapping[str, str] = dataclasses.field(default_factory=dict, hash=False)
+    """By host name, the IP address to use instead of a DNS lookup. TLS still verifies the name."""
 
     def ca_content(self) -> bytes:
         """Return the current content of `ca_file`, or b"" if there is none. Raises ClientError (usage)."""

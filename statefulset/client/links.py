@@ -192,7 +192,8 @@ class Links:
         parts = urlsplit(server)
         if self._connection.socket is None and (content := _ca_content_or_empty(self._connection)) != self._ca:
             self._tls, self._ca = tls(self._connection), content  # the store's CA was rotated
-        raw = dial(parts.hostname or "", parts.port or 443, seconds) if self._tls else socket.socket(socket.AF_UNIX)
+        host = self._connection.addresses.get(parts.hostname or "", parts.hostname or "")
+        raw = dial(host, parts.port or 443, seconds) if self._tls else socket.socket(socket.AF_UNIX)
         try:
             stream: Stream = raw
             if self._tls is not None:

@@ -25,6 +25,7 @@ from statefulset.controller import unreachable
 from statefulset.controller.disruptions import DisruptionCheck
 from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
+from statefulset.controller.replacement import read
 from statefulset.controller.restarts import Restarts
 from statefulset.controller.secrets import SecretReconciler
 from statefulset.controller.settings import Settings, SettingsError, load
@@ -35,7 +36,7 @@ from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import InjectorSettings
 from statefulset.injector.policies import PolicyReader
 from statefulset.injector.server import WebhookServer
-from statefulset.installation import IDENTITY, without_digest
+from statefulset.installation import IDENTITY, pod_admin_url, without_digest
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -85,15 +86,16 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         custom_image=is_custom_image(settings.image),
     )
     connection = Connection(tuple(settings.server.split(",")), settings.ca_file, settings.token_file)
+    pod_ips = functools.partial(read_pod_ips, api, settings)
     # Shared with watch_members, which keeps its CA up to date. Store.statuses opens its own connections.
-    member_store = Store(connection, settings.each_server, unreachable.STORE_TIMEOUT_SECONDS)
+    member_store = Store(connection, settings.each_server, unreachable.STORE_TIMEOUT_SECONDS, pod_ips)
     disruptions = DisruptionCheck(api, member_store, settings.namespace)
     webhook = WebhookServer(
         injector, settings.namespace, lambda: certificate.authority, PolicyReader(api), disruptions.obstacles
     )
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)
-    with Store(connection, settings.each_server, STORE_TIMEOUT_SECONDS) as store:
+    with Store(connection, settings.each_server, STORE_TIMEOUT_SECONDS, pod_ips) as store:
         secrets = SecretReconciler(api, store, namespace=settings.namespace)
         webhooks = Webhooks(api, settings.namespace)
         # `webhooks` also serves as the set of namespaces that this store serves.
@@ -132,6 +134,14 @@ async def renew(certificate: Certificate, tasks: Tasks) -> None:
             with contextlib.suppress(UnavailableError):
                 await asyncio.to_thread(certificate.load_placeholder)
         await asyncio.sleep(CHECK_INTERVAL_SECONDS if certificate.authority else CERTIFICATE_RETRY_SECONDS)
+
+
+def read_pod_ips(api: Api, settings: Settings) -> dict[str, str]:
+    """Return the IP address of each store node by name, or none if SAFE_SERVER_TEMPLATE names other addresses."""
+    if settings.each_server != pod_admin_url("{name}", settings.namespace):
+        return {}
+    pods = read.pods(api, settings.namespace)
+    return {name: address for name, pod in pods.items() if (address := (pod.get("status") or {}).get("podIP"))}
 
 
 def _read_store_ca(api: Api, settings: Settings) -> str:

@@ -8,8 +8,9 @@ of it.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+from urllib.parse import urlsplit
 
 from node.model import routes
 from node.model.answers import Canary, Secret, Sidecar
@@ -39,10 +40,20 @@ class Sidecars:
 class Store:
     """A connection to the store, used as a context manager. `each_server` is the URL of a single node, with {name} in
     place of its pod's name. Methods raise ClientError.
+
+    `pod_ips` returns the IP address of each pod by name, and its errors are passed on. `statuses` and `send_to` connect
+    to these addresses, because cluster DNS keeps the old one of a recreated pod for 30 s.
     """
 
-    def __init__(self, connection: Connection, each_server: str, timeout: float) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        each_server: str,
+        timeout: float,
+        pod_ips: Callable[[], Mapping[str, str]] = dict,
+    ) -> None:
         self._connection, self._node_url_template, self._timeout = connection, each_server, timeout
+        self._pod_ips = pod_ips
         # The client, or None until `_client` first creates it.
         self._opened: Client | None = None
         # The names of the store's nodes, as they were last reported.
@@ -92,22 +103,24 @@ class Store:
 
     def send_to(self, node: str, route: Route[Body, Any, Data], body: Body) -> Data:
         """Send a request to one particular node."""
-        with self._client_for([node]) as client:
+        with self._client_for([node], self._pod_ips()) as client:
             return client.send(route, body=body)
 
     def statuses(self, nodes: Sequence[str]) -> dict[str, Status]:
         """Return the status of each of these nodes that responds, by name."""
         if not nodes:
             return {}
-        with self._client_for(nodes) as client:
+        with self._client_for(nodes, self._pod_ips()) as client:
             return {
                 result.data.name: result.data for result in client.get_each(routes.STATUS) if isinstance(result, Answer)
             }
 
-    def _client_for(self, nodes: Sequence[str]) -> Client:
+    def _client_for(self, nodes: Sequence[str], pod_ips: Mapping[str, str]) -> Client:
         """Return a new client for exactly these nodes. The caller must close it."""
-        servers = tuple(dict.fromkeys(self._node_url_template.replace("{name}", node) for node in nodes))
-        return Client(dataclasses.replace(self._connection, servers=servers), self._timeout)
+        urls = {node: self._node_url_template.replace("{name}", node) for node in nodes}
+        addresses = {urlsplit(url).hostname or "": pod_ips[node] for node, url in urls.items() if node in pod_ips}
+        servers = tuple(dict.fromkeys(urls.values()))
+        return Client(dataclasses.replace(self._connection, servers=servers, addresses=addresses), self._timeout)
 
     def canaries(self) -> dict[str, Canary]:
         """Return the canaries by secret. This does not wait for an unavailable store, so that other tasks can run."""
@@ -150,5 +163,5 @@ class Store:
             # Without a quorum no node is ready, so the Service has no endpoints. Use the members that were last known.
             if not self._members:
                 raise
-        with self._client_for(self._members) as client:
+        with self._client_for(self._members, {}) as client:
             return merge.split(client.get_each(route, name))
