@@ -13,7 +13,7 @@ applier, every version that is built here goes on accepting the *logins* that po
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -99,6 +99,11 @@ class Editor:
         fate = state.fate(action)
         assert fate is not Fate.REFUSED, "the caller words the refusal"
 
+        if action is Action.ROTATE_NOW and overlap.is_outside_window(record, self._origin["t"]):
+            # The applier cannot get the waiting version, so that is discarded, together with any canary behind it.
+            released = record.released()
+            return self._for_applier(record, action, [self._put(_complete(edit(released), released), canary=False)])
+
         def build(version: Record | None, beside: Fields) -> Edited:
             edited = edit(version)
             if action is Action.ROTATE_NOW:
@@ -125,13 +130,26 @@ class Editor:
             return undo
         return replace(undo, if_index=record.index, fallback=self._fallback(record))
 
+    def retirement(self, record: Record, rotation: Rotation | None, fields: Fields) -> commands.Batch:
+        """Return the command that gives applications `fields`, which lack a login whose overlap has ended.
+
+        The newest version is not valid yet. It is written again behind them, also without that login.
+        """
+        released = self._put(Edited(fields, record.released().attributes, rotation), canary=False)
+        waiting = self._fit(record, Edited(self.decrypt(record), record.attributes, record.rotation), record, {})
+        puts = replace(released, released=True), self._put(waiting, canary=False, purpose="step")
+        return commands.Batch(**self._origin, expect=((record.name, record.index),), changes=puts)
+
     def needs_version(self, record: Record, change: Attributes) -> bool:
         """Return whether `change` adds an applier while the version on trial lacks a login that other pods use."""
         if record.trying is None or record.attributes.applier or not change.applier:
             return False
         trial, names = Edited(self.decrypt(record), change, record.rotation), record.attributes.patterns
         needed = self._with_logins_in_use(record, trial, record, {})
-        return not overlap.logins_of(needed.fields, names) <= overlap.logins_of(trial.fields, names)
+        has_logins = overlap.logins_of(needed.fields, names) <= overlap.logins_of(trial.fields, names)
+        return not has_logins or bool(
+            record.attributes.overlap and self._replaced_without_slots(record, [trial.fields])
+        )
 
     def settings_edit(self, change: Attributes) -> Edit:
         """Return the edit that changes only the attributes of the two versions in a canary."""
@@ -147,9 +165,28 @@ class Editor:
         """Add what the store needs to know about the logins in use, and cannot find out without decrypting."""
         if action is Action.ROTATE_NOW or self._was_withdrawn_unrecorded(record):
             return [replace(put, withdraws=True) for put in puts]
+        written = [
+            self._decryptor.open_value(self._name, put.generation, put.write_id, put.sealed)
+            for put in puts
+            if put.attributes.over(record.attributes).overlap
+        ]
+        if unslotted := self._replaced_without_slots(record, written):
+            puts = [*puts[:-1], replace(puts[-1], without_overlap=unslotted)]
         if record.trying is not None and puts[0].canary:
             return [replace(puts[0], fallback=self._fallback(record))]
         return puts
+
+    def _replaced_without_slots(self, record: Record, written: Sequence[Fields]) -> tuple[str, ...]:
+        """Return the first few fields that the store does not generate, and whose value in use a new version lacks."""
+        replaced = {
+            field
+            for fields in written
+            for version in overlap.versions_in_use(record, self._origin["t"])
+            for field, value in self.decrypt(version).items()
+            if field not in version.attributes.reserved and field not in version.attributes.patterns
+            if all(fields.get(field + slot) != value for slot in overlap.SLOTS)
+        }
+        return tuple(sorted(replaced)[: commands.MAX_NAMED_FIELDS])
 
     def _fallback(self, record: Record) -> commands.Fallback | None:
         """Return what an undo of the running canary must write, or None if that is the settled content as it is."""
@@ -190,6 +227,8 @@ class Editor:
             )
         except overlap.SlotsFull:
             raise overlap.slots_full_error(record, now_ms) from None
+        if rotation is not None and rotation.step and any(each.rotation and each.rotation.forced for each in versions):
+            rotation = replace(rotation, forced=True)
         return Edited(fields, edited.change, rotation)
 
     def _reinstated_uses(self, record: Record) -> list[overlap.Use]:

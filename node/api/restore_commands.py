@@ -62,7 +62,9 @@ class RestoreCommands:
         if step.after is None or saved is None:
             # The step removes the secret.
             assert existing is not None
-            return commands.Delete(**origin, name=step.name, if_version=existing.version), ()
+            return commands.Delete(**origin, name=step.name, if_version=existing.version), _describe_applier(
+                step, existing
+            )
         if step.action != "regranted":
             origin["t"] = (saved.settled or saved.saved).written_ms  # the value keeps its age
         expect = ((step.name, 0 if existing is None else existing.index),)
@@ -78,9 +80,8 @@ class RestoreCommands:
             content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
             put, rotation_notes = self._build_settled_put(origin, step.name, content, step.after)
             if step.after.attributes.applier:
-                released, put = self._split_released(origin, saved, existing, content, put)
-                notes += _describe_applier(step, existing)
-            settled, notes = (put,), notes + rotation_notes
+                released, put = self._split_released(origin, step, saved, existing, content, put)
+            settled, notes = (put,), notes + _describe_applier(step, existing) + rotation_notes
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             trial = (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if (released or trial) and (command := _first_that_fits(batch, released + trial + settled, released + settled)):
@@ -90,21 +91,29 @@ class RestoreCommands:
         return batch(changes=released or settled), notes
 
     def _split_released(
-        self, origin: Origin, saved: BackupEntry, existing: Record | None, content: generated.Content, put: commands.Put
+        self,
+        origin: Origin,
+        step: RestoreStep,
+        saved: BackupEntry,
+        existing: Record | None,
+        content: generated.Content,
+        put: commands.Put,
     ) -> tuple[tuple[commands.Put, ...], commands.Put]:
         """Return the put of the version that applications had, if `put` with its `content` is another, and `put`.
 
         If applications have no version from this store, they get that one at once. Anything else waits for the applier.
         """
         released, at_once = saved.released, _has_released_nothing(existing)
-        if released is None or (released is saved.settled and not at_once):
+        if released is None or saved.settled is None or (released is saved.settled and not at_once):
             return (), put
-        fields = self._open(released)
-        if released is saved.settled and fields == content.fields:
+        if released is saved.settled:
             return (), replace(put, released=True)
+        had = generated.Content(self._open(released), released.rotation)
         access = Access(put.grants or (), replace(released.attributes, applier=put.attributes.applier))
-        first, _ = self._build_settled_put(origin, saved.name, generated.Content(fields, released.rotation), access)
-        withdraws = at_once and overlap.drops_login(released, fields, put.attributes, content.fields)
+        if step.generated_only and content.fields != self._open(saved.settled):  # Git has changed since the backup
+            had, access = self._content_to_restore(released, existing), Access(access.grants, put.attributes)
+        first, _ = self._build_settled_put(origin, saved.name, had, access)
+        withdraws = at_once and overlap.drops_login(released, had.fields, put.attributes, content.fields)
         return (replace(first, released=at_once),), replace(put, withdraws=withdraws)
 
     def build_group(self, secrets: Sequence[Record]) -> commands.Batch:
@@ -193,14 +202,27 @@ def _has_released_nothing(existing: Record | None) -> bool:
     return not existing.deleted and (is_unconfirmed or not existing.released().version)
 
 
+def _has_given_fields(record: Record) -> bool:
+    """Return whether the secret has a field that the store does not generate."""
+    return bool(dict(record.fields).keys() - {*record.attributes.patterns, *record.attributes.reserved})
+
+
 def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:
     """Return notes on what a restore means for a secret's applier and for logins."""
-    if step.after is None or not (applier := step.after.attributes.applier):
-        return ()
+    former = None if existing is None or existing.deleted else existing.attributes.applier
+    if step.after is None:
+        return (f"its logins stay valid in the system that {former} updates",) if former else ()
+    if not (applier := step.after.attributes.applier):
+        remedy = f"set the restored values there yourself, or grant {former} the secret and set it as the applier again"
+        return (
+            (f"its applier is removed, so logins fail unless the other system is updated: {remedy}",) if former else ()
+        )
     notes = [] if existing is None or existing.attributes.applier == applier else [f"its applier {applier} is restored"]
     if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
         notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
     elif step.action != "regranted":
+        if step.generated_only and existing is not None and _has_given_fields(existing):
+            notes.append("applications get its other fields as declared, so logins fail if those were never applied")
         notes.append("if running pods use other values, their logins fail until they have loaded the restored ones")
     return tuple(notes)
 

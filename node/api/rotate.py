@@ -18,7 +18,7 @@ from node.errors import Rejected
 from node.generated.steps import next_step, replace_now
 from node.model.answers_changes import Written
 from node.model.requests import Nothing, Rotate
-from node.store import commands
+from node.store import commands, overlap
 from node.store.records import Record
 from node.store.rules import Action, Fate, state_of
 
@@ -42,13 +42,13 @@ async def rotate(api: AdminApi, call: Call[Rotate, Nothing]) -> Written:
         if fate is not Fate.CONTINUED and (awaited := _version_awaiting_applier(record, origin["t"])):
             ctx.changes[name] = {"step": "release"}
             return _build_forced_release(record, awaited, fate, origin, version_changed=len(seen_versions) > 1)
-        _check_possible(record, action, version_changed=len(seen_versions) > 1)
+        if not (body.now and overlap.is_outside_window(record, origin["t"])):
+            _check_possible(record, action, version_changed=len(seen_versions) > 1)
         if action is Action.ROTATE_NOW:
             step = replace_now(encryptor, decryptor, clock, origin, record)
         else:
-            step = next_step(
-                encryptor, decryptor, clock, origin, _without_provisional(record), starts=action is Action.ROTATE
-            )
+            base = _without_provisional(record)
+            step = next_step(encryptor, decryptor, clock, origin, base, starts=not body.force, forced=body.force)
         ctx.changes[name] = step.audit
         return step.command
 

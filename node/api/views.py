@@ -57,7 +57,7 @@ def applying(record: Record, wall_ms: int) -> answers.Applying | UnsetType:
         return UNSET
     # The stored cause lags behind, so whether the applier lacks a grant is decided from the current grants instead.
     cause: str = "" if waiting.cause == "not_granted" else waiting.cause
-    if cause == "behind" and record.provisional and not waiting.released:
+    if cause == "behind" and record.needs_clearance:
         cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"

@@ -169,6 +169,10 @@ class Hub:
         """Return the IDs of the subscribers that a change of the secret may affect."""
         return self._by_grant.members_of(record.grants) | self._by_want.members_of((record.name,))
 
+    def subscribers_keeping(self, name: str) -> set[int]:
+        """Return the IDs of the subscribers that connected with the secret's file from a lost store."""
+        return self._by_kept.members_of((name,))
+
     def subscribers_of_pod(self, namespace: str, pod: str) -> list[int]:
         """Return the IDs of a pod's subscribers. This scans all subscribers."""
         return [

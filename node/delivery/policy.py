@@ -107,6 +107,8 @@ def withdraws_kept_value(record: Record, namespace: str, serviceaccount: str, wa
     naming grants, and nobody has revoked it from this workload, a restore from a backup will bring the grant back. Then
     only a deletion or the validity window withdraws the value.
     """
+    if not record.version:  # the pod does not wait for a later value without a file
+        record = replace(record, attributes=replace(record.attributes, not_before_ms=None))
     awaits_restore = record.open_grants and not is_granted(record.revoked, namespace, serviceaccount)
     if awaits_restore:
         return not is_valid(record, wall_ms)

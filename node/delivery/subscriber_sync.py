@@ -90,12 +90,6 @@ def _sync_frame(index: int, stale: bool, full: bool) -> bytes:
     return m.pack(m.Sync(index, stale, full))
 
 
-def needs_clearance(record: Record) -> bool:
-    """Return whether the applier could replace a lost store's values with these (node/rotations/former_values.py)."""
-    waiting = record.applying
-    return waiting is not None and not waiting.confirmed and not waiting.released and record.settled().provisional
-
-
 class SubscriberSync:
     """Runs passes as of one moment, and collects what the hub must do in `actions`.
 
@@ -285,8 +279,10 @@ class SubscriberSync:
             if held_version > newest.version:
                 context.counters["ahead"] += 1
             return CHECK_COST
-        # A provisional value was generated when the secret was recreated, and must not replace the one in use.
-        if not held_version and name in subscriber.kept and (due.provisional or newest.provisional):
+        # A provisional value was generated when the secret was recreated, and must not replace the one in use, unless
+        # the applier has ended that one.
+        is_kept = not held_version and name in subscriber.kept
+        if is_kept and (due.provisional or newest.provisional) and not newest.is_applied:
             return CHECK_COST  # the pod keeps the lost store's value, which a restore will bring back
         if self._is_unsafe_to_apply(subscriber, newest):
             return self._deny(subscriber, name, reasons.NOT_CURRENT)
@@ -302,7 +298,7 @@ class SubscriberSync:
         ):
             return False
         is_cleared = self._context.cleared.get(record.name) == record.version
-        return self._now.stale or (needs_clearance(record) and not is_cleared)
+        return self._now.stale or (record.needs_clearance and not is_cleared)
 
     def _deliver(self, subscriber: Subscriber, due: Record, newest: Record, held_version: int) -> int | None:
         """Send the version `due` if it fits into the pod and can be decrypted. The caller must have checked access.

@@ -37,9 +37,11 @@ class Step(NamedTuple):
     """The fields of its audit event."""
 
 
-def note_step(origin: commands.Origin, record: Record, action: str, rotation: Rotation) -> Step:
-    """Build a step that only records the state `rotation`, and changes no value. `action` names it in the audit log."""
-    command = commands.NoteRotation(**origin, name=record.name, index=record.index, rotation=rotation)
+def note_step(origin: commands.Origin, record: Record, action: str, rotation: Rotation, kept: int = 0) -> Step:
+    """Build a step that only records the state `rotation`, and changes no value. `action` names it in the audit log.
+
+    `kept` is the older version that the rotation belongs to, or 0 for the newest."""
+    command = commands.NoteRotation(**origin, name=record.name, index=record.index, rotation=rotation, version=kept)
     return Step(command, {"step": action})
 
 
@@ -52,22 +54,27 @@ def next_step(
     make: Generate = patterns.make_all,
     *,
     starts: bool = False,
+    forced: bool = False,
 ) -> Step:
     """Build the next step of a secret that has no canary. The caller decides whether it is time.
 
-    With `starts`, a new rotation begins without waiting for the cleanup after an earlier change.
+    With `starts`, a new rotation begins without waiting for the cleanup after an earlier change. `forced` means that
+    a user skips the pods that the step waits for.
     Raises Rejected, and Retry while this node has no data key."""
     name, rotation, t = record.name, record.rotation, origin["t"]
     assert rotation is not None and record.trying is None
+    forced = forced and bool(record.attributes.applier)
     # First record that all pods have the version, which starts the overlap time. 0 would mean "not confirmed".
     if rotation.step in (PREVIOUS, CLEANUP) and not rotation.confirmed_ms and not starts:
-        return note_step(origin, record, "confirm", replace(rotation.unblocked(), confirmed_ms=max(t, 1)))
+        return note_step(
+            origin, record, "confirm", replace(rotation.unblocked(), confirmed_ms=max(t, 1), forced=forced)
+        )
     stored = decryptor.open_value(name, record.generation, record.write_id, record.sealed)
     fresh = make(record.attributes.patterns)
     base = replace(record, rotation=Rotation(rotation.rotated_ms)) if starts else record
     content = fields.after_step(base, stored, fresh, t)
     if record.attributes.applier and content.action in ("stage", "promote"):
-        content = _with_older_login(record, stored, content, t)
+        content = _with_older_login(record, stored, content, t, forced=forced or (starts and rotation.forced))
     step = _put_step(PutBuilder(encryptor, clock), origin, record, content)
     if content.action == "replace":  # the other steps move values from one field to another
         step.audit["fields_set"] = sorted(fresh)
@@ -76,16 +83,28 @@ def next_step(
 
 def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record) -> Step:
     """Build the step that is due at `Rotation.timed_ms`. Raises as `next_step` does."""
-    rotation, names = record.rotation, record.attributes.patterns
-    if rotation is None or not rotation.spare_unused_ms:
+    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    if not record.is_held and (record.rotation is None or not record.rotation.spare_unused_ms):
         return next_step(encryptor, decryptor, clock, origin, record)
-    stored = decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
-    retired = overlap.with_login(stored, overlap.spare_slot(rotation), names, overlap.login_in(stored, "", names))
-    content = fields.Content(retired, replace(rotation.unblocked(), spare_unused_ms=0), "retire")
+    content = _retired(released, editor.decrypt(released), origin["t"])
+    if record.is_held:
+        return Step(editor.retirement(record, content.rotation, content.fields), {"step": content.action})
     return _put_step(PutBuilder(encryptor, clock), origin, record, content)
 
 
-def _with_older_login(record: Record, stored: Fields, content: fields.Content, t: int) -> fields.Content:
+def _retired(version: Record, stored: Fields, t: int) -> fields.Content:
+    """Return the version without the login whose overlap ends first."""
+    rotation, names = version.rotation, version.attributes.patterns
+    assert rotation is not None
+    if not rotation.spare_unused_ms:
+        return fields.after_step(version, stored, {name: stored[name] for name in names}, t)
+    retired = overlap.with_login(stored, overlap.spare_slot(rotation), names, overlap.login_in(stored, "", names))
+    return fields.Content(retired, replace(rotation.unblocked(), spare_unused_ms=0), "retire")
+
+
+def _with_older_login(
+    record: Record, stored: Fields, content: fields.Content, t: int, *, forced: bool
+) -> fields.Content:
     """Keep a login from before this rotation in the spare slot until its overlap ends. Raises without room for it."""
     names, rotation = record.attributes.patterns, content.rotation
     assert rotation is not None
@@ -96,7 +115,7 @@ def _with_older_login(record: Record, stored: Fields, content: fields.Content, t
     if older and rotation.step != NEXT:
         unused_ms = unused_ms or t  # all pods have confirmed the step NEXT
     kept = overlap.with_login(content.fields, overlap.spare_slot(rotation), names, login)
-    return content._replace(fields=kept, rotation=replace(rotation, spare_unused_ms=unused_ms))
+    return content._replace(fields=kept, rotation=replace(rotation, spare_unused_ms=unused_ms, forced=forced))
 
 
 def _put_step(builder: PutBuilder, origin: commands.Origin, record: Record, content: fields.Content) -> Step:
@@ -127,7 +146,8 @@ def replace_now(
     as `next_step` does.
     """
     editor = Editor(encryptor, decryptor, clock, origin, record.name)
-    new_values = _NewValues([(version, editor.decrypt(version)) for version in state_of(record).versions])
+    versions = [record.released()] if overlap.is_outside_window(record, origin["t"]) else state_of(record).versions
+    new_values = _NewValues([(version, editor.decrypt(version)) for version in versions])
 
     def edit(version: Record | None) -> Edited:
         assert version is not None
@@ -137,7 +157,7 @@ def replace_now(
 
     audit: dict[str, Any] = {"step": "replace"}
     if record.trying is None:
-        audit["fields_set"] = sorted({*record.attributes.patterns, *record.attributes.companions})
+        audit["fields_set"] = sorted({*versions[0].attributes.patterns, *versions[0].attributes.companions})
     return Step(editor.command(record, Action.ROTATE_NOW, edit), audit)
 
 

@@ -34,18 +34,21 @@ class InProgress(Answer, frozen=True, kw_only=True, omit_defaults=True):
             "they get it, and the applier has still to confirm it.",
         ),
     ] = ""
-    discarded_version: Annotated[int, doc("The version that was on trial in a cancelled canary.")] = 0
+    discarded_version: Annotated[int, doc("The version that was on trial, or that --now could not wait for.")] = 0
     discarded_step: Annotated[
         str, one_of("next", "previous", "cleanup", "canary", description="The step of a cancelled rotation.")
     ] = ""
     settled_version: Annotated[int, doc("The new version that pods outside the canary get, if there is one.")] = 0
-    logins_may_fail: Annotated[bool, doc("The change has no overlap, or no longer waits for a removed applier.")] = (
-        False
-    )
+    logins_may_fail: Annotated[bool, doc("The change has no overlap, or removes a needed applier.")] = False
     replaces_unknown_logins: Annotated[
-        bool, doc("The applier ends any login that this store has not delivered, such as one from a lost store.")
+        bool, doc("The applier ends any login that its version lacks, such as one from a lost store.")
     ] = False
     undo_without_overlap: Annotated[bool, doc("If the canary is undone, the applier ends its login at once.")] = False
+    without_overlap: Annotated[
+        tuple[str, ...], doc("The first few replaced fields that have no overlap, because they are not generated.")
+    ] = ()
+    outside_window: Annotated[bool, doc("Neither the applier nor applications get the version at this time.")] = False
+    outlasts_expiry: Annotated[bool, doc("The replaced value stays valid for its overlap, even if it expires.")] = False
 
 
 Progress = Annotated[InProgress, doc("Only if a canary or a rotation was in progress.")]

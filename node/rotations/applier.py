@@ -37,6 +37,18 @@ def awaited(record: Record, wall_ms: int) -> Record | None:
     return replace(version, grants=grants, canary=None, applying=replace(record.applying, released=version.version))
 
 
+def served(record: Record, wall_ms: int) -> Record | None:
+    """Return the version that all applications have during the wait, or None if there is no such one."""
+    if record.trying is not None or record.kept_trial is not None or (record.is_held and record.kept is None):
+        return None
+    return next((version.without_wait() for version in overlap.versions_in_use(record, wall_ms)), None)
+
+
+def retires_meanwhile(record: Record, wall_ms: int) -> bool:
+    """Return whether the applier has the released version, because the newest is not valid yet."""
+    return record.is_held and (record.attributes.window[0] or 0) > wall_ms
+
+
 def cause(version: Record, waiting: Waiting, live_pods: Sequence[Pod] | None) -> Cause | None:
     """Return why `version`, from `awaited`, is not confirmed; None if every live pod of the applier has verified it.
 
@@ -70,4 +82,8 @@ def is_accepted(record: Record, version: int, decrypt: Decrypt) -> bool:
         return False
     fields = {content.version: decrypt(content) for content in since_confirmed}
     attributes = record.attributes if version == record.version else record.settled().attributes
-    return version in fields and all(overlap.accepts(other, fields[version], attributes) for other in fields.values())
+    if version not in fields or not all(overlap.accepts(each, fields[version], attributes) for each in fields.values()):
+        return False
+    # A new or skipped applier has confirmed nothing, so only the login that applications use already is known to work.
+    before, after = (overlap.login_in(fields[each], "", attributes.patterns) for each in (numbers[0], version))
+    return not record.unconfirmed or before == after

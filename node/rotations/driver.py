@@ -15,8 +15,8 @@ import contextlib
 import itertools
 import logging
 from collections import Counter
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -25,14 +25,18 @@ from node.committer import AuditEvent, Committer
 from node.crypto.decryptor import Decryptor
 from node.crypto.encryptor import Encryptor
 from node.crypto.primitives import NotAuthentic
+from node.delivery import policy
 from node.delivery.hub import Hub
+from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
 from node.generated.steps import Step, due_step, next_step, note_step
+from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import applier, turns
-from node.rotations.census import Census
+from node.rotations.census import Census, Pod
 from node.rotations.former_values import FormerValues
+from node.rotations.late_pods import LatePods
 from node.rotations.progress import StepProgress, Waiting
 from node.rotations.report import StepReport, Tally, parse_report
 from node.rotations.turns import select_tracked
@@ -41,6 +45,7 @@ from node.store import commands
 from node.store.applier import Cause
 from node.store.quotas import namespace_of
 from node.store.records import Record, Version
+from node.store.rotation import NEXT, Rotation
 from node.store.store import Store
 from node.ticks import next_tick
 from node.tokens.kube_api import ApiUnavailable
@@ -64,6 +69,7 @@ REPEAT_REPORT_SECONDS: Final = 2.0
 """When an unchanged report is announced again, for a node that has just connected."""
 RETRY_REFUSED_SECONDS: Final = 15.0
 """When a step that the store has refused is tried again."""
+AnyPod = TypeVar("AnyPod", Pod, Receipt)
 
 
 def _report_key(record: Record) -> str:
@@ -107,6 +113,7 @@ class RotationDriver:
         self._clock, self._name = clock, name
         self._committer = committer
         self._former_values = FormerValues(store, hub, census, clock)
+        self._late_pods = LatePods(store, hub, clock)
         self._tallies: dict[str, Tally] = {}
         """What this node's pods have confirmed for each awaited version, by `_report_key`."""
         self._last_reports: dict[str, StepReport] = {}
@@ -147,7 +154,7 @@ class RotationDriver:
         began = self._clock.now()
         is_leader = self._raft.leading and self._raft.has_quorum
         waiting, due = await self._find_work(is_leader)
-        waiting += self._awaited_versions()
+        waiting = self._awaited_versions() + waiting
         tracked = select_tracked(waiting, self._clock.wall_ms())
         await self._report(tracked)
         self._former_values.check((record.name for record in tracked), self._reports_by_node)
@@ -159,6 +166,9 @@ class RotationDriver:
         }
         if is_leader:
             with contextlib.suppress(Retry):  # the next pass tries again
+                for version in self._late_pods.contradicted(self._reports_by_node):
+                    assert version.rotation is not None
+                    await self._note(version, "reopen", replace(version.rotation, confirmed_ms=0, spare_unused_ms=0))
                 for record in tracked:
                     await (self._track_step(record) if record.applying is None else self._track_applier(record))
                 await self._take_due_steps(interleave_namespaces(due))
@@ -185,23 +195,31 @@ class RotationDriver:
         """Return the secrets whose step waits for pods and, on the leader, those with a step that is due and its due
         time.
 
-        A canary, a deletion and the wait for an applier pause a rotation.
+        A canary and a deletion pause a rotation. The wait for an applier pauses its writes, but the version that
+        applications have is still tracked, and loses an old login while the newest is not valid yet.
         """
         waiting, due, wall_ms, now = [], [], self._clock.wall_ms(), self._clock.now()
         self._retry_at = {name: retry_at for name, retry_at in self._retry_at.items() if retry_at > now}
-        for count, record in enumerate(self._store.generated(), start=1):
+        for count, record in enumerate(self._rotating(), start=1):
             if count % RECEIPTS_PER_TURN == 0:
                 await asyncio.sleep(0)
-            rotation = record.rotation
-            if rotation is None or record.deleted or record.trying is not None or record.applying is not None:
+            version = record if record.applying is None else applier.served(record, wall_ms)
+            if version is None or version.rotation is None or record.deleted or record.trying is not None:
                 continue
-            if rotation.waits_for_pods:
-                waiting.append(record)
-            if is_leader and record.name not in self._retry_at:
-                due_ms = rotation.timed_ms(record.name, record.attributes)
+            if version.rotation.waits_for_pods:
+                waiting.append(version)
+            may_write = version is record or (version.rotation.step and applier.retires_meanwhile(record, wall_ms))
+            if is_leader and may_write and record.name not in self._retry_at:
+                due_ms = version.rotation.timed_ms(record.name, version.attributes)
                 if due_ms is not None and due_ms <= wall_ms:
                     due.append((due_ms, record))
         return waiting, due
+
+    def _rotating(self) -> list[Record]:
+        """Return the secrets with generated fields in the newest version, or in one that applications keep."""
+        return self._store.generated() + [
+            each for each in self._store.with_applier() if each.kept and not each.rotation
+        ]
 
     def _awaited_versions(self) -> list[Record]:
         """Return the versions that appliers must confirm."""
@@ -218,17 +236,28 @@ class RotationDriver:
             self._tallies[_report_key(record)] = tally
             subscribers = list(self._hub.affected_subscribers(record))
             for first in range(0, len(subscribers), RECEIPTS_PER_TURN):
-                tally.add(
-                    record, self._hub.receipts_of(subscribers[first : first + RECEIPTS_PER_TURN]), self._clock.wall_ms()
-                )
+                receipts = self._hub.receipts_of(subscribers[first : first + RECEIPTS_PER_TURN])
+                tally.add(record, self._without_busy_applier(record, receipts), self._clock.wall_ms())
                 await asyncio.sleep(0)
             reports[_report_key(record)] = tally.take()
         reports |= await self._former_values.reports(record.name for record in records)
+        reports |= await self._late_pods.reports()
         if reports != self._last_reports or (
             reports and self._clock.now() >= self._announced_at + REPEAT_REPORT_SECONDS
         ):
             self._last_reports, self._announced_at = reports, self._clock.now()
             self._raft.announce(rotations=reports)
+
+    def _is_paused(self, version: Record) -> bool:
+        """Return whether this is the version that applications have while the secret waits for its applier."""
+        record = self._store.get(version.name)
+        return version.applying is None and record is not None and record.applying is not None
+
+    def _without_busy_applier(self, version: Record, pods: Iterable[AnyPod]) -> Iterable[AnyPod]:
+        """Leave out the applier's pods if their progress is tracked separately."""
+        if not self._is_paused(version):
+            return pods
+        return [pod for pod in pods if not policy.is_applier(version, pod.namespace, pod.serviceaccount)]
 
     def _reports_by_node(self, key: str) -> dict[str, StepReport | None]:
         """Return each current member's report with this key, or None if it has none.
@@ -252,18 +281,34 @@ class RotationDriver:
         assert rotation is not None
         progress = self._progress.setdefault(record.name, StepProgress(record, now))
         waiting = progress.waiting(record, self._reports_by_node(record.name))
-        if not waiting.total:
+        if not waiting.total and not self._is_paused(record):
             if record.name not in self._retry_at:
                 await self._advance(record)
             return
-        self._list_if_due(record, progress)
+        if waiting.total:
+            self._list_if_due(record, progress)
+        elif rotation.step != NEXT:
+            confirmed = replace(rotation.unblocked(), confirmed_ms=self._clock.wall_ms(), forced=False)
+            await self._note(record, "confirm", confirmed)
+            return
         if waiting != Waiting(rotation.waiting, rotation.waiting_count) and progress.may_note(now):
             noted = replace(rotation.unblocked(), waiting=waiting.first, waiting_count=waiting.total)
             causes = {
                 "waiting": [" ".join(filter(None, holdup)) for holdup in waiting.first],
                 "waiting_count": waiting.total,
             }
-            await self._commit_step(record, lambda origin: note_step(origin, record, "wait", noted), causes)
+            await self._note(record, "wait", noted, **causes)
+
+    async def _note(self, version: Record, action: str, rotation: Rotation, **audit_fields: Any) -> None:
+        """Record the rotation of the newest version, or of an older one that pods keep. Raises Retry."""
+        record = self._store.get(version.name)
+        if record is None or record.index != version.index:
+            return
+        kept = 0 if version.version == record.version else version.version
+        if self._store.level >= Level.EVIDENCE or not (kept or action == "reopen"):
+            await self._commit_step(
+                record, lambda origin: note_step(origin, record, action, rotation, kept), audit_fields
+            )
 
     async def _track_applier(self, version: Record) -> None:
         """Record the applier's progress with `version`, from `applier.awaited`: confirmed, accepted already, or
@@ -324,7 +369,8 @@ class RotationDriver:
         """
         began = self._clock.now()
         try:
-            progress.on_census(await self._census.of(record), began, self._clock.now())
+            pods = self._without_busy_applier(record, await self._census.of(record))
+            progress.on_census(list(pods), began, self._clock.now())
         except ApiUnavailable as error:
             progress.on_census_error(error.reason, self._clock.now())
         finally:
@@ -332,7 +378,8 @@ class RotationDriver:
 
     async def _advance(self, record: Record, build: Callable[..., Step] = next_step) -> None:
         """Take the next step of a rotation. If the store refuses it, record the reason and delay the next attempt."""
-        rotation = record.rotation
+        released = record.released()
+        rotation = released.rotation
         assert rotation is not None
         refusal = await self._commit_step(
             record, lambda origin: build(self._encryptor, self._decryptor, self._clock, origin, record), {}
@@ -344,9 +391,7 @@ class RotationDriver:
         if not rotation.failure or rotation.retry_ms:
             log.warning("%s cannot be rotated: %s", record.name, refusal)
             failed = replace(rotation, failure=commands.one_line(refusal), retry_ms=0, waiting=(), waiting_count=0)
-            await self._commit_step(
-                record, lambda origin: note_step(origin, record, "fail", failed), {"reason": failed.failure}
-            )
+            await self._note(released, "fail", failed, reason=failed.failure)
 
     async def _commit_step(
         self, record: Record, build_step: Callable[[commands.Origin], Step], audit_fields: dict[str, Any]

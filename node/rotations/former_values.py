@@ -16,26 +16,26 @@ from typing import Final
 from node.clock import Clock
 from node.delivery import policy
 from node.delivery.hub import Hub
-from node.delivery.subscriber_sync import needs_clearance
 from node.rotations.census import Census, Pod
 from node.rotations.progress import MAX_CLOCK_SKEW_MS
 from node.rotations.report import StepReport, pod_digest
+from node.store.quotas import namespace_of
 from node.store.records import Record
 from node.store.store import Store
 from node.tokens.kube_api import ApiUnavailable
 
-RECONNECT_SECONDS: Final = 60.0
-"""How long a pod that does not name the secret has to connect, and to report whether it has a former value."""
 LIST_AGAIN_SECONDS: Final = 5.0
 
 
-def may_have_former_value(pod: Pod, record: Record, quiet_seconds: float) -> bool:
-    """Judge a pod that no node has reported on. One that names the secret cannot have started without a value."""
+def may_have_former_value(pod: Pod, record: Record, node_started_ms: int) -> bool:
+    """Judge a pod that no node has reported on. One that names the secret cannot have started without a value.
+
+    Any other can have one only if it is older than this store, which this node has been a part of since it started."""
     if pod.created_ms > record.created_ms + MAX_CLOCK_SKEW_MS or not pod.has_started:
         return False
     if any(record.name in sidecar.named for sidecar in pod.sidecars) or record.name in pod.variables:
         return True
-    return any(sidecar.mode == "run" for sidecar in pod.sidecars) and quiet_seconds < RECONNECT_SECONDS
+    return pod.created_ms <= node_started_ms + MAX_CLOCK_SKEW_MS
 
 
 def _report_key(record: Record) -> str:
@@ -51,17 +51,19 @@ class FormerValues:
         """The running comparisons with the API server's list, by secret name."""
         self._list_at: dict[str, float] = {}
         """When a secret's pods may be listed again."""
-        self._quiet_since: dict[str, float] = {}
-        """Since when no connected pod has had a secret's former value."""
+        self._started_ms = clock.wall_ms()
 
     async def reports(self, names: Iterable[str]) -> dict[str, StepReport]:
-        """Report on this node's granted pods. Those with a former value count as lagging."""
+        """Report on this node's pods. Those with a former value count as lagging."""
         reports = {}
         for record in self._provisional(names):
+            numbers = self._hub.affected_subscribers(record) | self._hub.subscribers_keeping(record.name)
+            # A restore may yet grant the secret to the pods of its own namespace.
+            grants = (*record.grants, f"{namespace_of(record.name)}/*") if record.open_grants else record.grants
             pods = [
                 pod
-                for pod in map(self._hub.subscriber, self._hub.affected_subscribers(record))
-                if pod is not None and policy.is_granted(record.grants, pod.namespace, pod.serviceaccount)
+                for pod in map(self._hub.subscriber, numbers)
+                if pod is not None and policy.is_granted(grants, pod.namespace, pod.serviceaccount)
             ]
             digests = [
                 pod_digest(pod.namespace, pod.serviceaccount, pod.pod) for pod in pods if record.name not in pod.kept
@@ -74,17 +76,13 @@ class FormerValues:
         """Start a comparison for each version that an applier waits for, unless a connected pod has a former value."""
         now = self._clock.now()
         self._list_at = {name: at for name, at in self._list_at.items() if at > now}
-        self._quiet_since = {name: at for name, at in self._quiet_since.items() if self._provisional([name])}
         for record in filter(self._is_due, self._provisional(names)):
             # A node of an earlier release reports only on the applier, so its pods are judged as disconnected.
             is_complete = all(by_node(f"{record.name} applier").values())
             reports = list(filter(None, by_node(_report_key(record)).values()))
-            if any(report.lagging_count for report in reports):
-                self._quiet_since.pop(record.name, None)
-            elif is_complete:
-                quiet_seconds = now - self._quiet_since.setdefault(record.name, now)
+            if is_complete and not any(report.lagging_count for report in reports):
                 self._list_at[record.name] = now + LIST_AGAIN_SECONDS
-                self._tasks[record.name] = asyncio.create_task(self._compare(record, reports, quiet_seconds))
+                self._tasks[record.name] = asyncio.create_task(self._compare(record, reports))
 
     def cancel(self) -> None:
         for task in self._tasks.values():
@@ -92,7 +90,7 @@ class FormerValues:
 
     def _provisional(self, names: Iterable[str]) -> list[Record]:
         records = map(self._store.get, names)
-        return [record for record in records if record is not None and needs_clearance(record)]
+        return [record for record in records if record is not None and record.needs_clearance]
 
     def _is_due(self, record: Record) -> bool:
         if record.name in self._tasks or record.name in self._list_at or self._hub.is_cleared(record):
@@ -100,13 +98,13 @@ class FormerValues:
         namespace, _, account = str(record.attributes.applier).partition("/")
         return bool(self._hub.subscribers_wanting(namespace, account, record.name))
 
-    async def _compare(self, record: Record, reports: list[StepReport], quiet_seconds: float) -> None:
+    async def _compare(self, record: Record, reports: list[StepReport]) -> None:
         """Clear the version unless a pod that is not connected may have a former value."""
         reported = set[bytes]().union(*(report.digests() for report in reports))
         try:
             with contextlib.suppress(ApiUnavailable):  # a later pass tries again
                 others = [pod for pod in await self._census.of(record) if pod_digest(*pod.key) not in reported]
-                if not any(may_have_former_value(pod, record, quiet_seconds) for pod in others):
+                if not any(may_have_former_value(pod, record, self._started_ms) for pod in others):
                     self._hub.set_cleared(record)
         finally:
             del self._tasks[record.name]

@@ -13,9 +13,11 @@ from msgspec.structs import replace
 from node.model.attributes import Attributes
 from node.model.levels import Level
 from node.store import commands as c
+from node.store import overlap
 from node.store.applier import Applying
 from node.store.outcomes import refusal
 from node.store.records import SUPERSEDED, UNTRIED, Kept, Record
+from node.store.rotation import Rotation
 
 
 def hold_for_applier(old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS) -> Record:
@@ -24,14 +26,14 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
     Removing the applier ends the wait. Replacing it discards what the previous applier has confirmed.
     """
     applier = record.attributes.applier
-    if not applier and record.canary is None and record.applying is None:
+    if not applier and record.canary is None and record.applying is None and not record.unconfirmed:
         return record  # the common case
     # For a version from a backup, the wait begins at the restore. `command.t` is then the time of the original write.
     t = (command.restored_ms if isinstance(command, c.Put) else None) or command.t
     if not applier:
         record = record if record.applying is None else record.without_wait()
     elif isinstance(command, c.Put) and command.released:
-        record = replace(record, applying=Applying(confirmed=0, released=record.version, since_ms=t))
+        record = _released_at_once(old, record, command, t)
     elif old is None:  # the first version of a new secret waits too
         record = replace(record, applying=Applying(confirmed=0, released=0, since_ms=t))
     elif record.version != old.version:
@@ -39,9 +41,67 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
         if level >= Level.EVIDENCE:
             record = _mark_unreleased(_keep_released(old, record, command), old)
         record = _with_needed_versions(record, old)
+        _check_withdrawal_is_not_postponed(record, command, t)
     elif old.attributes.applier != applier and record.applying is not None:
         record = replace(record, applying=replace(record.applying, confirmed=0, cause=""))
+    if level >= Level.EVIDENCE and old is not None and record is not old:
+        record = _without_lost_withdrawn(old, _with_confirmation(old, record, t), t)
     return _with_one_applier(record)
+
+
+def _released_at_once(old: Record | None, record: Record, command: c.Put, t: int) -> Record:
+    """Release a version from a backup, or one that only ends an overlap while a newer version waits."""
+    if old is None or old.applying is None or command.restored_ms:
+        return replace(record, applying=Applying(confirmed=0, released=record.version, since_ms=t))
+    return _mark_unreleased(replace(record, applying=replace(old.applying, released=record.version)), old)
+
+
+def _check_withdrawal_is_not_postponed(record: Record, command: c.Single, t: int) -> None:
+    """Raise Rejected if a write for later would keep the values live that `rotate --now` has replaced."""
+    if record.kept is None or not record.kept.withdrawn or not isinstance(command, c.Put) or command.restored_ms:
+        return
+    if overlap.is_outside_window(record, t):
+        message = (
+            f"the values that `rotate --now` has replaced in {record.name} would stay live until this one is valid"
+        )
+        raise refusal("invalid", message, "wait until the applier has confirmed their replacement, or add --canary")
+
+
+def _with_confirmation(old: Record, record: Record, t: int) -> Record:
+    """Carry `unconfirmed` over to `record`, and set it for a new applier."""
+    applier = record.attributes.applier
+    if not applier or applier == old.attributes.applier:
+        source = record if record.version == old.version else old  # a put builds its record from nothing
+        return replace(record, unconfirmed=bool(applier) and source.unconfirmed)
+    # The wait keeps provisional values from the applier while pods may use those of a lost store.
+    if record.applying is None and record.settled().provisional:
+        record = replace(record, applying=Applying(confirmed=0, released=record.version, since_ms=t))
+    return replace(record, unconfirmed=True)
+
+
+def _without_lost_withdrawn(old: Record, record: Record, t: int) -> Record:
+    """Forget a version that `rotate --now` has withdrawn once pods have lost it, so that it cannot return."""
+
+    def is_lost(kept: Kept | None) -> bool:
+        if kept is None or not kept.withdrawn or kept.version == record.settled().version:
+            return False
+        views = (view for each in (old, record) for view in (each.released(), each.released_trial()))
+        return any(view and view.version == kept.version and not overlap.is_valid(view, t) for view in views)
+
+    loses_released, loses_trial = is_lost(record.kept), is_lost(record.kept_trial)
+    if loses_released and record.applying is not None:
+        record = replace(record, kept=None, applying=replace(record.applying, released=0))
+    return replace(record, kept_trial=None) if loses_trial else record
+
+
+def with_kept_rotation(record: Record, version: int, rotation: Rotation) -> Record:
+    """Return `record` with the rotation of an older version that pods keep."""
+    if record.trying is not None and record.trying.before == version:
+        record = replace(record, canary=replace(record.trying, rotation=rotation))
+    for column, kept in (("kept", record.kept), ("kept_trial", record.kept_trial)):
+        if kept is not None and kept.version == version:
+            record = replace(record, **{column: replace(kept, rotation=rotation)})
+    return record
 
 
 def _with_one_applier(record: Record) -> Record:
@@ -119,6 +179,15 @@ def _waiting_after(old: Record, is_same_applier: bool, t: int) -> Applying:
     return replace(old.applying, released=released)
 
 
+def _forced(record: Record) -> Record:
+    """Return the record after a forced release. All pods must take its values, so they are no longer provisional."""
+    settled = record.settled()
+    if record.trying is not None and settled.rotation is not None:
+        record = with_kept_rotation(record, settled.version, replace(settled.rotation, provisional=False))
+    rotation = record.rotation and replace(record.rotation, provisional=False)
+    return replace(record, rotation=rotation, unconfirmed=True)
+
+
 def note_progress(record: Record, command: c.NoteApplier, index: int, level: int = Level.APPLICATIONS) -> Record:
     """Record the applier's progress, which may release a version or end the wait. Raises Rejected on a conflict.
 
@@ -138,6 +207,8 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
         after = None if version == record.version else Applying(version, version, waiting.since_ms)
     releases = command.outcome != "waiting" and waiting.released != version
     updated_ms = command.t if releases else record.updated_ms
+    if level >= Level.EVIDENCE and command.outcome in ("confirmed", "forced"):
+        record = _forced(record) if command.outcome == "forced" else replace(record, unconfirmed=False)
     if releases and version == record.version:
         record = record.without_wait()
     elif releases and level >= Level.EVIDENCE:

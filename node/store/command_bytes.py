@@ -33,7 +33,10 @@ MAX_COMMAND_BYTES: Final = 3 << 20
 MAX_EARLY_WRAPPED_BYTES: Final = 64
 """The size limit of a wrapped data key below level 3."""
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
-_OPTIONAL_COLUMNS: Final = ("purpose", "removes_applier", "defect", "if_index", "fallback", "withdraws", "released")
+_OPTIONAL_COLUMNS: Final = (
+    *("purpose", "removes_applier", "defect"),
+    *("if_index", "fallback", "withdraws", "released", "without_overlap"),
+)
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
 canary. Without `defect`, the leader undoes it. Without the others, an applier works as in 0.4.0."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
@@ -171,9 +174,9 @@ def _flatten(command: Command, level: int) -> dict[str, Any]:
 
 
 def _stored_value(value: object, level: int) -> object:
-    """Return the stored form of a column. A rotation omits its last field if that is 0, or too new for `level`."""
-    if isinstance(value, Rotation) and (level < Level.EVIDENCE or not value.spare_unused_ms):
-        return msgspec.structs.astuple(value)[:-1]
+    """Return the stored form of a column. A rotation omits its last two fields if unset, or too new for `level`."""
+    if isinstance(value, Rotation) and (level < Level.EVIDENCE or not (value.spare_unused_ms or value.forced)):
+        return msgspec.structs.astuple(value)[:-2]
     return KEEP if value is UNSET else value
 
 

@@ -44,6 +44,7 @@ RID_SIZE: Final = 16
 """Bytes of a request ID."""
 MAX_ACTOR_CHARACTERS: Final = 512
 """The longest `system:serviceaccount:<namespace>:<name>` has 339."""
+MAX_NAMED_FIELDS: Final = 5
 Actor = Annotated[str, Meta(max_length=MAX_ACTOR_CHARACTERS, pattern=LINE)]
 Purpose = Literal["", "step", "join", "continue"]
 """How a put relates to the change in progress. Empty: it does not build on it. "step": it is a step of the rotation.
@@ -144,7 +145,9 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     withdraws: Annotated[bool, since(Level.EVIDENCE)] = False
     """The logins that applications use must not stay accepted."""
     released: Annotated[bool, since(Level.EVIDENCE)] = False
-    """Applications had this version when its backup was taken, so they get it without waiting for the applier."""
+    """Applications had this version when its backup was taken, or have all its values, so it does not wait."""
+    without_overlap: Annotated[tuple[str, ...], Meta(max_length=MAX_NAMED_FIELDS), since(Level.EVIDENCE)] = ()
+    """The first few fields whose value in use is replaced, and has no slot because the store does not generate it."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
@@ -263,6 +266,8 @@ class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
     index: Positive
     """The log index of the secret's last change when this was decided. Any other is a conflict."""
     rotation: Rotation
+    version: Annotated[Count, since(Level.EVIDENCE)] = 0
+    """The older version that pods keep and whose rotation this is, or 0 for the newest."""
 
 
 class NoteApplier(_Named, frozen=True, kw_only=True, tag="note_applier"):

@@ -20,6 +20,7 @@ from node.model.attributes import NONE, Attributes
 from node.model.levels import Level
 from node.store import commands as c
 from node.store import defect_transitions as defects
+from node.store import overlap
 from node.store.records import Record
 from node.store.rotation import JITTER_DIVISOR
 from node.store.rules import Fate, Phase, SecretState, state_of
@@ -32,7 +33,7 @@ def of_change(
 ) -> dict[str, Any]:
     """Return the keys to add to the result of a command about one secret. `new` is None after a purge."""
     notes = _progress_notes(old, new, command)
-    if level >= Level.EVIDENCE and new is not None and (risks := _login_risks(old, new, command)):
+    if level >= Level.EVIDENCE and new is not None and not new.deleted and (risks := _risks(old, new, command)):
         notes["in_progress"] = notes.get("in_progress", {}) | risks
     return notes | defects.report(new, command)
 
@@ -158,21 +159,57 @@ def _has_slots_for(new: Attributes, replaced: Attributes) -> bool:
     return bool(new.overlap) and replaced.patterns.keys() <= new.patterns.keys()
 
 
-def _login_risks(old: Record | None, new: Record, command: Change) -> dict[str, bool]:
+def _risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:
+    """Report what a user's command means for the logins of a secret that has or had an applier."""
+    if (isinstance(command, c.Put) and command.restored_ms) or _purpose(command) == "step":
+        return {}
+    if not new.attributes.applier:
+        return {"logins_may_fail": True} if old is not None and _leaves_values_unapplied(old, new) else {}
+    risks = _window_risks(old, new, command) if old is not None else {}
+    if old is None or (old.version, old.attributes.applier) != (new.version, new.attributes.applier):
+        risks |= _login_risks(old, new, command)
+    elif isinstance(command, c.NoteApplier) and old.settled().provisional and not new.settled().provisional:
+        risks["replaces_unknown_logins"] = not old.is_applied
+    return {key: value for key, value in risks.items() if value}
+
+
+def _leaves_values_unapplied(old: Record, new: Record) -> bool:
+    """Return whether the applier is removed although it has not applied this version, or a rotation is to come."""
+    rotates = new.rotation is not None and bool(new.rotation.step or new.attributes.period_ms)
+    is_pending = new.version != old.version or old.applying is not None or new.trying is not None
+    return bool(old.attributes.applier) and (is_pending or rotates)
+
+
+def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
+    """Report where the validity window of a version does not mean what it would without an applier."""
+    t, is_written = command.t, new.version != old.version
+    withdraws = isinstance(command, c.Put) and command.withdraws
+    ends = (version.attributes.window[1] for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
+    was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
+    is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
+    return {
+        "discarded_version": old.version if withdraws and overlap.is_outside_window(old, t) else 0,
+        "outside_window": (is_forced or withdraws or was_withdrawn) and not overlap.is_valid(new.newest_valid(t), t),
+        "outlasts_expiry": bool(new.attributes.overlap)
+        and any(end and end != new.attributes.window[1] for end in ends),
+    }
+
+
+def _login_risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:
     """Report the logins that the store cannot keep, after a command that writes a version or sets the applier."""
-    if not new.attributes.applier or new.deleted or (isinstance(command, c.Put) and command.restored_ms):
-        return {}
-    if old is not None and (old.version, old.attributes.applier) == (new.version, new.attributes.applier):
-        return {}
+    unslotted = command.without_overlap if isinstance(command, c.Put) else ()
     settled = new.settled()
     # Pods keep the values of a lost store instead of provisional ones, which the applier does not get meanwhile.
     is_first = new.applying is not None and not new.applying.confirmed and _has_released_no_own_value(new)
-    risks = {
-        "replaces_unknown_logins": is_first and not new.provisional,
-        "undo_without_overlap": new.trying is not None
-        and not (settled.deleted or _has_slots_for(settled.attributes, new.attributes)),
+    # Without an applier, a write did not keep the logins that pods had read before it.
+    is_added = old is not None and not old.attributes.applier and bool(old.history)
+    has_fallback = settled.deleted or (_has_slots_for(settled.attributes, new.attributes) and not unslotted)
+    return {
+        "logins_may_fail": bool(unslotted),
+        "without_overlap": list(unslotted),
+        "replaces_unknown_logins": (is_first and not new.provisional) or is_added,
+        "undo_without_overlap": new.trying is not None and not has_fallback,
     }
-    return {key: True for key, applies in risks.items() if applies}
 
 
 def _has_released_no_own_value(record: Record) -> bool:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from node.errors import Rejected, Retry
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX, Attributes
 from node.store.quotas import namespace_of
-from node.store.records import Record
+from node.store.records import SUPERSEDED, UNDONE, Record
 from node.store.rotation import CLEANUP, NEXT, PREVIOUS, Rotation
 
 Fields = Mapping[str, bytes]
@@ -83,6 +83,26 @@ def is_live(version: Record, now_ms: int) -> bool:
     """Return whether pods may have this version: it exists, is not deleted, and has not expired."""
     _, expires_ms = version.attributes.window
     return bool(version.version) and not version.deleted and (expires_ms is None or now_ms < expires_ms)
+
+
+def is_valid(version: Record, now_ms: int) -> bool:
+    """Return whether pods get this version now."""
+    return is_live(version, now_ms) and (version.attributes.window[0] or 0) <= now_ms
+
+
+def is_outside_window(record: Record, now_ms: int) -> bool:
+    """Return whether applications keep generated values because the settled version is outside its validity window."""
+    released = record.released()
+    return released.rotation is not None and is_valid(released, now_ms) and not is_valid(record.settled(), now_ms)
+
+
+def confirmed_version(record: Record, version: Record, unused_ms: int) -> int:
+    """Return the version that all known pods had at `unused_ms`. A pod with an older one may use an older login."""
+    written = (old for old in (*record.history, record.content()) if old.created_ms < unused_ms)
+    released = (
+        old.version for old in written if old.mark not in (SUPERSEDED, UNDONE) and old.version <= version.version
+    )
+    return max(released, default=record.history[0].version if record.history else 0)
 
 
 def versions_in_use(record: Record, now_ms: int) -> list[Record]:

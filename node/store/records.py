@@ -175,6 +175,8 @@ class Record(Stored, frozen=True):
     """While `is_held`: the released version, if there is one. None if the wait began below EVIDENCE."""
     kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
     """While `is_held`: the version that was on trial when the wait began. The pods of its canary still have it."""
+    unconfirmed: Annotated[bool, since(Level.EVIDENCE)] = False
+    """The applier has confirmed nothing since it was set, or since a user forced a version past it."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
 
@@ -254,6 +256,17 @@ class Record(Stored, frozen=True):
     def is_held(self) -> bool:
         """Whether applications wait for the applier to confirm the newest version."""
         return self.applying is not None and self.applying.released != self.version
+
+    @property
+    def is_applied(self) -> bool:
+        """Whether the other system is known to have the values of some version from this store."""
+        has_confirmed = self.applying is None or bool(self.applying.confirmed)
+        return bool(self.attributes.applier) and has_confirmed and not self.unconfirmed
+
+    @property
+    def needs_clearance(self) -> bool:
+        """Whether the applier could replace a lost store's values with these (node/rotations/former_values.py)."""
+        return self.applying is not None and not self.applying.confirmed and self.settled().provisional
 
     @property
     def differs_by_pod(self) -> bool:

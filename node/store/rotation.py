@@ -82,6 +82,8 @@ class Rotation(Stored, frozen=True, array_like=True):
     waiting_count: Count = 0
     spare_unused_ms: Annotated[Millis, since(Level.EVIDENCE)] = 0
     """Since when no live pod has used the older login in the spare slot (overlap.py), or 0."""
+    forced: Annotated[bool, since(Level.EVIDENCE)] = False
+    """A user has stopped waiting for pods, so an older login ends although one of them may use it."""
 
     @property
     def position(self) -> tuple[str, int]:

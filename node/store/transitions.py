@@ -402,11 +402,14 @@ def _patch(record: Record, command: c.PatchMeta, index: int, level: int) -> Reco
 
 def _note_rotation(record: Record, command: c.NoteRotation, index: int) -> Record:
     """Record the progress of a rotation. Raises Rejected if the secret has changed since the leader decided."""
-    if command.index != record.index or record.rotation is None:
+    if command.index != record.index or (record.rotation is None and not command.version):
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
-    rotation = fit_rotation(command.rotation, record.attributes, record.written_ms)
+    if command.version:
+        noted = appliers.with_kept_rotation(record, command.version, command.rotation)
+    else:
+        noted = replace(record, rotation=fit_rotation(command.rotation, record.attributes, record.written_ms))
     # `waves` marks this change as progress, and keeps the log index of the last edit.
-    return replace(record, rotation=rotation, index=index, waves=(index, record.edited))
+    return replace(noted, index=index, waves=(index, record.edited))
 
 
 def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, level: int) -> Record:

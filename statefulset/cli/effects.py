@@ -11,6 +11,7 @@ from typing import Final
 
 from node.model.answers_changes import AppliedSecret, Change, Granted, InProgress, Written
 from statefulset import output
+from statefulset.client import appliers
 
 _CANARY_MESSAGES: Final = {
     "continued": "the canary of {name} continues",
@@ -90,27 +91,14 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
         yield line + others if report.settled_version else line
     if report.rotation in _ROTATION_MESSAGES:
         yield _ROTATION_MESSAGES[report.rotation].format(name=name, discarded=_DISCARDED.get(report.discarded_step, ""))
-    yield from _describe_logins(name, report)
-
-
-def _describe_logins(name: str, report: InProgress) -> Iterator[str]:
-    """Describe the wait for the applier, and which logins can fail."""
-    if report.replaces_unknown_logins:
-        yield (
-            f"applications get the new value of {name} only when its applier has accepted it; logins that this store "
-            f"does not deliver, such as those from a lost store, then fail; follow it: safe get {name}"
+    if report.discarded_version and report.canary != "cancelled":
+        yield f"version {report.discarded_version} of {name} is discarded, because it is outside its validity window"
+    if report.applier == "waiting":
+        earlier = (
+            "" if report.replaces_unknown_logins else "if they had an earlier version, the old value is still live; "
         )
-    elif report.applier == "waiting":
         yield (
-            f"applications get the new value of {name} only when its applier has accepted it; if they had an "
-            f"earlier version, the old value is still live; follow it: safe get {name}"
+            f"applications get the new value of {name} only when its applier has accepted it; {earlier}"
+            f"follow it: safe get {name}"
         )
-    if report.logins_may_fail and report.applier == "waiting":
-        yield f"{name} changes without overlap: logins with a replaced value fail once the applier has made the change"
-    elif report.logins_may_fail:
-        yield f"no applier has confirmed the newest version of {name}, so logins may be rejected"
-    if report.undo_without_overlap:
-        yield (
-            f"if the canary of {name} is undone, its pods lose their login until they have loaded the settled version, "
-            "which has no overlap for it"
-        )
+    yield from appliers.describe_risks(name, report)

@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import itertools
 import time
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from node.model import grants, queries
 from node.model.answers import APPLIER_CAUSES, Secret
+from node.model.answers_changes import InProgress
 from statefulset.client.errors import ClientError
 
 if TYPE_CHECKING:
@@ -49,6 +51,39 @@ def is_late(secret: Secret, now_ms: int) -> bool:
     if not secret.applying:
         return False
     return bool(secret.applying.cause) or now_ms - secret.applying.since_ms > LATE_AFTER_MS
+
+
+def describe_risks(name: str, report: InProgress) -> Iterator[str]:
+    """Describe which logins a change can end too early, or leaves valid for longer than it seems."""
+    if report.replaces_unknown_logins:
+        yield (
+            f"the applier of {name} ends all logins that its version lacks, such as those from a lost store, or older "
+            "ones that a pod read at startup"
+        )
+    if report.without_overlap:
+        yield (
+            f"{name}: {', '.join(report.without_overlap)} has no overlap, because the store does not generate it; "
+            "logins that need the old value fail once the applier has made the change"
+        )
+    elif report.logins_may_fail and report.applier == "waiting":
+        yield f"{name} changes without overlap: logins with a replaced value fail once the applier has made the change"
+    elif report.logins_may_fail:
+        yield f"no applier has confirmed the newest version of {name}, or applies later ones, so logins may be rejected"
+    if report.undo_without_overlap:
+        yield (
+            f"if the canary of {name} is undone, its pods lose their login until they have loaded the settled version, "
+            "which has no overlap for it"
+        )
+    if report.outside_window:
+        yield (
+            f"{name} is outside its validity window, so pods lose it, and the applier ends no old value; to change "
+            f"that: safe patch {name} --not-before never --expires never"
+        )
+    if report.outlasts_expiry:
+        yield (
+            f"the replaced value of {name} stays valid until its overlap ends, even after its expiry; to end it: "
+            f"safe rotate {name} --now"
+        )
 
 
 def describe_wait(secret: Secret) -> str:

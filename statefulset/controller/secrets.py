@@ -22,7 +22,7 @@ from node.model.answers import Secret, Version
 from node.model.answers_changes import JSON_INVALID, ContentWarning
 from node.model.levels import Level
 from sidecar.wire.reasons import VOLUME_FULL
-from statefulset.client import census
+from statefulset.client import appliers, census
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
@@ -140,6 +140,8 @@ class SecretReconciler:
                 answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
                 version = answer.version
                 self._warn_of_contents(resource["metadata"], answer.warnings or ())
+                if answer.in_progress and (risks := "; ".join(appliers.describe_risks(name, answer.in_progress))):
+                    self._warn(resource["metadata"], applier_condition.LOGINS_AT_RISK, risks)
                 if answer.undone:
                     text = f"the canary of version {version} was undone: {answer.undone.why}"
                     self._warn(resource["metadata"], reconcile.UNDONE, text)

@@ -18,7 +18,7 @@ CHECK: Final = "appliers"
 REMEDIES: Final = {
     "absent": "start a pod with that service account; `kubectl describe pod` shows why one is Pending",
     "not_granted": "run `safe grant {name} {applier}`",
-    "provisional": "after a total loss, restore the backup; without one, run `safe rotate {name} --now`",
+    "provisional": "after a total loss, restore; otherwise recreate older pods, or run `safe rotate {name} --now`",
     "no_verify": "add raftsafe.io/verify to its pod template",
     "not_notified": "`safe sidecars` shows the last error of its verify; if it has finished starting, read its log",
     "unhealthy": "`safe sidecars` shows why its verify fails; read its log, and check the system that it updates",

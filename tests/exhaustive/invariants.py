@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import NamedTuple
 
 from node.store.rules import Action, Fate, Phase, state_of
@@ -213,7 +214,9 @@ def changes_are_audited(step: Step) -> None:
         return
     lines = [line for line in step.audit if line.get("secret") == NAME and line["version"] is not None]
     require(lines, "a change has no audit line")
-    require(lines[0].get("in_progress", {}) == step.report, "the audit line and the answer differ")
+    require(
+        lines[0].get("in_progress", {}) == json.loads(json.dumps(step.report)), "the audit line and the answer differ"
+    )
     logged = {*(line["version"] for line in lines), step.report.get("settled_version")}
     new = {version.number for version in step.after.versions if before is None or version.number > before.version}
     require(new <= logged, "a version has no audit line")

@@ -45,7 +45,7 @@ def command_stories() -> dict[str, CommandRecorder]:
 def kept_versions_story() -> CommandRecorder:
     log = CommandRecorder()
     attributes = Attributes(generate={"value": "[a-z]{8}"}, overlap="1h", applier="demo/applier").over(NONE)
-    cleanup = Rotation(1, CLEANUP, 1, spare_unused_ms=1)
+    cleanup = Rotation(1, CLEANUP, 1, spare_unused_ms=1, forced=True)
     fallback = commands.Fallback((("value", 8),), 1, b"fallback", b"fallback" * 4, cleanup)
 
     def put(**fields: Any) -> None:
@@ -60,7 +60,9 @@ def kept_versions_story() -> CommandRecorder:
     put(canary=True, fallback=fallback)
     log.apply(commands.Undo, name="demo/db", if_index=1)  # rejected
     log.apply(commands.Undo, name="demo/db", if_index=log.store.get("demo/db").index, fallback=fallback)
-    put(withdraws=True)
+    put(withdraws=True, without_overlap=("user",))
+    kept = log.store.get("demo/db").released().version
+    log.apply(commands.NoteRotation, name="demo/db", index=log.store.index, rotation=cleanup, version=kept)
     log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(expires_ms=YEAR_2100_MS))
     log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(applier=None))
     return log

@@ -125,6 +125,17 @@ def put_with_applier(world):
     world.ledger.has_applier, world.ledger.is_granted, world.ledger.is_withdrawn = True, True, False
 
 
+@event("put with a user name", SETUP)
+def put_with_user(world):
+    """The store does not generate that field, so it has no slots."""
+    text = write(
+        world,
+        f"put {NAME} --field user --generate password={PATTERNS['password']} --overlap 1h",
+        secrets.token_hex(4).encode(),
+    )
+    world.ledger.give_up(world.ledger.known, was_told=is_warned(world, text))
+
+
 @event("apply from Git")
 @event("apply from Git with a canary", SETUP, canary=True)
 @event("apply from Git without access", SETUP, with_access=False)
@@ -175,10 +186,14 @@ def rotate(world):
 
 @event("rotate --now")
 def rotate_now(world):
+    in_use = login_of(world.outside.job.files)
     text, ledger = write(world, f"rotate {NAME} --now"), world.ledger
     ledger.give_up(ledger.known, was_told=is_warned(world, text))
     kept = {login for login in ledger.known if login.user == BY_HAND} if "all were kept" in text else set()
     ledger.leaked |= ledger.known - kept
+    if in_use in ledger.leaked and APPLIER in world.pods and ledger.has_applier and not ledger.is_lost:
+        world.settle()
+        world.require(in_use not in world.outside.accepted, "--now waits although the applier runs")
 
 
 @event("rotate --force")
@@ -188,6 +203,7 @@ def rotate_force(world):
     ledger.give_up(ledger.known, was_told=is_warned(world, text))
     world.require(not is_held or "applier, so logins" in text, "safe does not warn that the applier is skipped")
     ledger.forced |= "applier, so logins" in text
+    ledger.is_lost &= "from a lost store" not in text
 
 
 # Canaries
@@ -251,9 +267,11 @@ def put_expiring(world):
     world.ledger.may_be_withdrawn = True
 
 
-@event("put --canary --not-before")
-def put_for_later(world):
-    put(world, f"{OVERLAP} --canary --not-before {in_seconds(world, 3000)}")
+@event("put --canary --not-before", options="--canary")
+@event("put --not-before")
+def put_for_later(world, options=""):
+    only_if(options or world.ledger.has_applier)  # otherwise, it withdraws the secret until then
+    put(world, f"{OVERLAP} {options} --not-before {in_seconds(world, 3000)}")
 
 
 @event("delete or undelete")
@@ -267,7 +285,7 @@ def toggle_deletion(world):
 
 
 def _end_withdrawal(world: World) -> None:
-    world.ledger.is_withdrawn, world.ledger.withdrawn = False, frozenset()
+    world.ledger.is_withdrawn, world.ledger.withdrawn = False, world.ledger.withdrawn & world.ledger.leaked
 
 
 @event("revoke or grant")
@@ -310,7 +328,10 @@ def restore(world):
     ledger, backup, before = world.ledger, world.outside.backup, world.member.record
     is_plain = ledger.is_lost and not (before and (before.trying or ledger.may_be_withdrawn or not ledger.is_granted))
     text = change(world, "backup restore -" + ("" if is_plain else " --replace --yes"), backup.file)
+    had_applier = before is not None and before.attributes.applier
     ledger.has_applier = backup.ledger.has_applier or bool(world.member.record.attributes.applier)
+    if had_applier and not ledger.has_applier and login_of(newest(world)) not in world.outside.accepted:
+        world.require(WARNING.search(text), "a restore removes the applier and changes the login without a warning")
     ledger.is_granted = backup.ledger.is_granted or (is_plain and before is not None)
     ledger.is_lost = ledger.is_withdrawn = False
     ledger.forced |= backup.ledger.forced
@@ -351,6 +372,21 @@ def replace_applier_in_minority(world):
     world.start_member(world.outside.backup.snapshot, stale=True)
     replace_applier(world)
     world.deliver(only=APPLIER)
+    world.start_member(current)
+
+
+@event("the database lacks the staged login", SETUP)
+def forget_staged_login(world):
+    """It was kept in step by hand, and nobody has added that one yet."""
+    world.outside.accepted -= {login_of(newest(world), ".next")}
+
+
+@event("the worker starts beside a stale member", SETUP)
+def restart_worker_in_minority(world):
+    current, _ = world.save()
+    world.start_member(world.outside.backup.snapshot, stale=True)
+    world.start_pod(WORKER)
+    world.deliver(only=WORKER)
     world.start_member(current)
 
 

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from node.rotations import applier
 
-from .search import STATES, replay, search
+from ..world import APPLIER, NAME
+from . import events
+from .invariants import happen
+from .pods import WEB, login_of
+from .search import STATES, new_worlds, reach, replay, search
+from .world import World
 
 SEQUENCES = [
     "canary | put",
@@ -45,6 +52,18 @@ SEQUENCES = [
     "recreated from Git | patch the password",
     "idle | put without overlap | the worker restarts | put --canary | the canary fails",
     "set by hand | put --canary | add or remove the applier | the canary fails",
+    "idle | put --not-before | rotate --now",
+    "refused value | put --not-before | put --canary | rotate --now",
+    "idle | the applier is deleted | put a value that expires | put --canary | a healthy applier starts | rotate --now",
+    "idle | the applier is deleted | it expires | rotate --now | patch --expires never",
+    "idle | the applier is deleted | rotate --now | delete or undelete | delete or undelete",
+    "set by hand | put --applier | the worker restarts | the overlap passes | restore",
+    "idle | put | the worker restarts | the worker starts beside a stale member | the overlap passes",
+    "recreated from Git | put --not-before",
+    "idle | put with a user name | the worker restarts | put with a user name",
+    "idle | the applier is deleted | add or remove the applier | web goes offline or returns | rotate"
+    " | add or remove the applier | the database lacks the staged login | web goes offline or returns",
+    "recreated from Git | a healthy applier starts | rotate --force",
 ]
 
 
@@ -57,6 +76,52 @@ def test_sequence_keeps_the_invariants(sequence):
 @pytest.mark.extended
 def test_every_event_in_every_state_keeps_the_invariants():
     assert search(STATES, depth=1).shortest == {}
+
+
+def test_force_retires_the_login_of_a_pod_that_is_not_restarted():
+    _, transcript = replay("idle", "put", "rotate --force", "the overlap passes")
+    accepted = [line.split()[3:] for line in transcript.partition("# recovery")[0].splitlines() if "database" in line]
+    assert [len(logins) for logins in accepted] == [1, 2, 2, 1], transcript
+
+
+def test_overlap_ends_while_a_later_version_is_not_valid_yet():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        for event in (events.put, events.restart_worker):
+            happen(world, event)
+        happen(
+            world, lambda world: events.put(world, f"{events.OVERLAP} --not-before {events.in_seconds(world, 5000)}")
+        )
+        counts = [len(world.outside.accepted)]
+        for _ in range(2):
+            happen(world, events.wait)
+            counts.append(len(world.outside.accepted))
+    assert (counts, world.violations) == ([2, 1, 2], set())
+
+
+def test_restore_keeps_logins_whose_field_has_changed_in_git_since_the_backup():
+    def apply(user):
+        declared = {"fields": {"user": user, "password": {"generate": "[a-z]{20}"}}, "overlap": "1h"}
+        declared |= {"applier": "shop/applier", "for": ["shop/*"]}
+        events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+        world.settle()
+
+    with new_worlds() as loop:
+        world = World(loop)
+        world.ledger.has_applier = True
+        for pod in (APPLIER, WEB):
+            world.start_pod(pod)
+        apply("first")
+        happen(world, events.take_backup)
+        apply("second")
+        for event in (events.delete_applier, events.lose_everything):
+            happen(world, event)
+        apply("second")
+        happen(world, events.restore)
+        assert world.pods[WEB].loaded in world.outside.accepted
+        assert login_of(world.outside.job.files) in world.outside.accepted
+        happen(world, events.replace_applier)
+        assert world.pods[WEB].loaded.user == b"second" and world.pods[WEB].loaded in world.outside.accepted
 
 
 def test_search_reports_a_store_that_does_not_wait_for_the_applier(monkeypatch):

@@ -7,9 +7,12 @@ from msgspec.structs import replace
 
 from node.delivery import policy
 from node.delivery.subscriber import Subscription
+from node.editor import Edited, Editor
 from node.generated.steps import next_step, replace_now
 from node.model.attributes import KEPT
 from node.store import commands as c
+from node.store.overlap import slots_full_error
+from node.store.rules import Action
 from sidecar.wire import messages as m
 from statefulset.dev import reviews
 
@@ -156,3 +159,38 @@ async def test_new_leader_confirms_a_version(world):
     world.applier_reports()
     await world.run()
     assert world.record.applying is None
+
+
+@pytest.mark.parametrize("cause", ["added", "replaced", "forced"])
+async def test_staged_value_is_not_promoted_past_an_applier_that_has_not_confirmed_it(world, cause):
+    def set_applier(applier):
+        world.do(c.PatchMeta(**world.origin(), name=NAME, attributes=replace(KEPT, applier=applier)))
+
+    set_applier({"added": None, "replaced": "shop/former", "forced": APPLIER}[cause])
+    world.rotate()
+    if cause != "added":
+        outcome = "forced" if cause == "forced" else "confirmed"
+        world.do(c.NoteApplier(**world.origin(), name=NAME, index=world.record.index, version=3, outcome=outcome))
+    set_applier(APPLIER)
+    world.reports("web")
+    await world.run(passes=8)
+    assert (world.record.version, world.version_of("web")) == (4, 3)
+    world.applier_reports()
+    await world.run()
+    assert world.version_of("web") == 4
+
+
+async def test_pods_that_hold_up_the_released_version_are_tracked_while_another_waits(world):
+    for _ in range(2):
+        world.rotate()
+        world.applier_reports()
+        await world.run()
+    assert world.record.rotation.waiting == (("shop/web", "behind"),)
+    editor = Editor(world.keyring, world.keyring, world, world.origin(), NAME)
+    edited = Edited({**editor.decrypt(world.record), "host": b"other"}, KEPT, world.record.rotation)
+    world.do(editor.command(world.record, Action.PATCH, lambda _: edited))
+    world.disconnect("web")
+    del world.listed["web"]
+    await world.run(passes=8)
+    assert world.record.is_held and "shop/web" not in slots_full_error(world.record, world.wall_ms()).message
+    assert world.record.released().rotation.confirmed_ms

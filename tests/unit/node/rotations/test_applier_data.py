@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from node.delivery.subscriber import Send, Subscription
 from node.generated.steps import replace_now
-from node.model.attributes import NONE
+from node.model.attributes import KEPT, NONE
 from node.rotations import turns
 from node.rotations.report import Tally
 from node.store import commands as c
 from node.store.rotation import Rotation
 from sidecar.wire import messages as m
+from statefulset import output
 
 from .test_applier import APPLIER, ApplierWorld
 from .test_rotation_driver import NAME, NODES, World
@@ -32,11 +33,12 @@ def sent(world, hub):
 class Recreated(World):
     """An apply has generated the secret, and a new pod of the applier has connected."""
 
-    def __init__(self):
+    def __init__(self, after_seconds=0, applier=APPLIER):
         super().__init__()
+        self.time += after_seconds
         generation, sealed = self.keyring.seal_value(NAME, b"id", {"key": b"first"})
         content = {"fields": (("key", 5),), "generation": generation, "write_id": b"id", "sealed": sealed}
-        content["attributes"] = replace(NONE, generate={"key": "bytes:8"}, applier=APPLIER)
+        content["attributes"] = replace(NONE, generate={"key": "bytes:8"}, applier=applier)
         content["rotation"] = Rotation(self.wall_ms(), provisional=True)
         self.do(c.Put(**self.origin(), name=NAME, grants=("shop/*",), **content))
         self.hubs[NODES[2]].subscribe(Subscription("shop", "applier", "applier", "1"), self.wall_ms())
@@ -82,15 +84,38 @@ async def test_disconnected_pod_that_names_the_secret_has_a_former_value_if_it_h
     assert await world.applier_gets_it(seconds=3600) == (phase == "Pending")
 
 
-@pytest.mark.parametrize("connects", [False, True])
-async def test_pod_that_names_no_secret_has_time_to_connect(connects):
+@pytest.mark.parametrize("init", [False, True])
+async def test_silent_pod_that_is_older_than_the_store_may_have_a_former_value(init):
     world = Recreated()
-    world.exists("web")
+    world.exists("web", init)
     world.listed["web"]["status"] = {"phase": "Running"}
+    assert not await world.applier_gets_it(seconds=3600)
+    world.connects()
+    assert await world.applier_gets_it()
+
+
+async def test_silent_pod_that_is_younger_than_the_store_has_no_former_value():
+    world = Recreated(after_seconds=3600)
+    world.exists("web", init=True)
+    world.listed["web"]["status"] = {"phase": "Running"}
+    world.listed["web"]["metadata"]["creationTimestamp"] = output.when(world.wall_ms() - 60_000)
+    assert await world.applier_gets_it()
+
+
+async def test_applier_that_is_set_later_does_not_get_a_provisional_value_at_once():
+    world = Recreated(applier=None)
+    world.connects(kept=frozenset({NAME}))
+    world.do(c.PatchMeta(**world.origin(), name=NAME, attributes=replace(KEPT, applier=APPLIER)))
     assert not await world.applier_gets_it()
-    if connects:
-        world.connects()
-    assert await world.applier_gets_it(seconds=3 if connects else 30)
+
+
+@pytest.mark.parametrize("outcome", ["forced", "confirmed"])
+async def test_pod_gives_up_its_former_value_once_the_provisional_one_is_released(outcome):
+    world = Recreated()
+    world.connects(kept=frozenset({NAME}))
+    assert sent(world, world.hubs[NODES[1]]) == []
+    world.do(c.NoteApplier(**world.origin(), name=NAME, index=world.record.index, version=1, outcome=outcome))
+    assert sent(world, world.hubs[NODES[1]]) == [NAME]
 
 
 async def test_provisional_value_waits_for_the_list_of_pods():

@@ -52,7 +52,7 @@ def test_rotate_force_says_that_the_applier_has_not_confirmed_the_version(do):
 
 def test_first_version_does_not_claim_that_applications_have_an_old_value(do, safe):
     result = safe("put", "payments/new", *ROTATING, "--applier", APPLIER)
-    assert "those from a lost store, then fail" in result.error and "still live" not in result.error
+    assert "such as those from a lost store" in result.error and "still live" not in result.error
 
 
 def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):
@@ -188,3 +188,47 @@ def test_doctor_names_the_other_secret_whose_value_the_applier_may_reject():
     assert "may be a value in payments/cache" in next(appliers(facts)).remedy
     pod = made(Sidecar, namespace="payments", serviceaccount="applier")
     assert applied_by(facts, pod).name == "payments/cache"
+
+
+@pytest.mark.parametrize("command", ["patch", "put", "rollback"])
+def test_write_names_the_replaced_fields_that_have_no_overlap(do, command):
+    do("patch", "--field", "user", stdin=b"first")
+    do("rotate", "--force")
+    assert "has no overlap" not in do("patch", "--field", "password", stdin=b"generated, so it has slots")
+    options = {"patch": ("--field", "user"), "put": ROTATING, "rollback": ("--to", "1")}[command]
+    assert "user has no overlap" in do(command, *options, stdin=b"second")
+
+
+def test_put_that_removes_the_applier_warns_that_nothing_applies_its_value(do):
+    assert do("put", *ROTATING, "--applier", "never", "--json")["in_progress"] == {"logins_may_fail": True}
+
+
+def test_removing_the_applier_warns_if_the_schedule_goes_on(do):
+    do("patch", "--rotate-every", "30d")
+    assert "logins may be rejected" in do("patch", "--applier", "never")
+
+
+def test_adding_an_applier_warns_about_logins_that_earlier_writes_have_dropped(do):
+    do("put", *ROTATING, "--applier", "never")
+    assert "older ones that a pod read at startup" in do("patch", "--applier", APPLIER)
+
+
+def test_put_says_that_the_replaced_value_outlasts_its_expiry(do):
+    do("patch", "--expires", "10m")
+    assert "even after its expiry" in do("put", *ROTATING)
+
+
+def test_put_for_later_cannot_postpone_the_end_of_a_leaked_value(do):
+    do("rotate", "--now")
+    assert "would stay live" in do("put", *ROTATING, "--not-before", "2d", code=1)
+
+
+def test_rotate_now_discards_a_waiting_version_that_is_not_valid_yet(do):
+    do("put", *ROTATING, "--not-before", "2d")
+    assert "version 2 of payments/db is discarded" in do("rotate", "--now")
+    assert do("get", "--json")["not_before_ms"] is None
+
+
+def test_rotate_force_warns_that_pods_lose_a_secret_that_is_not_valid_yet(do):
+    do("put", *ROTATING, "--not-before", "2d")
+    assert "outside its validity window, so pods lose" in do("rotate", "--force")

@@ -315,3 +315,9 @@ def test_broken_json_is_not_called_a_certificate(look: Any, api: Any) -> None:
 def test_status_does_not_name_the_restarting_account_of_another_namespace(look: Any, admit: Any) -> None:
     admit(1, account="bank/ledger")
     assert "new pods of a service account in another namespace" in look()
+
+
+def test_change_that_can_end_a_login_gets_an_event(look: Any, api: Any) -> None:
+    look(b"three", canary=False, applier="shop/applier")
+    (message,) = [each["message"] for each in api.cluster.list("", "events", "") if each["reason"] == "LoginsAtRisk"]
+    assert "changes without overlap" in message and "ends all logins that its version lacks" in message
