@@ -310,7 +310,9 @@ def started(level: str, name: str, folder: Path, **settings: str) -> Iterator[No
 @pytest.fixture(scope="module", params=STORES, ids="/".join)
 def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Any]]:
     level, name = request.param
-    with started(level, name, tmp_path_factory.mktemp("node")) as node:
+    # A leader replaces the installed quota with that of its settings, so those must be the recorded node's.
+    settings = {"SAFE_QUOTA": "bytes=1Mi"} if level == "store_v6" else {}
+    with started(level, name, tmp_path_factory.mktemp("node"), **settings) as node:
         yield node, vector(f"{level}/expected.json")["stores"][name]
 
 
