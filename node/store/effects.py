@@ -164,7 +164,10 @@ def _risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:
     if (isinstance(command, c.Put) and command.restored_ms) or _purpose(command) == "step":
         return {}
     if not new.attributes.applier:
-        return {"logins_may_fail": True} if old is not None and _leaves_values_unapplied(old, new) else {}
+        if old is None or not _leaves_values_unapplied(old, new):
+            return {}
+        takes_file = old.is_held and not overlap.is_valid(new.settled(), command.t)
+        return {"logins_may_fail": True} | ({"outside_window": True} if takes_file else {})
     risks = _window_risks(old, new, command) if old is not None else {}
     if old is None or (old.version, old.attributes.applier) != (new.version, new.attributes.applier):
         risks |= _login_risks(old, new, command)
@@ -187,9 +190,10 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     ends = (version.attributes.window[1] for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
     is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
+    affected = new.settled() if is_forced else new.newest_valid(t)
     return {
         "discarded_version": old.version if withdraws and overlap.is_outside_window(old, t) else 0,
-        "outside_window": (is_forced or withdraws or was_withdrawn) and not overlap.is_valid(new.newest_valid(t), t),
+        "outside_window": (is_forced or withdraws or was_withdrawn) and not overlap.is_valid(affected, t),
         "outlasts_expiry": bool(new.attributes.overlap)
         and any(end and end != new.attributes.window[1] for end in ends),
     }

@@ -63,6 +63,9 @@ def change(world: World, line: str, stdin: bytes = b"") -> str:
         after = world.member.record
         world.require((before and before.edited) == (after and after.edited), "safe fails, but changes the secret")
         raise NothingHappens(text)
+    if "so pods lose it" in text:
+        world.ledger.may_be_withdrawn = True
+        world.ledger.give_up(world.ledger.known)
     is_same_canary = bool(before and before.trying and world.member.record.trying)
     world.ledger.knows_of_undo = UNDO_WARNING in text or (is_same_canary and world.ledger.knows_of_undo)
     return text

@@ -60,6 +60,8 @@ SEQUENCES = [
     "set by hand | put --applier | the worker restarts | the overlap passes | restore",
     "idle | put | the worker restarts | the worker starts beside a stale member | the overlap passes",
     "recreated from Git | put --not-before",
+    "idle | put --not-before | add or remove the applier",
+    "idle | put --not-before | rotate --force",
     "idle | put with a user name | the worker restarts | put with a user name",
     "idle | the applier is deleted | add or remove the applier | web goes offline or returns | rotate"
     " | add or remove the applier | the database lacks the staged login | web goes offline or returns",
