@@ -14,9 +14,10 @@ from .report import CMD_ONLY, IMAGES, PLAIN, PROGRAM, Image
 KEYS: Final = ("A", "B", "C", "P_A", "FROM_IMAGE", "value", "tls.crt", "a-b", ".hidden", "1st")
 """Few, so that keys and variables collide."""
 PIECES: Final = (
-    "word", " ", "\n", "\r\n", "\t", "'", '"', "\\", "`id`", "=", "%s", "{{ x }}", "é✓", "$", "$$", "$$$", "$(", ")",
+    "word", " ", "\n", "\r\n", "\t", "'", '"', "\\", "`id`", "=", "%s", "{{ x }}", "café✓", "$", "$$", "$$$", "$(", ")",
     "$()", "${A}", "$A", "$(UNSET)",
 )  # fmt: skip
+"""Each starts with an ASCII character. After a `$`, the kubelet corrupts any other, and cannot start the container."""
 MODES: Final = (0o400, 0o440, 0o444, 0o600, 0o640, 0o644, 0o500, 0o555, 0o755)
 INIT_CONTAINERS: Final = 2
 CONTAINERS: Final = 4

@@ -26,7 +26,7 @@ def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Option
     """Return the options with the sidecar's user and group for a pod that has not been rewritten."""
     if not replaced or _NEED_OWN_USER & options.environment.keys() or any(rule.mode for rule in options.rules):
         return options
-    if any(_reads_as_group_0(pod, container, mode) for _, container, mode in _restricted_files(pod, replaced)):
+    if any(mode & _GROUP_READS for _, _, mode in _restricted_files(pod, replaced)):
         options = replace(options, group=0)
     is_user_fixed = (
         options.user is not None

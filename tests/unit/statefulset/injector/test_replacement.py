@@ -143,3 +143,16 @@ def test_a_sub_path_of_the_ordinary_files_gets_a_warning(sub_path):
 def test_env_warns_exactly_where_its_value_does_not_arrive(fields, expected):
     asked = pod({"raftsafe.io/env": "db:password as PASSWORD, mail:*"}, containers=[web(**fields)])
     assert [expected in text for text in ask(asked).get("warnings", [])] == [True] * bool(expected)
+
+
+@pytest.mark.parametrize(
+    ("mode", "context", "group"), [(0o440, {}, 0), (0o644, {}, None), (0o440, {"fsGroup": 7}, None)]
+)
+def test_files_belong_to_group_0_where_that_decides_who_may_read_them(mode, context, group):
+    spec = {
+        "containers": [web(volumeMounts=[mount("db", "/db")])],
+        "volumes": [secret_volume("db", "db", defaultMode=mode)],
+        "securityContext": {"runAsUser": 1000, "runAsGroup": 3000, **context},
+    }
+    sidecar = container(injected(pod(replacing("db"), **spec)), "raftsafe-sidecar")
+    assert sidecar["securityContext"].get("runAsGroup") == group
