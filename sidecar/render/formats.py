@@ -87,10 +87,10 @@ def needed_secrets(
     wanted = [name for name in wanted if name not in absent_optional]
     for name in wanted:
         if name in removed and name not in available:
-            raise RemovedSecretError(rule.path, name)
+            raise RemovedSecretError(rule.title, name)
     for name in wanted:
         if name not in available:
-            raise RenderError(f"{rule.path}: {name} is not in place")
+            raise RenderError(f"{rule.title}: {name} is not in place")
     return list(dict.fromkeys(wanted))
 
 

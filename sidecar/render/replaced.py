@@ -24,7 +24,7 @@ def render(rule: RenderRule, secrets: Secrets) -> bytes:
             return pack(_volume_files(rule.replaces, secrets))
         return pack({VALUES_FILE: File(b"".join(_variable_records(rule.replaces, secrets)), 0o444)})
     except RenderError as error:
-        raise RenderError(f"{rule.path}: {error}") from None
+        raise RenderError(f"{rule.title}: {error}") from None
 
 
 def _has_key(source: VariableSource | VolumeSource, fields: Fields, key: str) -> bool:

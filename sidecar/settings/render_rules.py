@@ -75,6 +75,14 @@ class RenderRule(NamedTuple):
         """The secrets in `secrets` that the file can do without."""
         return replacement.optional_secrets(self.replaces)
 
+    @property
+    def title(self) -> str:
+        """What messages call the file."""
+        if not self.replaces:
+            return self.path
+        name = self.path.partition("-")[2]
+        return f"the volume {name}" if isinstance(self.replaces, Volume) else f"the environment of container {name}"
+
     def __repr__(self) -> str:
         """Return the rule as text, without `variables` and `replaces` if they are empty.
 

@@ -232,13 +232,17 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
     if full := sorted(full_name(sidecar) for sidecar in failing if sidecar.error == reasons.NO_SPACE):
         remedy = "raise the annotation `raftsafe.io/size` in the workload's pod template"
         yield Finding("sidecars", "FAIL", f"the memory volume is full (no_space): {few(full)}", remedy)
-    others = sorted(
-        f"{full_name(sidecar)} ({': '.join(filter(None, (sidecar.error, sidecar.render)))})"
-        for sidecar in failing
-        if sidecar.error != reasons.NO_SPACE
-    )
-    if others:
-        yield Finding("sidecars", "FAIL", f"{len(others)} cannot write: {few(others)}", DETAILS_HINT)
+    pods_by_cause: dict[str, list[str]] = {}
+    for sidecar in failing:
+        if sidecar.error != reasons.NO_SPACE:
+            pods_by_cause.setdefault(sidecar.render, []).append(f"{full_name(sidecar)} ({sidecar.error})")
+    causes = sorted(pods_by_cause)
+    for cause in causes[:MAX_MISSING_FINDINGS]:
+        pods = sorted(pods_by_cause[cause])
+        text = f"{len(pods)} cannot write: {few(pods)}" + (f": {cause}" if cause else "")
+        yield Finding("sidecars", "FAIL", text, DETAILS_HINT)
+    if others := sorted(pod for cause in causes[MAX_MISSING_FINDINGS:] for pod in pods_by_cause[cause]):
+        yield Finding("sidecars", "FAIL", f"{len(others)} more cannot write: {few(others)}", DETAILS_HINT)
 
 
 def _check_versions(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:

@@ -271,3 +271,10 @@ def test_canary_that_waits_long_for_new_pods_gets_a_warning(minutes: int, level:
 
 def test_expiring_ca_is_not_also_reported_as_no_certificate_seen() -> None:
     assert levels(facts(authority=[NOW + 60 * DAY_MS]), "certificates") == ["warn"]
+
+
+def test_many_pods_with_one_render_error_do_not_hide_another() -> None:
+    causes = ["no field a"] * 5 + ["no field b"]
+    pods = [sidecar(pod=f"web-{n}", error="render_failed", render=cause) for n, cause in enumerate(causes)]
+    text = said(facts(sidecars=pods), "sidecars")
+    assert "no field a" in text and "web-5 (render_failed): no field b" in text
