@@ -235,7 +235,7 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
     pods_by_cause: dict[str, list[str]] = {}
     for sidecar in failing:
         if sidecar.error != reasons.NO_SPACE:
-            pods_by_cause.setdefault(sidecar.render, []).append(f"{full_name(sidecar)} ({sidecar.error})")
+            pods_by_cause.setdefault(sidecar.render or "", []).append(f"{full_name(sidecar)} ({sidecar.error})")
     causes = sorted(pods_by_cause)
     for cause in causes[:MAX_MISSING_FINDINGS]:
         pods = sorted(pods_by_cause[cause])

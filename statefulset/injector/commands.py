@@ -37,6 +37,15 @@ def missing_command(container: Container, annotation: str) -> str:
     )
 
 
+def check(launched: Sequence[Container], options: Options, annotation: str) -> None:
+    """Raise PodDenied unless the command is known of each container that needs the launcher because of `annotation`."""
+    if unknown := [container for container in launched if command_of(container, options) is None]:
+        others = "".join(f"; {container['name']}=OUTPUT" for container in unknown[1:])
+        advice = f". Other containers need it too, each for its own image: append `{others}`" if others else ""
+        raise PodDenied(missing_command(unknown[0], annotation) + advice)
+    check_unnamed_entrypoint(launched, options)
+
+
 def check_unnamed_entrypoint(launched: Sequence[Container], options: Options) -> None:
     """Raise PodDenied if one entrypoint would start different images. `launched` are the containers that need one."""
     unnamed = [each for each in launched if not each.get("command") and each["name"] not in options.entrypoint]

@@ -18,13 +18,13 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from sidecar.settings.replacement import STARTED, VARIABLES, Variables, VariableSource
 from sidecar.wire import names
 from statefulset.injector import commands, pods
-from statefulset.injector.annotations import REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import LAUNCHER_DIRECTORY, PROBE_LAUNCHER, REPLACED_VOLUME, START_LAUNCHER, Container
 
 FIRST_ENV_POSITION: Final = 100_000
@@ -40,7 +40,7 @@ Document = dict[str, Any]
 def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[Document, Variables]:
     """Return the container without its references, and their sources, which are empty if it has none.
 
-    `replaced` maps each Secret to the full name of the store's secret. Raises PodDenied.
+    `replaced` maps each Secret to the full name of the store's secret. Call commands.check() first. Raises PodDenied.
     """
     sources: list[VariableSource] = []
     env_from = _rewrite_env_from(container.get("envFrom") or (), replaced, sources)
@@ -48,8 +48,8 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
     rewritten = copy.deepcopy(dict(container))
     if not sources:
         return rewritten, ()
-    if (command := commands.command_of(container, options)) is None:
-        raise PodDenied(commands.missing_command(container, REPLACE_SECRETS))
+    command = commands.command_of(container, options)
+    assert command is not None
     _set_list(rewritten, "envFrom", env_from)
     _set_list(rewritten, "env", env)
     rewritten["command"] = [*START_LAUNCHER, *(_with_placeholders(word, sources, COMMAND_POSITION) for word in command)]
@@ -153,11 +153,36 @@ def _check_sub_path_expressions(container: Container, sources: Sequence[Variable
     for mount in container.get("volumeMounts") or ():
         for name in pods.references(mount.get("subPathExpr") or ""):
             source = _last_source(name, sources)
-            if name in with_placeholder or (source and source.key):
+            is_secret = source is not None and source.secret and (source.key or not _may_define(container, name))
+            if name in with_placeholder or is_secret:
                 raise PodDenied(
                     f"container {container['name']} mounts {mount['mountPath']} with $({name}) in its subPathExpr, and "
                     "the kubelet cannot expand a variable of a replaced Secret; use a ConfigMap or a literal value"
                 )
+
+
+def _may_define(container: Container, name: str) -> bool:
+    """Return whether an entry of the rewritten container can define the variable."""
+    prefixes = tuple(entry.get("prefix") or "" for entry in container.get("envFrom") or ())
+    return name.startswith(prefixes) or any(entry["name"] == name for entry in container.get("env") or ())
+
+
+def warnings(container: Container, sources: Variables) -> Iterator[str]:
+    """Yield a warning for each subPathExpr that another source expands, although a replaced Secret may override it."""
+    for mount in container.get("volumeMounts") or ():
+        for name in pods.references(mount.get("subPathExpr") or ""):
+            if _may_be_secret(name, sources):
+                yield (
+                    f"{PREFIX}{REPLACE_SECRETS}: the subPathExpr of {mount['mountPath']} in container "
+                    f"{container['name']} gets $({name}) only from sources that are not replaced"
+                )
+
+
+def needs_launcher(container: Container, replaced: Mapping[str, str]) -> bool:
+    """Return whether the container takes a variable from a replaced Secret."""
+    references = [entry.get("secretRef") for entry in container.get("envFrom") or ()]
+    references += ((entry.get("valueFrom") or {}).get("secretKeyRef") for entry in container.get("env") or ())
+    return any(reference and reference.get("name") in replaced for reference in references)
 
 
 def _mounts(container: str) -> list[Document]:

@@ -1,7 +1,8 @@
 """Chooses the sidecar's user and group, so that the same containers can read a replaced volume's files. Pure.
 
 The kubelet's files belong to root, and to the pod's fsGroup or else group 0. The sidecar has no capabilities, so its
-files belong to its own user. That user is root only where nothing else would let a container read them.
+files belong to its own user. That user is root only for files that are not world-readable, where the owner decides who
+may read them, or whether a program such as PostgreSQL accepts them. A pod that requires non-root users never gets root.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Option
     )
     if is_user_fixed:
         return options
-    if any(_reads_only_as_owner(pod, container, mode) for _, container, mode in _restricted_files(pod, replaced)):
+    has_private_files = any(not mode & _ALL_READ for volume in replaced.values() for mode in _modes(volume))
+    if has_private_files and not all(
+        pods.security_setting(pod, each, "runAsNonRoot") for each in pods.applications(pod)
+    ):
         return replace(options, user=0)
     # Some programs, such as ssh, reject a key that is their own user's and that others can read.
     users = {pods.user(pod, container) for container in pods.applications(pod)}
@@ -66,9 +70,12 @@ def _restricted_files(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[tupl
     if pods.security_context(pod).get("fsGroup") is not None:
         return  # every container is in this group, and the group can read every file
     for name, volume in replaced.items():
-        modes = {mode for source in volume.sources for mode in [item.mode for item in source.items] or [source.mode]}
         for container, _ in volumes.mounts_of(pod, name):
-            yield from ((name, container, mode) for mode in modes if not mode & _ALL_READ)
+            yield from ((name, container, mode) for mode in _modes(volume) if not mode & _ALL_READ)
+
+
+def _modes(volume: Volume) -> set[int]:
+    return {mode for source in volume.sources for mode in [item.mode for item in source.items] or [source.mode]}
 
 
 def _may_be_root(pod: Pod, container: Container) -> bool:

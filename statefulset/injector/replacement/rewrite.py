@@ -50,6 +50,8 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
         options = owner.choose(draft, found, options)
         warnings += owner.warnings(draft, found, options)
     containers = _rewrite_containers(draft, replaced, found, options)
+    for container in pods.containers(draft):
+        warnings += environment.warnings(container, containers.get(container["name"], ()))
     if pods.sidecar(pod) and not earlier:
         if found or containers:
             raise PodDenied(f"annotation {ANNOTATION}: the pod declares a sidecar of its own; remove that container")
@@ -88,7 +90,9 @@ def _rewrite_containers(
 ) -> dict[str, Variables]:
     """Rewrite the draft's containers, and return the sources of those that get variables. Raises PodDenied."""
     after_sidecar = {container["name"] for container in pods.targets(draft, ())}
-    sources_by_container, launched = {}, []
+    launched = [container for container in pods.containers(draft) if environment.needs_launcher(container, replaced)]
+    commands.check(launched, options, REPLACE_SECRETS)
+    sources_by_container = {}
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
             rewritten, sources = environment.rewrite(container, replaced, options)
@@ -101,8 +105,6 @@ def _rewrite_containers(
             containers[position] = rewritten
             if sources:
                 sources_by_container[container["name"]] = sources
-                launched.append(container)
-    commands.check_unnamed_entrypoint(launched, options)
     return sources_by_container
 
 

@@ -102,11 +102,11 @@ def _mount_points(pod: Pod, volume: str, options: Options) -> Iterator[str]:
         if any(_path_in_volume(mount.get(key) or "") for key in _SUB_PATH_KEYS):
             continue
         root = posixpath.normpath(mount["mountPath"])
-        paths = {posixpath.normpath(other["mountPath"]) for other in container["volumeMounts"]}
+        nestings = [(posixpath.normpath(other["mountPath"]), root) for other in container["volumeMounts"]]
         if not options.containers or container["name"] in options.containers:
-            paths.add(options.path)  # injection adds this mount
-        nested = (path for path in paths - {root} if pods.is_within(path, root))
-        yield from (posixpath.relpath(path, root) for path in nested)
+            # Injection adds this mount. In most images, it is also inside a volume at /var/run/secrets.
+            nestings.append((pods.resolve_path(options.path), pods.resolve_path(root)))
+        yield from (posixpath.relpath(*pair) for pair in nestings if pair[0] != pair[1] and pods.is_within(*pair))
 
 
 def rewrite_mounts(container: Document, volumes: Iterable[str]) -> None:

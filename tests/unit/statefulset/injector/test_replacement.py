@@ -8,6 +8,7 @@ import json
 import pytest
 
 from node.model import pods as pod_facts
+from sidecar.settings import replacement
 from statefulset.injector.pods import START_LAUNCHER
 
 from ....charts.generator import Generator
@@ -15,6 +16,8 @@ from ....charts.manifests import from_key, mount, replacing, secret_volume
 from .conftest import ask, container, denial, env, injected, pod
 
 PASSWORD = from_key("PASSWORD", "db", "password")
+WHOLE = {"secretRef": {"name": "db"}}
+BY_VARIABLE = mount("data", "/data", subPathExpr="$(A)")
 
 
 def web(name="web", **fields):
@@ -103,6 +106,11 @@ def test_a_pod_is_not_counted_for_a_secret_to_which_it_has_no_reference():
             {"containers": [web(env=[PASSWORD], volumeMounts=[mount("data", "/data", subPathExpr="$(PASSWORD)")])]},
             ["/data", "$(PASSWORD)", "ConfigMap"],
         ),
+        ({"containers": [web(envFrom=[WHOLE], volumeMounts=[BY_VARIABLE])]}, ["/data", "$(A)", "ConfigMap"]),
+        (
+            {"containers": [{"name": name, "image": name, "envFrom": [WHOLE]} for name in ("web", "worker")]},
+            ["web=OUTPUT", "; worker=OUTPUT"],
+        ),
     ],
 )
 def test_what_cannot_work_is_denied_with_its_reference_and_remedy(spec, words):
@@ -156,3 +164,31 @@ def test_files_belong_to_group_0_where_that_decides_who_may_read_them(mode, cont
     }
     sidecar = container(injected(pod(replacing("db"), **spec)), "raftsafe-sidecar")
     assert sidecar["securityContext"].get("runAsGroup") == group
+
+
+@pytest.mark.parametrize(
+    ("mode", "context", "is_root"), [(0o640, {}, True), (0o644, {}, False), (0o640, {"runAsNonRoot": True}, False)]
+)
+def test_private_files_belong_to_root_unless_the_pod_forbids_it(mode, context, is_root):
+    spec = {
+        "containers": [web(volumeMounts=[mount("db", "/db")])],
+        "volumes": [secret_volume("db", "db", defaultMode=mode)],
+        "securityContext": {"runAsUser": 999, "fsGroup": 999, **context},
+    }
+    sidecar = container(injected(pod(replacing("db"), **spec)), "raftsafe-sidecar")
+    assert (sidecar["securityContext"]["runAsUser"] == 0) == is_root
+
+
+@pytest.mark.parametrize("path", ["/run/secrets", "/var/run/secrets"])
+def test_a_volume_around_the_ordinary_files_has_their_mount_point(path):
+    spec = {"containers": [web(volumeMounts=[mount("db", path)])], "volumes": [secret_volume("db", "db")]}
+    sidecar = container(injected(pod(replacing("db"), **spec)), "raftsafe-sidecar")
+    assert replacement.parse(env(sidecar)["SAFE_REPLACE"]).volumes["db"].mount_points == ("raftsafe",)
+
+
+def test_a_sub_path_expression_that_the_secret_may_override_gets_a_warning():
+    sources = [{"configMapRef": {"name": "settings"}}, WHOLE]
+    (warning,) = ask(pod(replacing("db"), containers=[web(envFrom=sources, volumeMounts=[BY_VARIABLE])]))["warnings"]
+    assert "$(A) only from sources that are not replaced" in warning
+    defined = web(envFrom=sources, env=[{"name": "A", "value": "a"}], volumeMounts=[BY_VARIABLE])
+    assert "warnings" not in ask(pod(replacing("db"), containers=[defined]))
