@@ -40,6 +40,8 @@ class VariableSource(NamedTuple):
     """Empty for an entry that is not replaced, and that overrides the variable."""
     key: str = ""
     optional: bool = False
+    anchor: str = ""
+    """Where the entry was among those that stay. Only the webhook reads it, when it reviews the pod again."""
 
 
 class Item(NamedTuple):
@@ -155,13 +157,14 @@ def _parse_volume_source(secret: Any, mode: Any, optional: Any, items: Any) -> V
     return VolumeSource(_secret(secret), _mode(mode), bool(optional), parsed)
 
 
-def _parse_variable(position: Any, name: Any, secret: Any, key: Any, optional: Any) -> VariableSource:
+def _parse_variable(position: Any, name: Any, secret: Any, key: Any, optional: Any, anchor: Any) -> VariableSource:
     return VariableSource(
         _checked(position, type(position) is int and position >= 0),
         _checked(name, name.isascii() and name.isprintable() and "=" not in name),
         "" if secret == "" else _secret(secret),
         "" if key == "" else _key(key),
         bool(optional),
+        _checked(anchor, isinstance(anchor, str)),
     )
 
 

@@ -200,6 +200,15 @@ def escape(text: str) -> str:
     return text.replace("$", "$$")
 
 
+def expanded_texts(container: Container) -> Iterator[str]:
+    """Yield the container's texts in which the kubelet expands `$(NAME)`."""
+    yield from container.get("command") or ()
+    yield from container.get("args") or ()
+    yield from (entry.get("value") or "" for entry in container.get("env") or ())
+    for action in exec_actions(container, PROBES):
+        yield from action["command"]
+
+
 def references(text: str) -> list[str]:
     """Return the names of the variables that `text` references as `$(NAME)`."""
     return [match[1] for match in _TOKEN.finditer(text) if match[1] and match[2] is None]

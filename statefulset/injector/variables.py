@@ -108,7 +108,7 @@ def _unexpanded_references(container: Container, rule: RenderRule) -> set[str]:
 
     The kubelet expands references before the container has its secrets.
     """
-    referenced = {name for text in _expanded_texts(container) for name in pods.references(text)}
+    referenced = {name for text in pods.expanded_texts(container) for name in pods.references(text)}
     unexpanded = referenced & _named_variables(rule)
     # Any other name that looks like a variable, and that nothing else can provide, is probably meant for a secret too.
     prefixes = tuple(source.get("prefix") or "" for source in container.get("envFrom") or ())
@@ -117,15 +117,6 @@ def _unexpanded_references(container: Container, rule: RenderRule) -> set[str]:
         for name in referenced - {entry["name"] for entry in container.get("env") or ()}
         if _NAME.fullmatch(name) and not _SERVICE_VARIABLE.fullmatch(name) and not name.startswith(prefixes)
     }
-
-
-def _expanded_texts(container: Container) -> Iterator[str]:
-    """Yield the container's texts in which the kubelet expands `$(NAME)`."""
-    yield from container.get("command") or ()
-    yield from container.get("args") or ()
-    yield from (entry.get("value") or "" for entry in container.get("env") or ())
-    for action in pods.exec_actions(container, pods.PROBES):
-        yield from action["command"]
 
 
 def _probe_variables(container: Container) -> set[str]:

@@ -69,11 +69,13 @@ def _rewrite_env_from(
     entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
 ) -> list[Document]:
     """Return the entries that stay, followed by their markers, and add the others to `sources`."""
-    kept, markers = [], []
+    kept: list[Document] = []
+    markers, labels = [], _labels([entry for entry in entries if not _is_replaced(entry, replaced)])
     for position, entry in enumerate(entries):
-        reference, prefix = entry.get("secretRef") or {}, entry.get("prefix") or ""
+        reference, prefix = _secret_reference(entry), entry.get("prefix") or ""
         if secret := replaced.get(reference.get("name", "")):
-            sources.append(VariableSource(position, prefix, secret, optional=bool(reference.get("optional"))))
+            anchor = _anchor(labels, len(kept))
+            sources.append(VariableSource(position, prefix, secret, "", bool(reference.get("optional")), anchor))
             continue
         kept.append(entry)
         if any(prefix.startswith(source.name) or source.name.startswith(prefix) for source in sources):
@@ -85,14 +87,16 @@ def _rewrite_env(
     entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
 ) -> list[Document]:
     """Return the entries that stay, followed by their markers, and add to `sources` what the launcher must know."""
-    kept, markers = [], []
+    kept: list[Document] = []
+    markers, labels = [], _labels([entry for entry in entries if not _is_replaced(entry, replaced)])
     for position, entry in enumerate(entries, FIRST_ENV_POSITION):
         name, value_from = entry["name"], entry.get("valueFrom") or {}
-        reference = value_from.get("secretKeyRef") or {}
+        reference = _secret_reference(entry)
         if secret := replaced.get(reference.get("name", "")):
             if not reference.get("key"):
                 raise PodDenied(f"the variable {name[:100]} has a secretKeyRef without a key")
-            sources.append(VariableSource(position, name, secret, reference["key"], bool(reference.get("optional"))))
+            is_optional, anchor = bool(reference.get("optional")), _anchor(labels, len(kept))
+            sources.append(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
             continue
         value = entry.get("value")
         kept.append({**entry, "value": _with_placeholders(value, sources, position)} if value else entry)
@@ -103,6 +107,28 @@ def _rewrite_env(
         else:
             sources.append(VariableSource(position, name))
     return kept + markers
+
+
+def _secret_reference(entry: Document) -> Document:
+    """Return the reference to a Secret in an entry of `env` or `envFrom`, or {}."""
+    return entry.get("secretRef") or (entry.get("valueFrom") or {}).get("secretKeyRef") or {}
+
+
+def _is_replaced(entry: Document, replaced: Mapping[str, str]) -> bool:
+    return _secret_reference(entry).get("name") in replaced
+
+
+def _labels(entries: Sequence[Document]) -> list[str]:
+    """Identify each entry of `env` or `envFrom` by its name, and by how many earlier ones have that name."""
+    found = [(entry.get("configMapRef") or entry.get("secretRef") or entry).get("name") for entry in entries]
+    return [f"{name} {found[:position].count(name)}" for position, name in enumerate(found)]
+
+
+def _anchor(labels: Sequence[str], preceding: int) -> str:
+    """Return the anchor of a reference that follows this many of the entries that stay."""
+    if preceding < len(labels):
+        return f"before {labels[preceding]}"
+    return f"after {labels[-1]}" if labels else ""
 
 
 def _last_source(name: str, sources: Sequence[VariableSource]) -> VariableSource | None:
@@ -180,9 +206,16 @@ def warnings(container: Container, sources: Variables) -> Iterator[str]:
 
 def needs_launcher(container: Container, replaced: Mapping[str, str]) -> bool:
     """Return whether the container takes a variable from a replaced Secret."""
-    references = [entry.get("secretRef") for entry in container.get("envFrom") or ()]
-    references += ((entry.get("valueFrom") or {}).get("secretKeyRef") for entry in container.get("env") or ())
-    return any(reference and reference.get("name") in replaced for reference in references)
+    return any(_is_replaced(entry, replaced) for key in ("envFrom", "env") for entry in container.get(key) or ())
+
+
+def check_no_placeholder(container: Container) -> None:
+    """Raise PodDenied if another webhook has copied a placeholder into a container that was not rewritten."""
+    if any(_PLACEHOLDER.search(text) for text in pods.expanded_texts(container)):
+        raise PodDenied(
+            f"annotation {PREFIX}{REPLACE_SECRETS}: container {container['name']} was added with a copy of a variable "
+            "that depends on a replaced Secret; declare that container in the pod's template, or keep the Secret"
+        )
 
 
 def _mounts(container: str) -> list[Document]:
@@ -222,15 +255,30 @@ def _restore_variables(restored: Document, sources: Variables) -> None:
     env = [entry for entry in restored.get("env") or () if not entry["name"].startswith(MARKER)]
     for entry in (entry for entry in env if entry.get("value")):
         entry["value"] = _PLACEHOLDER.sub(r"\1", entry["value"])
-    for source in (source for source in sources if source.secret):
-        reference = {"name": source.secret.partition("/")[2], "optional": source.optional}
-        if source.key:
-            value_from = {"secretKeyRef": {**reference, "key": source.key}}
-            env.insert(source.position - FIRST_ENV_POSITION, {"name": source.name, "valueFrom": value_from})
-        else:
-            env_from.insert(source.position, {"prefix": source.name, "secretRef": reference})
-    _set_list(restored, "envFrom", env_from)
-    _set_list(restored, "env", env)
+    references = [source for source in sources if source.secret]
+    _set_list(restored, "envFrom", _insert_references(env_from, [each for each in references if not each.key]))
+    _set_list(restored, "env", _insert_references(env, [each for each in references if each.key]))
+
+
+def _insert_references(kept: Sequence[Document], sources: Sequence[VariableSource]) -> list[Document]:
+    """Return the list with each source's entry beside its anchor. Other webhooks may have shifted the positions."""
+    entries = []
+    for label, entry in zip(_labels(kept), kept, strict=True):
+        entries += [_reference(source) for source in sources if source.anchor == f"before {label}"]
+        entries.append(entry)
+        entries += [_reference(source) for source in sources if source.anchor == f"after {label}"]
+    anchors = {f"{side} {label}" for label in _labels(kept) for side in ("before", "after")}
+    for source in (source for source in sources if source.anchor not in anchors):
+        entries.insert(source.position % FIRST_ENV_POSITION, _reference(source))
+    return entries
+
+
+def _reference(source: VariableSource) -> Document:
+    """Return the entry of `env` or `envFrom` that a source stands for."""
+    reference = {"name": source.secret.partition("/")[2], "optional": source.optional}
+    if source.key:
+        return {"name": source.name, "valueFrom": {"secretKeyRef": {**reference, "key": source.key}}}
+    return {"prefix": source.name, "secretRef": reference}
 
 
 def _without(words: Sequence[str], launcher: Sequence[str]) -> list[str]:

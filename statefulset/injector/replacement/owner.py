@@ -49,6 +49,12 @@ def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Option
     return options
 
 
+def of_sidecar(sidecar: Container, options: Options) -> Options:
+    """Return the options with the user and group that an earlier review has chosen."""
+    context = sidecar.get("securityContext") or {}
+    return replace(options, user=context.get("runAsUser"), group=context.get("runAsGroup"))
+
+
 def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iterator[str]:
     """Yield a warning for each container that could have read the kubelet's files, but may not read the sidecar's."""
     user = pods.sidecar_user(pod, options)

@@ -16,6 +16,7 @@ from sidecar.settings import replacement
 from sidecar.settings.replacement import Replacement, Variables, Volume
 from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.entrypoint import ANY_CONTAINER
 from statefulset.injector.pods import REPLACED_VOLUME, Pod
 from statefulset.injector.replacement import environment, owner, volumes
 
@@ -45,14 +46,18 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
     replaced = {name: f"{namespace}/{name}" for name in options.replace_secrets}
     found = volumes.find(draft, replaced, options)
     warnings = list(_kept_reference_warnings(draft, replaced))
-    if pods.sidecar(pod) is None:
+    if (sidecar := pods.sidecar(pod)) is None:
         _check_new_pod(pod, image)
         options = owner.choose(draft, found, options)
         warnings += owner.warnings(draft, found, options)
+    elif earlier:
+        added = {name: volume for name, volume in found.items() if name not in earlier.volumes}
+        warnings += owner.warnings(draft, added, owner.of_sidecar(sidecar, options))
+        options = _for_added_containers(draft, earlier, replaced, options)
     containers = _rewrite_containers(draft, replaced, found, options)
     for container in pods.containers(draft):
         warnings += environment.warnings(container, containers.get(container["name"], ()))
-    if pods.sidecar(pod) and not earlier:
+    if sidecar and not earlier:
         if found or containers:
             raise PodDenied(f"annotation {ANNOTATION}: the pod declares a sidecar of its own; remove that container")
         return Rewritten(pod, options, warnings)
@@ -82,7 +87,20 @@ def _check_new_pod(pod: Pod, image: str) -> None:
             "its sidecar image"
         )
     if pods.volume(pod, REPLACED_VOLUME):
-        raise PodDenied(f"the pod already has a volume {REPLACED_VOLUME}; rename it")
+        raise PodDenied(
+            f"the pod has a volume {REPLACED_VOLUME}, but no sidecar; copy a pod together with its init containers, "
+            "or rename the volume"
+        )
+
+
+def _for_added_containers(draft: Pod, earlier: Replacement, replaced: Mapping[str, str], options: Options) -> Options:
+    """Return the options without the unnamed entrypoint, if it would start an image that another webhook has added."""
+    launched = [container for container in pods.containers(draft) if environment.needs_launcher(container, replaced)]
+    known_images = {container.get("image") for container in launched if container["name"] in earlier.containers}
+    if all(container.get("command") or container.get("image") in known_images for container in launched):
+        return options
+    named = {name: command for name, command in options.entrypoint.items() if name != ANY_CONTAINER}
+    return dataclasses.replace(options, entrypoint=named)
 
 
 def _rewrite_containers(
@@ -156,12 +174,14 @@ def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
 
 
 def _restore(pod: Pod, earlier: Replacement) -> Document:
-    """Return a copy of the pod with the references that an earlier review has removed."""
+    """Return a copy of the pod with the references that an earlier review has removed. Raises PodDenied."""
     draft = copy.deepcopy(dict(pod))
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
             if sources := earlier.containers.get(container["name"]):
                 containers[position] = environment.restore(container, sources)
+            else:
+                environment.check_no_placeholder(container)
             volumes.restore_mounts(containers[position])
     restored = (volumes.restore(name, volume) for name, volume in earlier.volumes.items())
     draft["spec"]["volumes"] = [*restored, *(draft["spec"].get("volumes") or ())]

@@ -28,7 +28,7 @@ def tuples(items, **sizes):
 
 SOURCES = st.builds(VolumeSource, SECRETS, MODES, st.booleans(), tuples(st.builds(Item, KEYS, PATHS, MODES)))
 VOLUMES = st.builds(Volume, tuples(SOURCES, min_size=1), st.booleans(), tuples(PATHS), tuples(PATHS))
-VARIABLES = tuples(st.builds(VariableSource, st.integers(0, 10**6), KEYS, SECRETS, KEYS, st.booleans()))
+VARIABLES = tuples(st.builds(VariableSource, st.integers(0, 10**6), KEYS, SECRETS, KEYS, st.booleans(), st.text()))
 
 
 @given(tuples(SECRETS), st.dictionaries(NAMES, VOLUMES), st.dictionaries(NAMES, VARIABLES))

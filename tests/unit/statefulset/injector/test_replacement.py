@@ -192,3 +192,29 @@ def test_a_sub_path_expression_that_the_secret_may_override_gets_a_warning():
     assert "$(A) only from sources that are not replaced" in warning
     defined = web(envFrom=sources, env=[{"name": "A", "value": "a"}], volumeMounts=[BY_VARIABLE])
     assert "warnings" not in ask(pod(replacing("db"), containers=[defined]))
+
+
+def with_added(build, *volumes):
+    """Return an injected pod to which another webhook has added a container."""
+    url = {"name": "URL", "value": "db://$(PASSWORD)"}
+    bare = {"name": "web", "image": "web:1", "env": [PASSWORD, url]}
+    created = injected(pod(replacing("db", entrypoint="/web"), containers=[bare]))
+    created["spec"]["containers"].append(build(created["spec"]["containers"][0]))
+    created["spec"]["volumes"] += volumes
+    return created
+
+
+def test_an_added_container_never_starts_with_a_copied_placeholder():
+    assert "container added was added with a copy" in denial(with_added(lambda first: web("added", env=first["env"])))
+
+
+def test_an_added_container_gets_the_unnamed_entrypoint_only_for_the_same_image():
+    assert "added=OUTPUT" in denial(with_added(lambda _: {"name": "added", "image": "other", "env": [PASSWORD]}))
+    same = injected(with_added(lambda _: {"name": "added", "image": "web:1", "env": [PASSWORD]}))
+    assert container(same, "added")["command"] == [*START_LAUNCHER, "/web"]
+
+
+def test_an_added_volume_that_only_root_could_read_gets_a_warning():
+    added = web("added", volumeMounts=[mount("db", "/db")], securityContext={"capabilities": {"drop": ["ALL"]}})
+    (warning,) = ask(with_added(lambda _: added, secret_volume("db", "db", defaultMode=0o400)))["warnings"]
+    assert "container added may be unable to read the volume db" in warning

@@ -59,6 +59,14 @@ def as_text(fields):
     return {key: value.decode(errors="replace") for key, value in fields.items()}
 
 
+def add_variables(spec):
+    """Do what a monitoring agent's webhook does."""
+    for each in (*spec["initContainers"], *spec["containers"]):
+        if each["name"] not in INJECTED_CONTAINERS:
+            each["env"] = [{"name": "AGENT", "value": "first"}, *each["env"], {"name": "LAST", "value": "$(A)"}]
+            each["envFrom"] = [{"configMapRef": {"name": "agent", "optional": True}}, *each.get("envFrom", ())]
+
+
 def launched_containers(seed):
     """Yield each container that gets the launcher: its variables file, and what the kubelet makes of both versions."""
     case = Generator(seed).case()
@@ -68,7 +76,12 @@ def launched_containers(seed):
         config_map["metadata"]["name"]: config_map["data"],
     }
     everything = others | {name: as_text(fields) for name, fields in case.replaced.items()}
-    spec = injected(json.loads(json.dumps({"metadata": {"annotations": case.annotations}, "spec": case.spec})))["spec"]
+    pod = injected(json.loads(json.dumps({"metadata": {"annotations": case.annotations}, "spec": case.spec})))
+    if seed % 2:
+        add_variables(pod["spec"])
+        add_variables(case.spec)
+        pod = injected(pod)
+    spec = pod["spec"]
     created = {each["name"]: each for each in (*spec["initContainers"], *spec["containers"])}
     sidecar = next(each for name, each in created.items() if name in INJECTED_CONTAINERS)
     plan = replacement.parse(expand(env(sidecar)["SAFE_REPLACE"], {}))
