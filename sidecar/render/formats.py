@@ -363,14 +363,12 @@ def _format_environ(variables: Mapping[str, str]) -> str:
     return "".join(f"{key}={text}\0" for key, text in variables.items())
 
 
-def check_variable(name: str, value: bytes) -> None:
+def check_variable(name: str, value: bytes, remedy: str = "read it from its own file") -> None:
     """Raise RenderError if Linux cannot pass this variable to a program."""
     if len(f"{name}=\0".encode()) + len(value) > MAX_VARIABLE_BYTES:
-        raise RenderError(f"{_too_large_message(name)}; read it from its own file")
+        raise RenderError(f"{_too_large_message(name)}; {remedy}")
     if b"\0" in value:
-        raise RenderError(
-            f"{name} has a NUL byte, which an environment variable cannot contain; read it from its own file"
-        )
+        raise RenderError(f"{name} has a NUL byte, which an environment variable cannot contain; {remedy}")
 
 
 def _format_properties(values: list[Value]) -> str:

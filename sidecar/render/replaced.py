@@ -30,7 +30,7 @@ def render(rule: RenderRule, secrets: Secrets) -> bytes:
 def _has_key(source: VariableSource | VolumeSource, fields: Fields, key: str) -> bool:
     """Return whether the secret has this key. Raises RenderError if it does not, and the reference is required."""
     if key not in fields and not source.optional:
-        raise RenderError(f"{source.secret} has no field {key}; add it with `safe patch {source.secret}`")
+        raise RenderError(f"{source.secret} has no field {key}; run `safe patch {source.secret} --field {key}`")
     return key in fields
 
 
@@ -66,5 +66,5 @@ def _variable_records(sources: Variables, secrets: Secrets) -> Iterator[bytes]:
         else:
             variables = {source.name + key: fields[key] for key in sorted(fields)}
         for name, value in variables.items():
-            check_variable(name, value)
+            check_variable(name, value, "mount the Secret as a volume")
             yield f"{source.position} {name}=".encode() + value + b"\0"

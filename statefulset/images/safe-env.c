@@ -90,7 +90,7 @@ static struct text read_records(const char *path)
     ssize_t size;
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0)
-        fail(125, path, strerror(errno));
+        fail(125, path, join(strerror(errno), errno == ENOENT ? "; `safe doctor` names a secret that is missing" : ""));
     while ((size = read(file, block, sizeof block)) > 0)
         append(&records, block, size);
     if (size < 0)
