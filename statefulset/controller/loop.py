@@ -62,7 +62,10 @@ class Watch(threading.Thread):
         now = time.monotonic()
         if self._version == FROM_START or self._resync_at - now < 1:
             self._version, self._resync_at = FROM_START, now + WATCH_SECONDS
-        query = {**self._query, "resourceVersion": self._version, "allowWatchBookmarks": "true"}
+        query = {**self._query, "resourceVersion": self._version}
+        # From the start, this would request a streaming list, which Kubernetes 1.34 refuses with an older etcd.
+        if self._version != FROM_START:
+            query["allowWatchBookmarks"] = "true"
         for event in self._api.watch(self._path, math.ceil(self._resync_at - now), **query):
             if event["type"] in ("ADDED", "MODIFIED", "DELETED"):
                 self._on_event(event["type"], event["object"])

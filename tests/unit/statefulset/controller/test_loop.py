@@ -63,3 +63,8 @@ def test_expired_watch_starts_over(watch):
 def test_watch_starts_over_after_the_resync_period(watch, monkeypatch):
     monkeypatch.setattr(loop, "WATCH_SECONDS", 0)
     assert watch(events(("BOOKMARK", "7")))[0] == ["0", "0"]
+
+
+def test_only_a_resumed_watch_asks_for_bookmarks(watch, scripted):  # noqa: F811
+    watch(events(("MODIFIED", "7")))
+    assert ["allowWatchBookmarks" in target for target in scripted.targets] == [False, True]
