@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -68,7 +69,7 @@ def first_chart(folder: Path, env: dict[str, str]) -> list[Path]:
     if not all(each.exists() for each in host.HELM.values()):
         raise host.UnavailableError("the Helm tests need Helm 3 and 4 (`tests/lab/install`)")
     try:
-        (env["RAFTSAFE_FIRST_CHART"],) = builds.of_revision(builds.FIRST_CHART, folder).commands["safe"]
+        env["RAFTSAFE_FIRST_CHART"] = shlex.join(builds.of_revision(builds.FIRST_CHART, folder).commands["safe"])
     except builds.Missing as missing:
         raise host.UnavailableError(f"the first chart is not available: {missing}") from None
     return images.patched(folder / "images", folder / "source")
@@ -95,7 +96,7 @@ def main() -> int:
         env = os.environ | {"PATH": f"{os.environ['PATH']}:{host.PATH}"}
         if revision:
             try:
-                (env["RAFTSAFE_UPGRADE_FROM"],) = builds.of_revision(revision, folder / "old").commands["safe"]
+                env["RAFTSAFE_UPGRADE_FROM"] = shlex.join(builds.of_revision(revision, folder / "old").commands["safe"])
             except builds.Missing as missing:
                 raise host.UnavailableError(f"the older version is not available: {missing}") from None
         if own_cluster:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import shutil
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from statefulset.controller.webhook import API_GROUP
 
 from ..lab import host
 
-OLD = os.environ.get("RAFTSAFE_FIRST_CHART", "")
+OLD = shlex.split(os.environ.get("RAFTSAFE_FIRST_CHART", ""))
 """The `safe` of 0.2.0."""
 pytestmark = pytest.mark.skipif(not OLD, reason="needs the lab of `tox run -e e2e -- --only helm`")
 WAIT = ("--wait", f"--timeout={PATIENCE:g}s")
@@ -44,7 +45,7 @@ VALUES = {
 def charts(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the charts `old` and `new`, and `parent`, which depends on the new one."""
     folder = tmp_path_factory.mktemp("charts")
-    host.run(OLD, "install", "--chart", folder / "old")
+    host.run(*OLD, "install", "--chart", folder / "old")
     host.run(*SAFE, "install", "--chart", folder / "new")
     shutil.copytree(folder / "new", folder / "parent" / "charts" / "raftsafe")
     dependency = {"name": "raftsafe", "version": VERSION, "alias": "store", "condition": "store.enabled"}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import time
 from typing import Any
 
@@ -21,7 +22,7 @@ from test_life import begins, uids
 from statefulset.kube.api import Document
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
-OLD = (os.environ.get("RAFTSAFE_UPGRADE_FROM", ""),)
+OLD = tuple(shlex.split(os.environ.get("RAFTSAFE_UPGRADE_FROM", "")))
 WATCHES = """
 import pathlib, signal, sys, time
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))

@@ -84,10 +84,10 @@ def charts(tmp_path_factory):
 @pytest.fixture(scope="module")
 def old_chart(charts):
     try:
-        (safe,) = builds.of_revision(builds.FIRST_CHART, charts / "build").commands["safe"]
+        safe = builds.of_revision(builds.FIRST_CHART, charts / "build").commands["safe"]
     except builds.Missing as missing:
         pytest.skip(str(missing))
-    host.run(safe, "install", "--chart", charts / "old", "--backup", "@daily")
+    host.run(*safe, "install", "--chart", charts / "old", "--backup", "@daily")
     return charts / "old"
 
 
