@@ -25,7 +25,7 @@ from node.tokens.api_queue import ApiQueue
 from node.tokens.kube_api import ApiUnavailable
 from node.tokens.resource_watch import Presence
 from node.tokens.reviews import TokenReview, Undecided
-from node.tokens.verify import PodBinding, Workload
+from node.tokens.verify import CLOCK_LEEWAY_SECONDS, PodBinding, Workload
 
 REVIEW_INTERVAL_SECONDS: Final = 45.0
 """The interval between reviews of a valid token, so that a deleted pod's token stops working within a minute."""
@@ -61,6 +61,9 @@ BACKLOG_IDLE_SECONDS: Final = 6.0
 """A review leaves the backlog if no check has requested it for this long: its stream has ended, or is watched now."""
 MAX_TOKENS: Final = 32_768
 """Enough for the delivery listener's limit of 20,000 streams, including tokens that are being renewed."""
+UNUSED_SECONDS: Final = REVIEW_INTERVAL_SECONDS
+"""A token is forgotten once no stream has used it for this long, since its last acceptance has lapsed by then. A
+refused one is remembered until it expires, so that an outage of the API server does not admit it again."""
 
 Ask = Callable[[str, str | None], Awaitable[TokenReview | None]]
 
@@ -73,6 +76,10 @@ class _TokenState:
     serviceaccount: str
     binding: PodBinding | None = None
     """None if watches cannot replace the token's reviews."""
+    expires: float = math.inf
+    """When the token expires, in seconds since the epoch."""
+    used_at: float = 0.0
+    """When it was last presented or checked, in monotonic seconds."""
     was_listed: bool = False
     """Whether the watches have shown its pod and service account. If one is absent after that, it was deleted."""
     next_check_at: float = 0.0
@@ -164,7 +171,7 @@ class Revocations:
         seconds, or has not accepted a token whose pod or service account the watches do not show.
         """
         entry = self._state_of(token, workload.namespace, workload.serviceaccount)
-        entry.binding = workload.binding
+        entry.binding, entry.expires = workload.binding, workload.expires
         if self._bursts.record(self._clock.now()) and self._may_postpone_review(entry):
             entry.next_review_at = self._clock.now() + BURST_DELAY_SECONDS
         is_absent = self._update(token, entry) is Presence.ABSENT
@@ -194,7 +201,7 @@ class Revocations:
     async def confirmed(self, token: str, workload: Workload) -> bool:
         """Return whether the API server itself accepts the token. Raises Retry if it does not respond in time."""
         entry = self._state_of(token, workload.namespace, workload.serviceaccount)
-        entry.binding = workload.binding
+        entry.binding, entry.expires = workload.binding, workload.expires
         self._start_review_if_due(token, entry)
         if self._needs_review(entry) and entry.review_task is not None:
             await asyncio.wait({entry.review_task}, timeout=CONFIRMATION_WAIT_SECONDS)
@@ -277,16 +284,31 @@ class Revocations:
         return entry.valid is not False and self._clock.now() >= entry.accepted_until
 
     def _state_of(self, token: str, namespace: str, serviceaccount: str) -> _TokenState:
-        """Return the token's state, and mark it as recently used. A new token may evict the least recently used one."""
+        """Return the token's state, and mark it as recently used. A new token first evicts the unused ones."""
+        now = self._clock.now()
         entry = self._tokens.get(token)
         if entry is None:
+            self._evict(now)
             entry = self._tokens[token] = _TokenState(namespace, serviceaccount)
-            while len(self._tokens) > MAX_TOKENS:
-                evicted, _ = self._tokens.popitem(last=False)
-                self._backlog.pop(evicted, None)
         else:
             self._tokens.move_to_end(token)
+        entry.used_at = now
         return entry
+
+    def _evict(self, now: float) -> None:
+        """Forget the tokens that are no longer used, and make room for one more."""
+        while self._tokens:
+            token, entry = next(iter(self._tokens.items()))
+            is_full = len(self._tokens) >= MAX_TOKENS
+            if not is_full and now - entry.used_at <= UNUSED_SECONDS:
+                return
+            is_refused = entry.valid is False or entry.doubted
+            if is_refused and not is_full and self._clock.wall_ms() / 1000 < entry.expires + CLOCK_LEEWAY_SECONDS:
+                entry.used_at = now
+                self._tokens.move_to_end(token)
+            else:
+                del self._tokens[token]
+                self._backlog.pop(token, None)
 
     def _start_review_if_due(self, token: str, entry: _TokenState) -> None:
         """Start a review in the background if one is due. If the limits do not allow that, add it to the backlog."""

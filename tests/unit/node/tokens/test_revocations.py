@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 
 import pytest
 
@@ -331,3 +332,28 @@ async def test_backlog_skips_the_tokens_of_closed_streams(server, reviews, clock
     clock.seconds += 10
     await check_in_order(reviews, clock, ["t39"], 5)
     assert server.asked == ["t0", "t1", "t39"]
+
+
+async def test_only_tokens_in_use_are_remembered(reviews, clock):
+    await reviews.admit("open", WEB)
+    for number in range(100):
+        await reviews.admit(f"t{number}", WEB)
+        clock.seconds += 10
+        assert not revoked(reviews, "open")
+    assert "open" in reviews._tokens and len(reviews._tokens) < 10
+
+
+async def test_revoked_token_is_remembered_through_an_outage_until_it_expires(server, reviews, clock):
+    server.dead.add("t")
+    expiring = dataclasses.replace(WEB, expires=clock.wall_ms() / 1000 + 600)
+    with pytest.raises(Rejected):
+        await reviews.admit("t", expiring)
+    server.away = True
+    clock.seconds += 300
+    await reviews.admit("other", WEB)
+    with pytest.raises(Rejected):
+        await reviews.admit("t", expiring)
+    clock.seconds += 400
+    clock.wall += 700_000
+    await reviews.admit("another", WEB)
+    assert "t" not in reviews._tokens
