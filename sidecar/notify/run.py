@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 REPORT_DELAY_SECONDS: Final = 0.25
 """Results within this time are reported together, which limits them to four receipts a second."""
 WAITING_CHECK_SECONDS: Final = 1.0
-"""Interval between checks while the application is not running, or a signal would not reach it."""
+"""The first interval between checks while the application is not running, or a signal would not reach it."""
+MAX_WAITING_CHECK_SECONDS: Final = 15.0
+"""That interval grows to this, as a third of the time waited. Each check reads all of the pod's processes."""
 ROUTINE_CHECK_SECONDS: Final = 30.0
 """Interval between checks while a signal would reach the application, which may still change its name or user."""
 
@@ -56,6 +58,8 @@ class Notifier:
         self._report_timer: asyncio.TimerHandle | None = None
         self._next_check: asyncio.TimerHandle | None = None
         """The timer for the next check of the application's process or port. None before the first write."""
+        self._waited_seconds = 0.0
+        """For how long the checks have found a problem, or no application."""
         self._attempt: asyncio.Task[str] | None = None
         """The task of the latest attempt. Its result is the error, or "" for success."""
         self._may_check_health = True
@@ -97,7 +101,11 @@ class Notifier:
             log(f"a notification would fail: {problem}")
         if follow_up.record_check(is_running, problem):
             self._report_soon()
-        seconds = ROUTINE_CHECK_SECONDS if is_running and not problem else WAITING_CHECK_SECONDS
+        if is_running and not problem:
+            seconds, self._waited_seconds = ROUTINE_CHECK_SECONDS, 0.0
+        else:
+            seconds = min(MAX_WAITING_CHECK_SECONDS, max(WAITING_CHECK_SECONDS, self._waited_seconds / 3))
+            self._waited_seconds += seconds
         self._next_check = asyncio.get_running_loop().call_later(seconds, self._check_application)
 
     def _schedule_attempt(self) -> None:

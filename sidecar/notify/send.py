@@ -225,9 +225,8 @@ def _processes_named(name: str, proc: str) -> Iterator[tuple[int, int, bool]]:
         if not entry.isdigit():
             continue
         try:
-            with open(f"{proc}/{entry}/stat", encoding="utf-8", errors="replace") as file:
-                # The format is "pid (name) state parent ...", and the name may itself contain parentheses.
-                head, _, rest = file.read().rpartition(")")
+            # The format is "pid (name) state parent ...", and the name may itself contain parentheses.
+            head, _, rest = _read_start(f"{proc}/{entry}/stat").rpartition(")")
             state, parent = rest.split()[:2]
             comm = head.partition("(")[2]
             program, runs_named_script = _read_command(f"{proc}/{entry}", name)
@@ -249,10 +248,18 @@ def _read_command(process_directory: str, name: str) -> tuple[str, bool]:
     Some programs replace argv[0] with a title, such as "nginx: master process". Its first word counts, without the
     colon.
     """
-    with open(f"{process_directory}/cmdline", "rb") as file:
-        first, *others = file.read(4096).decode("utf-8", "replace").split("\0")
+    first, *others = _read_start(f"{process_directory}/cmdline").split("\0")
     script = next((other for other in others if not other.startswith("-")), "")
     return first.partition(" ")[0].rstrip(":").rpartition("/")[2], script.rpartition("/")[2] == name
+
+
+def _read_start(path: str) -> str:
+    """Return the first page of a file in procfs. A file object would cost several times as much. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return os.read(descriptor, 4096).decode("utf-8", "replace")
+    finally:
+        os.close(descriptor)
 
 
 def _is_only_process(proc: str) -> bool:

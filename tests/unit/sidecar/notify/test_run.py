@@ -155,3 +155,13 @@ async def test_a_failed_check_is_reported_until_the_process_starts(monkeypatch, 
     assert reports[-1].notify_check == ""
     assert application.returncode == 0, "the check sends no real signal"
     assert capsys.readouterr().err == "", "an application that is still starting is no cause for a log line"
+
+
+async def test_a_process_that_stays_missing_is_looked_for_less_and_less_often(monkeypatch, tmp_path):
+    notifier, pauses = Notifier(NotifyRule("signal", "TERM", str(tmp_path / "pid")), None, lambda: 0.5, print), []
+    monkeypatch.setattr(notifier, "_report_soon", lambda: None)
+    for _ in range(20):
+        notifier._check_application()
+        pauses.append(round(notifier._next_check.when() - asyncio.get_running_loop().time()))
+        notifier.cancel()
+    assert pauses[0] <= 1 and pauses[-1] > 10
