@@ -42,7 +42,7 @@ class ConsumerFinder:
 
     def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
         self._api, self._namespace = api, namespace
-        self._census = Census(api, namespace, clock)
+        self._census = Census(api, namespace, clock, keeps_lists=False)
         """Not shared with canaries and rotations, so that requests cannot delay them."""
 
     async def find(self, record: Record) -> Consumers:

@@ -15,7 +15,8 @@ from node.canaries.health import Listing
 from node.canaries.workloads import read_workloads
 from node.clock import Clock
 from node.delivery import policy
-from node.rotations.census import Census, Pod
+from node.rotations.census import Census, Pod, scopes
+from node.rotations.object_list import WATCH_SECONDS
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -23,6 +24,8 @@ PAUSE_SECONDS: Final = 1.0
 """The shortest time between two lists for one canary."""
 PAUSE_FACTOR: Final = 4
 """Seconds of pause for each second that a list took."""
+QUIET_SECONDS: Final = 600.0
+"""After this long without a change to its pods, a canary waits for a person or a date. The pause then grows too."""
 MAX_PAUSE_SECONDS: Final = 30.0
 TIMEOUT_SECONDS: Final = 30.0
 """How long a list may take before the API server counts as unavailable."""
@@ -36,6 +39,8 @@ class _Watch:
 
     put_index: int
     """Identifies the version on trial."""
+    changed_at: float
+    """When its pods last differed from the list before, in monotonic seconds."""
     listing: Listing = field(default_factory=Listing)
     due: float = 0.0
     """When the next list may start, in monotonic seconds."""
@@ -68,7 +73,7 @@ class PodObserver:
         if watch is None or watch.put_index != record.trying.index:
             # Cancel any list that is still running for the previous version.
             self.keep_only(self._watches.keys() - {record.name})
-            watch = self._watches[record.name] = _Watch(record.trying.index)
+            watch = self._watches[record.name] = _Watch(record.trying.index, self._clock.now())
         if (watch.task is None or watch.task.done()) and self._clock.now() >= watch.due:
             namespaces = {account.partition("/")[0] for account in candidates}
             watch.task = asyncio.create_task(self._refresh(watch, record, namespaces))
@@ -86,7 +91,7 @@ class PodObserver:
         On a failure, the previous listing is kept together with the error.
         """
         began, may_restart = self._clock.now(), dict(watch.listing.may_restart)
-        wall_ms = self._clock.wall_ms()
+        wall_ms, pods_before = self._clock.wall_ms(), watch.listing.pods
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 listed = await self._census.of(record, with_unscheduled=True)
@@ -110,5 +115,10 @@ class PodObserver:
             watch.listing = watch.listing._replace(error=error.reason)
         except TimeoutError:
             watch.listing = watch.listing._replace(error=f"no response within {TIMEOUT_SECONDS:g} s")
-        pause = min(MAX_PAUSE_SECONDS, PAUSE_FACTOR * (self._clock.now() - began))
-        watch.due = began + PAUSE_SECONDS + pause
+        now = self._clock.now()
+        if watch.listing.pods != pods_before or watch.listing.error:
+            watch.changed_at = now
+        # Waiting for a watch to end costs nothing.
+        busy_seconds = max(0.0, now - began - WATCH_SECONDS * len(scopes(record.grants)))
+        pause = max(PAUSE_FACTOR * busy_seconds, (now - watch.changed_at - QUIET_SECONDS) / 10)
+        watch.due = began + PAUSE_SECONDS + min(MAX_PAUSE_SECONDS, pause)

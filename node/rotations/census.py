@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import math
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeVar
-from urllib.parse import urlencode
-
-import msgspec
 
 from node.clock import Clock
 from node.delivery import policy
@@ -16,12 +16,13 @@ from node.model import pods
 from node.model.evidence import JOB_KINDS
 from node.model.workloads import restarted_at
 from node.rotations import pod_status
+from node.rotations.object_list import ObjectList, Turns
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable, KubeApi
+from node.tokens.kube_api import KubeApi
 
 PODS_PER_PAGE: Final = 100
-MAX_PAGE_BYTES: Final = 32 << 20
-"""A pod usually has 10 to 20 KiB."""
+KEEP_LIST_SECONDS: Final = 180.0
+"""How long an unused list is kept. It exceeds the longest pause of a canary or a rotation."""
 MAX_LISTED_NAMESPACES: Final = 8
 """For a secret that is granted to more namespaces, all pods of the cluster are listed at once."""
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
@@ -120,22 +121,13 @@ async def list_objects(
     selector: str = "",
 ) -> list[Item]:
     """List a resource page by page, in all namespaces for *, and keep what `parse` returns. Raises ApiUnavailable."""
-    path = f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
-    query = {"limit": PODS_PER_PAGE, "fieldSelector": selector}
-    listed: list[Item] = []
-    while True:
-        status, _, body = await api.request("GET", f"{path}?{urlencode(query)}", most=MAX_PAGE_BYTES)
-        if status != 200:
-            hint = f"; apply the manifests of this release, which let store nodes list {plural}"
-            raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")
-        try:
-            page = msgspec.json.decode(body)
-            listed += filter(None, map(parse, page["items"] or ()))
-            query["continue"] = page["metadata"].get("continue")
-        except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
-            raise ApiUnavailable(f"its response is not a list of {plural}") from None
-        if not query["continue"]:
-            return listed
+    objects = ObjectList(api, _path(group, plural, namespace), parse, selector, PODS_PER_PAGE)
+    await objects.read()
+    return objects.items
+
+
+def _path(group: str, plural: str, namespace: str) -> str:
+    return f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
 
 
 def _group(pod: Mapping[str, Any]) -> str:
@@ -149,42 +141,70 @@ def _group(pod: Mapping[str, Any]) -> str:
     return f"{metadata['namespace']}/{owner}"
 
 
-class Census:
-    """Lists the pods that use a secret. `store` is the store's own namespace, or "" outside Kubernetes."""
+@dataclass
+class _SharedList:
+    """The pods of one scope, for all callers."""
 
-    def __init__(self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False) -> None:
+    pods: ObjectList[Pod]
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Allows one refresh at a time, so that the callers who wait for it can share the next."""
+    began: float = -math.inf
+    """When the last successful refresh began."""
+    callers: int = 0
+    expiry: asyncio.TimerHandle | None = None
+
+
+class Census:
+    """Lists the pods that use a secret. `store` is the store's own namespace, or "" outside Kubernetes.
+
+    With `keeps_lists`, a later call reads only the changes to a long list.
+    """
+
+    def __init__(
+        self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False, keeps_lists: bool = True
+    ) -> None:
         self._phases = [] if with_finished else [LIVE_PODS_SELECTOR]
-        self._api, self._store, self._clock = api, store, clock
-        self._list_lock = asyncio.Lock()
-        """Allows one list at a time, so that the callers who wait for it can share the next."""
-        self._latest_lists: dict[Scope, tuple[float, list[Pod]]] = {}
-        """The latest list of each scope, and when it began. Kept only while there are callers."""
-        self._callers = 0
-        """How many calls of `of` are in progress."""
+        self._api, self._store, self._clock, self._keeps_lists = api, store, clock, keeps_lists
+        self._turns = Turns()
+        self._lists: dict[Scope, _SharedList] = {}
 
     async def of(self, record: Record, *, with_unscheduled: bool = False) -> list[Pod]:
-        """Return the pods that use the secret, from lists that began after this call. Raises ApiUnavailable.
+        """Return the pods that use the secret, as of a time after this call. Raises ApiUnavailable.
 
-        Callers that wait at the same time share their lists.
+        Callers that wait at the same time share their requests.
         """
-        called_at, listed = self._clock.now(), []
-        self._callers += 1
-        try:
-            for scope in scopes(record.grants):
-                async with self._list_lock:
-                    if scope not in self._latest_lists or self._latest_lists[scope][0] <= called_at:
-                        self._latest_lists[scope] = self._clock.now(), await self._list(*scope)
-                    listed += self._latest_lists[scope][1]
-        finally:
-            self._callers -= 1
-            if not self._callers:
-                self._latest_lists.clear()
-        return pods_using(record, (pod for pod in listed if pod.scheduled or with_unscheduled))
+        called_at = self._clock.now()
+        lists = [await self._pods_in(scope, called_at) for scope in scopes(record.grants)]
+        return pods_using(record, (pod for listed in lists for pod in listed if pod.scheduled or with_unscheduled))
 
-    async def _list(self, namespace: str, account: str) -> list[Pod]:
-        """List the pods with a sidecar in one scope, page by page. Raises ApiUnavailable."""
+    async def _pods_in(self, scope: Scope, called_at: float) -> list[Pod]:
+        with self._using(scope) as shared:
+            async with shared.lock:
+                if shared.began <= called_at:
+                    began = self._clock.now()
+                    await shared.pods.refresh(self._clock, self._turns)
+                    shared.began = began
+                return shared.pods.items
+
+    @contextlib.contextmanager
+    def _using(self, scope: Scope) -> Iterator[_SharedList]:
+        """Yield the list of a scope. After its last caller, a long one is kept for a while."""
+        shared = self._lists[scope] = self._lists.get(scope) or _SharedList(self._new_list(*scope))
+        if shared.expiry is not None:
+            shared.expiry.cancel()
+        shared.callers += 1
+        try:
+            yield shared
+        finally:
+            shared.callers -= 1
+            if not shared.callers and self._keeps_lists and shared.pods.is_long:
+                shared.expiry = asyncio.get_running_loop().call_later(KEEP_LIST_SECONDS, self._lists.pop, scope)
+            elif not shared.callers:
+                del self._lists[scope]
+
+    def _new_list(self, namespace: str, account: str) -> ObjectList[Pod]:
         selector = ",".join(self._phases + ([] if account == "*" else [f"spec.serviceAccountName={account}"]))
-        return await list_objects(self._api, "/api/v1", "pods", namespace, self._parse_pod, selector)
+        return ObjectList(self._api, _path("/api/v1", "pods", namespace), self._parse_pod, selector, PODS_PER_PAGE)
 
     def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
         """Convert a Pod object of the API server. Return None if it has no sidecar of this store."""

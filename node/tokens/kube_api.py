@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+import zlib
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -153,6 +154,8 @@ class KubeApi:
     ) -> tuple[int, Mapping[str, str], bytes]:
         """Send one request. Redirects are not followed, because the request contains tokens."""
         headers = {"Authorization": f"Bearer {self._read_token()}"}
+        if may_be_large := max_bytes > MAX_RESPONSE_BYTES:
+            headers["Accept-Encoding"] = "gzip"
         async with self._get_session().request(
             method, self._server + path, json=document, headers=headers, allow_redirects=False
         ) as response:
@@ -161,7 +164,8 @@ class KubeApi:
                 body += chunk
                 if len(body) > max_bytes:
                     raise reviews.Malformed(f"it is longer than {max_bytes} bytes")
-            return response.status, response.headers, bytes(body)
+            is_compressed = may_be_large and response.headers.get("Content-Encoding") == "gzip"
+            return response.status, response.headers, _decompress(body, max_bytes) if is_compressed else bytes(body)
 
     def _get_session(self) -> aiohttp.ClientSession:
         """Return the HTTP session, and create it if there is none."""
@@ -191,6 +195,16 @@ def api_context(ca_file: str | Path | None) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
+
+
+def _decompress(body: bytes | bytearray, max_bytes: int) -> bytes:
+    """Decompress a gzip body. Raises Malformed if it is damaged, or if the result would exceed `max_bytes`."""
+    decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
+    with contextlib.suppress(zlib.error):
+        data = decompressor.decompress(body, max_bytes)
+        if decompressor.eof:
+            return data
+    raise reviews.Malformed(f"it is damaged, or longer than {max_bytes} bytes")
 
 
 def _parse_response(status: int, headers: Mapping[str, str], body: bytes, parse: Callable[[bytes], Answer]) -> Answer:

@@ -63,7 +63,7 @@ def parse_page(body: bytes) -> Page:
     return page
 
 
-class EventParser:
+class EventLines:
     """Splits the body of a watch into its events, of which each is one line."""
 
     def __init__(self) -> None:
@@ -74,8 +74,8 @@ class EventParser:
         """Whether the body so far ends with a complete event."""
         return not self._partial_line
 
-    def feed(self, chunk: bytes) -> list[Event]:
-        """Return the events that the next part of the body completes. Raises Malformed."""
+    def split(self, chunk: bytes) -> list[bytes]:
+        """Return the lines that the next part of the body completes. Raises Malformed."""
         *lines, rest = chunk.split(b"\n")
         if lines:
             lines[0] = bytes(self._partial_line) + lines[0]
@@ -83,7 +83,15 @@ class EventParser:
         self._partial_line += rest
         if len(self._partial_line) > MAX_EVENT_BYTES:
             raise Malformed(f"an event is longer than {MAX_EVENT_BYTES} bytes")
-        return [_parse_event(line) for line in lines if line]
+        return [line for line in lines if line]
+
+
+class EventParser(EventLines):
+    """Also parses the metadata in each event."""
+
+    def feed(self, chunk: bytes) -> list[Event]:
+        """Return the events that the next part of the body completes. Raises Malformed."""
+        return [_parse_event(line) for line in self.split(chunk)]
 
 
 def _parse_event(line: bytes) -> Event:

@@ -79,7 +79,7 @@ rules:
     resources: [pods]
     verbs: [list]
   # A node with many streams watches for deletions, instead of reviewing each token again and again. It requests only
-  # metadata, and keeps only UIDs and deletion times.
+  # metadata for that, and keeps only UIDs and deletion times. The leader also keeps long lists of pods current.
   - apiGroups: [""]
     resources: [pods]
     verbs: [watch]

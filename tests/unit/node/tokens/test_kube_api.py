@@ -226,3 +226,13 @@ async def test_replaced_ca_file_applies_to_the_next_connection(issuer, tmp_path)
     answer(issuer, GOOD)
     assert await kube.review("a-secret-token", None) is not None
     await kube.close()
+
+
+async def test_a_large_response_may_be_compressed_but_not_beyond_its_limit(bent, issuer):
+    limit = 2 * module.MAX_RESPONSE_BYTES
+    answer(issuer, gzip.compress(b" " * limit), **{"Content-Encoding": "gzip"})
+    assert (await bent.request("POST", reviews.TOKEN_REVIEWS_PATH, most=limit))[2] == b" " * limit
+    for body in (gzip.compress(b" " * (limit + 1)), gzip.compress(GOOD)[:-9], GOOD):
+        answer(issuer, body, **{"Content-Encoding": "gzip"})
+        with pytest.raises(ApiUnavailable, match="damaged, or longer"):
+            await bent.request("POST", reviews.TOKEN_REVIEWS_PATH, most=limit)

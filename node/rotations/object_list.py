@@ -1,0 +1,162 @@
+"""Lists objects from the API server, and keeps a long list current without reading it again.
+
+Such a list *catches up* with a short watch. A watch without events proves nothing by itself, so it counts only if the
+API server has just answered a consistent read, and then ends the watch on time. Otherwise everything is listed again.
+
+https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final, Generic, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from node.clock import Clock
+from node.tokens import metadata
+from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi
+
+MAX_PAGE_BYTES: Final = 32 << 20
+"""A pod usually has 10 to 20 KiB."""
+MAX_RELISTED_OBJECTS: Final = 20
+"""A list of at most this many objects is read again, which is quicker than a watch."""
+WATCH_SECONDS: Final = 1
+BOOKMARK_WATCH_SECONDS: Final = 3
+"""The API server sends a bookmark two seconds before a watch ends, so a shorter one gets none."""
+BOOKMARK_AFTER_SECONDS: Final = 30.0
+"""A resourceVersion of this age needs a bookmark. The API server keeps the events after it for as little as 75 s."""
+EARLY_SECONDS: Final = 0.1
+"""How much earlier a watch may end, because the API server's clock runs at a slightly different rate."""
+
+Item = TypeVar("Item")
+Object = Mapping[str, Any]
+
+
+class Turns:
+    """Limits the requests of all lists, which share their connections with token reviews."""
+
+    def __init__(self) -> None:
+        self.listing = asyncio.Lock()
+        self.watching = asyncio.Semaphore(4)
+
+
+class ObjectList(Generic[Item]):
+    """What `parse` returns for the objects at a path, such as /api/v1/pods. It keeps nothing else of them."""
+
+    def __init__(
+        self, api: KubeApi, path: str, parse: Callable[[Object], Item | None], selector: str, page_size: int
+    ) -> None:
+        self._api, self._path, self._parse, self._selector, self._page_size = api, path, parse, selector, page_size
+        self._items: dict[tuple[str, str], Item | None] = {}
+        """By namespace and name."""
+        self._version = ""
+        """The resourceVersion from which a watch can continue, or "" if there is none."""
+        self._advanced_at = 0.0
+        """When that last changed, in monotonic seconds."""
+
+    @property
+    def items(self) -> list[Item]:
+        """The items in the order of a list."""
+        return [item for _, item in sorted(self._items.items(), key=lambda pair: pair[0]) if item is not None]
+
+    @property
+    def is_long(self) -> bool:
+        """Whether it is worth keeping, so that it can catch up."""
+        return bool(self._version) and len(self._items) > MAX_RELISTED_OBJECTS
+
+    async def refresh(self, clock: Clock, turns: Turns) -> None:
+        """Include every change from before this call. Raises ApiUnavailable."""
+        if self.is_long:
+            async with turns.watching:
+                if await self._catch_up(clock):
+                    return
+        async with turns.listing:
+            await self.read()
+            self._advanced_at = clock.now()
+
+    async def read(self) -> None:
+        """List the objects, page by page. Raises ApiUnavailable."""
+        self._version = ""
+        query: dict[str, object] = {"limit": self._page_size}
+        items: dict[tuple[str, str], Item | None] = {}
+        while True:
+            with self._expecting("list"):
+                page = await self._get_page(query)
+                items.update((_key(each), self._parse(each)) for each in page["items"] or ())
+                query["continue"] = page["metadata"].get("continue")
+            if not query["continue"]:
+                self._items, self._version = items, page["metadata"].get("resourceVersion") or ""
+                return
+
+    async def _catch_up(self, clock: Clock) -> bool:
+        """Apply the changes since the last call, and return whether none can be missing. Raises ApiUnavailable."""
+        with self._expecting("list"):
+            newest = (await self._get_page({"limit": 1}))["metadata"]["resourceVersion"]
+            if newest == self._version:
+                return True
+            if (len(newest), newest) < (len(self._version), self._version):
+                return False  # etcd was restored from a backup
+        began, version_before = clock.now(), self._version
+        seconds = BOOKMARK_WATCH_SECONDS if began - self._advanced_at > BOOKMARK_AFTER_SECONDS else WATCH_SECONDS
+        is_complete = await self._watch(seconds) and clock.now() - began >= seconds - EARLY_SECONDS
+        if self._version != version_before:
+            self._advanced_at = clock.now()
+        return is_complete
+
+    async def _watch(self, seconds: int) -> bool:
+        """Apply the events of one watch, and return whether it ended without an error. Raises ApiUnavailable."""
+        lines = metadata.EventLines()
+
+        def receive(chunk: bytes) -> None:
+            with self._expecting("watch"):
+                for line in lines.split(chunk):
+                    self._apply(msgspec.json.decode(line))
+
+        query = {"watch": "true", "resourceVersion": self._version, "allowWatchBookmarks": "true"}
+        url = self._url({**query, "timeoutSeconds": seconds})
+        status = await self._api.stream(url, "application/json", receive, seconds + REQUEST_TIMEOUT_SECONDS)
+        if status == 429:
+            raise ApiUnavailable("it returned 429")  # a list would add to its load
+        return status == 200 and lines.is_between_events and bool(self._version)
+
+    def _apply(self, event: Object) -> None:
+        kind, changed = event["type"], event["object"]
+        if kind == "ERROR" or not self._version:  # usually, the API server no longer has the events
+            self._version = ""
+            return
+        if kind == "DELETED":
+            self._items.pop(_key(changed), None)
+        elif kind != "BOOKMARK":
+            self._items[_key(changed)] = self._parse(changed)
+        self._version = changed["metadata"]["resourceVersion"]
+
+    async def _get_page(self, query: Mapping[str, object]) -> Any:
+        status, _, body = await self._api.request("GET", self._url(query), most=MAX_PAGE_BYTES)
+        if status != 200:
+            hint = f"; apply the manifests of this release, which let store nodes list {self._plural}"
+            raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")
+        return msgspec.json.decode(body)
+
+    def _url(self, query: Mapping[str, object]) -> str:
+        return f"{self._path}?{urlencode({**query, 'fieldSelector': self._selector})}"
+
+    @property
+    def _plural(self) -> str:
+        return self._path.rpartition("/")[2]
+
+    @contextlib.contextmanager
+    def _expecting(self, kind: str) -> Iterator[None]:
+        """Raise ApiUnavailable for a response of another shape, without quoting it. The next refresh then lists."""
+        try:
+            yield
+        except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
+            self._version = ""
+            raise ApiUnavailable(f"its response is not a {kind} of {self._plural}") from None
+
+
+def _key(listed: Object) -> tuple[str, str]:
+    return listed["metadata"]["namespace"], listed["metadata"]["name"]

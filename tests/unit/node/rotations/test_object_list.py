@@ -1,0 +1,120 @@
+"""A long list catches up with a watch, and is read again whenever that could have missed a change."""
+
+from __future__ import annotations
+
+import json
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from node.rotations.object_list import MAX_RELISTED_OBJECTS, ObjectList, Turns
+from node.tokens.kube_api import ApiUnavailable
+
+from ....fakes.manual_clock import ManualClock
+
+LONG = MAX_RELISTED_OBJECTS + 10
+FAULTS = ["expired", "ends early", "cut in an event", "forbidden", "restored"]
+
+
+class Server:
+    """Keeps pods and their events. `fault` affects its watches."""
+
+    def __init__(self, count):
+        self.clock, self.pods, self.events, self.version = ManualClock(), {}, [], 1000
+        self.fault, self.objects_sent, self.watch_seconds = "", 0, []
+        for number in range(count):
+            self.put(number)
+        self.list = ObjectList(self, "/api/v1/pods", lambda pod: pod["metadata"], "", 7)
+
+    def put(self, number, kind="MODIFIED"):
+        self.version += 1
+        pod = {"metadata": {"namespace": "shop", "name": f"web-{number:03}", "resourceVersion": str(self.version)}}
+        self.pods[number] = pod
+        if kind == "DELETED":
+            del self.pods[number]
+        self.events.append((self.version, {"type": kind, "object": pod}))
+
+    def restore(self):
+        """etcd goes back to a state without one pod. No event says so."""
+        self.pods.pop(min(self.pods))
+        self.version, self.events = self.version - 500, []
+
+    async def request(self, method, path, most):
+        query = dict(parse_qsl(urlsplit(path).query))
+        start = int(query.get("continue", 0))
+        end = start + int(query["limit"])
+        items = [self.pods[number] for number in sorted(self.pods)][start:end]
+        self.objects_sent += len(items)
+        metadata = {"resourceVersion": str(self.version), "continue": str(end) if end < len(self.pods) else ""}
+        return 200, {}, json.dumps({"metadata": metadata, "items": items}).encode()
+
+    async def stream(self, path, media_type, receive, timeout):
+        query = dict(parse_qsl(urlsplit(path).query))
+        self.watch_seconds.append(int(query["timeoutSeconds"]))
+        if self.fault in ("forbidden", "throttled"):
+            return 403 if self.fault == "forbidden" else 429
+        events = [event for version, event in self.events if version > int(query["resourceVersion"])]
+        if self.fault == "expired":
+            events = [{"type": "ERROR", "object": {"code": 410}}]
+        self.objects_sent += len(events)
+        body = "".join(f"{json.dumps(event)}\n" for event in events).encode()
+        receive(b"" if self.fault == "ends early" else body[:-9] if self.fault == "cut in an event" else body)
+        self.clock.seconds += 0 if self.fault == "ends early" else self.watch_seconds[-1]
+        return 200
+
+    async def refresh(self):
+        self.objects_sent = 0
+        await self.list.refresh(self.clock, Turns())
+        assert self.list.items == [self.pods[number]["metadata"] for number in sorted(self.pods)]
+        return self.objects_sent
+
+
+@settings(max_examples=60)
+@given(st.lists(st.tuples(st.integers(0, 2 * LONG), st.booleans(), st.sampled_from(["", "", *FAULTS])), max_size=8))
+async def test_a_refresh_always_gives_the_servers_objects(steps):
+    server = Server(LONG)
+    server.version += 10_000
+    await server.refresh()
+    for number, deletes, server.fault in steps:
+        server.put(number, "DELETED" if deletes else "MODIFIED")
+        if server.fault == "restored":
+            server.restore()
+        await server.refresh()
+
+
+async def test_only_the_changes_of_a_long_list_are_sent():
+    server = Server(LONG)
+    assert await server.refresh() == LONG
+    assert await server.refresh() == 1
+    server.put(3)
+    assert await server.refresh() == 2
+
+
+async def test_a_short_list_needs_no_watch():
+    server = Server(MAX_RELISTED_OBJECTS)
+    await server.refresh()
+    server.put(3)
+    assert (await server.refresh(), server.watch_seconds) == (MAX_RELISTED_OBJECTS, [])
+
+
+async def test_a_list_without_changes_gets_a_watch_that_is_long_enough_for_a_bookmark():
+    server = Server(LONG)
+    await server.refresh()
+    for pause in (1, 60):
+        server.version += 1
+        server.clock.seconds += pause
+        await server.refresh()
+    assert server.watch_seconds == [1, 3]
+
+
+async def test_a_throttled_watch_causes_no_list():
+    server = Server(LONG)
+    await server.refresh()
+    server.put(3)
+    server.fault = "throttled"
+    with pytest.raises(ApiUnavailable):
+        await server.refresh()
+    server.fault = ""
+    assert await server.refresh() == 2
