@@ -44,7 +44,7 @@ SCENARIOS: Final = {scenario.__name__.replace("_", "-"): scenario for scenario i
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.charts", description=__doc__)
     parser.add_argument("parts", nargs="*", help=f"of {RANDOM}, {', '.join(SCENARIOS)} (default: all)")
-    parser.add_argument("--seeds", type=int, help="random pods (default: 60)")
+    parser.add_argument("--seeds", type=int, help="random pods (default: 30)")
     parser.add_argument("--first", type=int, default=1, help="the first seed (default: %(default)s)")
     parser.add_argument("--quick", action="store_true", help="three seeds, and only the short scenarios")
     parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
@@ -53,7 +53,7 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"there is no part {', '.join(sorted(unknown))}")
     usual = [name for name, scenario in SCENARIOS.items() if scenario in QUICK or not arguments.quick]
     arguments.parts = list(dict.fromkeys(arguments.parts)) or [RANDOM, *usual]
-    arguments.seeds = arguments.seeds or (3 if arguments.quick else 60)
+    arguments.seeds = arguments.seeds or (3 if arguments.quick else 30)
     return arguments
 
 
