@@ -64,6 +64,8 @@ class Case(abc.ABC):
         self.manifests = workloads.consumers(self.name, f"{label}-token", way, program, **self.spec)
         self.outcome = ""
         self.problem = ""
+        self._version_before = 0
+        """The version before the last put. It is not 1 in a store that has had this name before."""
 
     @abc.abstractmethod
     def run(self) -> str:
@@ -73,6 +75,7 @@ class Case(abc.ABC):
         return {"fields": {"value": self.program.value_format.format(OLD_TOKEN)}, "for": [f"{NAMESPACE}/{self.name}"]}
 
     def put(self, token: str, *options: str) -> str:
+        self._version_before = self.shared.secrets[self.secret]["version"]
         return self.shared.safe("put", self.secret, *options, stdin=self.program.value_format.format(token))
 
     def wait(self, what: str, condition: Callable[[], Any], pause: float = 2) -> Any:
@@ -83,7 +86,7 @@ class Case(abc.ABC):
 
         def ended() -> Any:
             secret = self.shared.secrets[self.secret]
-            return secret["version"] > 1 and (secret["canary"] or {}).get("state") != "running" and secret
+            return secret["version"] > self._version_before and (secret["canary"] or {}).get("state") != "running" and secret
 
         return self.wait("the canary ends", ended)
 
