@@ -130,15 +130,27 @@ class Editor:
             return undo
         return replace(undo, if_index=record.index, fallback=self._fallback(record))
 
-    def retirement(self, record: Record, rotation: Rotation | None, fields: Fields) -> commands.Batch:
-        """Return the command that gives applications `fields`, which lack a login whose overlap has ended.
+    def reissue(self, record: Record, rotation: Rotation | None, fields: Fields) -> commands.Batch:
+        """Return the command that gives the applier and applications `fields`, as a new released version.
 
-        The newest version is not valid yet. It is written again behind them, also without that login.
+        The versions that wait are outside their validity window. They are written again behind it, with only the logins
+        that are still in use.
         """
-        released = self._put(Edited(fields, record.released().attributes, rotation), canary=False)
-        waiting = self._fit(record, Edited(self.decrypt(record), record.attributes, record.rotation), record, {})
-        puts = replace(released, released=True), self._put(waiting, canary=False, purpose="step")
-        return commands.Batch(**self._origin, expect=((record.name, record.index),), changes=puts)
+        released, settled = record.released(), record.settled()
+        first = Edited(fields, released.attributes, rotation)
+        if record.kept_trial is not None:
+            first = self._with_logins_in_use(record, first, released, {})
+        puts = [replace(self._put(first, canary=False), released=True)]
+
+        def again(version: Record, beside: Fields) -> Edited:
+            stored = Edited(self.decrypt(version), version.attributes, version.rotation)
+            return self._with_logins_in_use(record, stored, version, beside)
+
+        if settled.version != released.version:
+            puts.append(self._put(again(settled, {}), canary=False, purpose="step"))
+        if record.trying is not None:
+            puts.append(self._put(again(record, self._unreleased_settled(record)), canary=True, purpose="continue"))
+        return commands.Batch(**self._origin, expect=((record.name, record.index),), changes=tuple(puts))
 
     def needs_version(self, record: Record, change: Attributes) -> bool:
         """Return whether `change` adds an applier while the version on trial lacks a login that other pods use."""

@@ -355,7 +355,10 @@ def metadata_changes(declared: Declared, record: Record, origin: Origin, level: 
     change = declared.over(KEPT if record.rotation is None else WINDOW_KEPT)
     change = durations.spelled_like(change, record.attributes)
     if change.over(record.attributes) != record.attributes:
-        changes.append(commands.PatchMeta(**origin, name=record.name, attributes=change))
+        # A window in a patch also applies to the older versions that pods keep, so an unchanged one is left out.
+        bounds = ("not_before_ms", "expires_ms")
+        unchanged = {name: UNSET for name in bounds if getattr(change, name) == getattr(record.attributes, name)}
+        changes.append(commands.PatchMeta(**origin, name=record.name, attributes=replace(change, **unchanged)))
     return changes
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -33,6 +34,11 @@ from node.store.levels import NEWEST
 from node.store.records import Access, Record
 
 Change = commands.Batch | commands.Delete
+
+NOT_RESCHEDULED: Final = (
+    "the version that waited for the applier is outside its validity window, so it is only in the history and does not "
+    "wait again; write it again if you need it"
+)
 
 
 def new_origin(api: AdminApi) -> Origin:
@@ -81,9 +87,13 @@ class RestoreCommands:
             put, rotation_notes = self._build_settled_put(origin, step.name, content, step.after)
             if step.after.attributes.applier:
                 released, put = self._split_released(origin, step, saved, existing, content, put)
+            if released and not released[0].released and not self._is_within_window(put):
+                # Only one version can wait, and the applier would not get this one.
+                trial, put, released = (self._build_held_back_put(origin, saved.settled, ()),), released[0], ()
+                rotation_notes = (NOT_RESCHEDULED,)
             settled, notes = (put,), notes + _describe_applier(step, existing) + rotation_notes
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
-            trial = (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
+            trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if (released or trial) and (command := _first_that_fits(batch, released + trial + settled, released + settled)):
             return command, notes
         if released:
@@ -110,11 +120,19 @@ class RestoreCommands:
             return (), replace(put, released=True)
         had = generated.Content(self._open(released), released.rotation)
         access = Access(put.grants or (), replace(released.attributes, applier=put.attributes.applier))
-        if step.generated_only and content.fields != self._open(saved.settled):  # Git has changed since the backup
+        git_has_changed = step.generated_only and content.fields != self._open(saved.settled)
+        if git_has_changed and self._is_within_window(put):
             had, access = self._content_to_restore(released, existing), Access(access.grants, put.attributes)
         first, _ = self._build_settled_put(origin, saved.name, had, access)
-        withdraws = at_once and overlap.drops_login(released, had.fields, put.attributes, content.fields)
-        return (replace(first, released=at_once),), replace(put, withdraws=withdraws)
+        if (kept := saved.saved.kept) is not None:
+            withdraws = kept.withdrawn
+        else:  # a wait that began below level EVIDENCE has not recorded it
+            withdraws = overlap.drops_login(released, had.fields, put.attributes, content.fields)
+        return (replace(first, released=at_once),), replace(put, withdraws=at_once and withdraws)
+
+    def _is_within_window(self, put: commands.Put) -> bool:
+        (begins, ends), now_ms = put.attributes.window, self._api.services.clock.wall_ms()
+        return (begins or 0) <= now_ms and (ends is None or now_ms < ends)
 
     def build_group(self, secrets: Sequence[Record]) -> commands.Batch:
         """Return one command that creates these secrets, which have no rotation. Each value keeps its age.

@@ -61,9 +61,7 @@ def applying(record: Record, wall_ms: int) -> answers.Applying | UnsetType:
         cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"
-    released = record.released()
-    is_valid = overlap.is_live(released, wall_ms) and (released.attributes.window[0] or 0) <= wall_ms
-    gets_nothing = record.is_held and not is_valid
+    gets_nothing = record.is_held and not record.released().is_valid(wall_ms)
     trial = record.released_trial() if record.is_held else None
     tried = trial.version if trial and trial.version > waiting.released and overlap.is_live(trial, wall_ms) else UNSET
     return answers.Applying(

@@ -88,8 +88,16 @@ def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: c
         return next_step(encryptor, decryptor, clock, origin, record)
     content = _retired(released, editor.decrypt(released), origin["t"])
     if record.is_held:
-        return Step(editor.retirement(record, content.rotation, content.fields), {"step": content.action})
+        return Step(editor.reissue(record, content.rotation, content.fields), {"step": content.action})
     return _put_step(PutBuilder(encryptor, clock), origin, record, content)
+
+
+def reissue_step(
+    encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record
+) -> Step:
+    """Build the step that writes the released version again, for the applier. Raises as `next_step` does."""
+    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    return Step(editor.reissue(record, released.rotation, editor.decrypt(released)), {"step": "reissue"})
 
 
 def _retired(version: Record, stored: Fields, t: int) -> fields.Content:

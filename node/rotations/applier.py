@@ -8,7 +8,7 @@ has the last version that was `confirmed`, and the last that was `released` to t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import cast, get_args
+from typing import Final, cast, get_args
 
 from msgspec.structs import replace
 
@@ -21,6 +21,9 @@ from node.store.records import Record, Version
 
 Decrypt = Callable[[Version], Mapping[str, bytes]]
 
+CLOCK_MARGIN_MS: Final = 2000
+"""How long after its expiry a store node with a slow clock is assumed to deliver a version."""
+
 
 def awaited(record: Record, wall_ms: int) -> Record | None:
     """Return the version that the applier must confirm, as a secret that is granted to the applier alone.
@@ -30,7 +33,7 @@ def awaited(record: Record, wall_ms: int) -> Record | None:
     version = record.for_applier(wall_ms)
     if version.version <= record.applying.confirmed or not policy.is_valid(version, wall_ms):
         return None
-    if version.version < record.settled().version:  # it keeps a released version, because no newer one is valid yet
+    if record.kept_trial is not None and version.version == record.kept_trial.version:  # that canary has ended
         return None
     applier = record.attributes.applier
     grants = (applier,) if policy.is_granted(record.grants, *applier.split("/")) else ()
@@ -45,8 +48,24 @@ def served(record: Record, wall_ms: int) -> Record | None:
 
 
 def retires_meanwhile(record: Record, wall_ms: int) -> bool:
-    """Return whether the applier has the released version, because the newest is not valid yet."""
-    return record.is_held and (record.attributes.window[0] or 0) > wall_ms
+    """Return whether the applier has the released version, because the newest is outside its validity window."""
+    return record.is_held and not record.is_valid(wall_ms) and record.kept is not None
+
+
+def must_reissue(record: Record, wall_ms: int) -> bool:
+    """Return whether the applier should have what applications have, but may have had a newer version.
+
+    That is one which was superseded, or has expired, before its release.
+    """
+    if record.kept is None or record.kept.withdrawn or not record.released().is_valid(wall_ms):
+        return False
+    due = record.for_applier(wall_ms).version
+    if due > max(kept.version for kept in (record.kept, record.kept_trial) if kept is not None):
+        return False
+    waiting = {version.version: version for version in (record.settled(), record) if version.version > due}
+    ends = ((version.written_ms, version.attributes.window[1]) for version in waiting.values())
+    has_expired = any(end is not None and written_ms < end <= wall_ms - CLOCK_MARGIN_MS for written_ms, end in ends)
+    return has_expired or record.version - due > len(waiting)
 
 
 def cause(version: Record, waiting: Waiting, live_pods: Sequence[Pod] | None) -> Cause | None:

@@ -30,7 +30,7 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, due_step, next_step, note_step
+from node.generated.steps import Step, due_step, next_step, note_step, reissue_step
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import applier, turns
@@ -179,6 +179,7 @@ class RotationDriver:
         self._cooldown_until = {
             namespace: until for namespace, until in self._cooldown_until.items() if until > self._clock.now()
         }
+        reissues = {record.name for record in due if applier.must_reissue(record, self._clock.wall_ms())}
         ready = (
             record for record in due if self._cooldown_until.get(namespace_of(record.name), 0) <= self._clock.now()
         )
@@ -189,20 +190,23 @@ class RotationDriver:
                 * (1 + len(record.sealed) / COOLDOWN_BYTES)
             )
             self._cooldown_until[namespace_of(record.name)] = self._clock.now() + cooldown
-            await self._advance(record, due_step)
+            await self._advance(record, reissue_step if record.name in reissues else due_step)
 
     async def _find_work(self, is_leader: bool) -> tuple[list[Record], list[tuple[int, Record]]]:
         """Return the secrets whose step waits for pods and, on the leader, those with a step that is due and its due
         time.
 
         A canary and a deletion pause a rotation. The wait for an applier pauses its writes, but the version that
-        applications have is still tracked, and loses an old login while the newest is not valid yet.
+        applications have is still tracked, and loses an old login while the newest is not valid.
         """
         waiting, due, wall_ms, now = [], [], self._clock.wall_ms(), self._clock.now()
         self._retry_at = {name: retry_at for name, retry_at in self._retry_at.items() if retry_at > now}
         for count, record in enumerate(self._rotating(), start=1):
             if count % RECEIPTS_PER_TURN == 0:
                 await asyncio.sleep(0)
+            if is_leader and record.name not in self._retry_at and applier.must_reissue(record, wall_ms):
+                due.append((record.updated_ms, record))
+                continue
             version = record if record.applying is None else applier.served(record, wall_ms)
             if version is None or version.rotation is None or record.deleted or record.trying is not None:
                 continue
@@ -380,7 +384,6 @@ class RotationDriver:
         """Take the next step of a rotation. If the store refuses it, record the reason and delay the next attempt."""
         released = record.released()
         rotation = released.rotation
-        assert rotation is not None
         refusal = await self._commit_step(
             record, lambda origin: build(self._encryptor, self._decryptor, self._clock, origin, record), {}
         )
@@ -388,7 +391,9 @@ class RotationDriver:
             return
         self._retry_at[record.name] = self._clock.now() + RETRY_REFUSED_SECONDS
         # Only the first refusal is recorded: the numbers in it change with every write to the namespace.
-        if not rotation.failure or rotation.retry_ms:
+        if rotation is None:
+            log.warning("%s cannot be written again for its applier: %s", record.name, refusal)
+        elif not rotation.failure or rotation.retry_ms:
             log.warning("%s cannot be rotated: %s", record.name, refusal)
             failed = replace(rotation, failure=commands.one_line(refusal), retry_ms=0, waiting=(), waiting_count=0)
             await self._note(released, "fail", failed, reason=failed.failure)

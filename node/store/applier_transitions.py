@@ -8,9 +8,10 @@ outside the canary keep. From level EVIDENCE, `Record.kept` and `Record.kept_tri
 
 from __future__ import annotations
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.model.attributes import Attributes
+from node.model.attributes import KEPT, Attributes
 from node.model.levels import Level
 from node.store import commands as c
 from node.store import overlap
@@ -50,7 +51,7 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
 
 
 def _released_at_once(old: Record | None, record: Record, command: c.Put, t: int) -> Record:
-    """Release a version from a backup, or one that only ends an overlap while a newer version waits."""
+    """Release a version from a backup, or the released one that the leader writes again while a newer one waits."""
     if old is None or old.applying is None or command.restored_ms:
         return replace(record, applying=Applying(confirmed=0, released=record.version, since_ms=t))
     return _mark_unreleased(replace(record, applying=replace(old.applying, released=record.version)), old)
@@ -86,7 +87,7 @@ def _without_lost_withdrawn(old: Record, record: Record, t: int) -> Record:
         if kept is None or not kept.withdrawn or kept.version == record.settled().version:
             return False
         views = (view for each in (old, record) for view in (each.released(), each.released_trial()))
-        return any(view and view.version == kept.version and not overlap.is_valid(view, t) for view in views)
+        return any(view and view.version == kept.version and not view.is_valid(t) for view in views)
 
     loses_released, loses_trial = is_lost(record.kept), is_lost(record.kept_trial)
     if loses_released and record.applying is not None:
@@ -152,17 +153,25 @@ def _with_needed_versions(record: Record, old: Record) -> Record:
 
 
 def patch(kept: Kept | None, record: Record, command: c.PatchMeta) -> Kept | None:
-    """Return a kept version after a patch of the validity window, which applies to all pods at once.
-
-    A version that has expired under a window of its own does not return.
-    """
+    """Return a kept version after a patch of the validity window."""
     if kept is None:
         return None
-    _, expires_ms = kept.attributes.window
-    if expires_ms is not None and expires_ms <= command.t and expires_ms != record.attributes.expires_ms:
-        return kept
-    window = Attributes(not_before_ms=command.attributes.not_before_ms, expires_ms=command.attributes.expires_ms)
+    change = change_for_older(kept.attributes, record, command)
+    window = Attributes(not_before_ms=change.not_before_ms, expires_ms=change.expires_ms)
     return replace(kept, attributes=window.over(kept.attributes))
+
+
+def change_for_older(older: Attributes, record: Record, command: c.PatchMeta) -> Attributes:
+    """Return the part of a patch that applies to an older version that pods keep, of a secret with an applier.
+
+    A window applies to all pods at once. But a version that has expired under a window of its own does not return,
+    because the applier may have removed its values. And rescheduling the newest version does not withdraw a valid one.
+    """
+    (begins, ends), (newest_begins, newest_ends) = older.window, record.attributes.window
+    if ends is not None and ends <= command.t and ends != newest_ends:
+        return KEPT
+    is_rescheduled = (begins or 0) <= command.t < (newest_begins or 0)
+    return replace(command.attributes, not_before_ms=UNSET) if is_rescheduled else command.attributes
 
 
 def _waiting_after(old: Record, is_same_applier: bool, t: int) -> Applying:
@@ -196,6 +205,7 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
     """
     waiting, version = record.applying, command.version
     is_known = version == record.version or (record.trying is not None and version == record.trying.before)
+    is_known |= record.kept is not None and version == record.kept.version
     if waiting is None or command.index != record.index or not is_known:
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
     after: Applying | None
@@ -203,7 +213,7 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
         after = replace(waiting, cause=command.cause)
     elif command.outcome == "accepted":
         after = replace(waiting, released=version)
-    else:  # if this is the version before a canary, the wait continues for the canary's version
+    else:  # if this is not the newest version, the wait continues for that
         after = None if version == record.version else Applying(version, version, waiting.since_ms)
     releases = command.outcome != "waiting" and waiting.released != version
     updated_ms = command.t if releases else record.updated_ms

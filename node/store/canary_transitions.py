@@ -19,6 +19,7 @@ from node.errors import Rejected
 from node.model.attributes import RECIPE, Attributes, merge
 from node.model.levels import Level
 from node.store import commands as c
+from node.store.applier_transitions import change_for_older
 from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Wave
 from node.store.outcomes import refusal
 from node.store.records import DELETED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
@@ -221,11 +222,10 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
         return replace(canary, attributes=command.attributes.over(canary.attributes))
     if level < Level.CHANGE_RULES:
         return replace(canary, attributes=_merge_into_settled(record, canary, command.attributes))
-    settled, (_, expires_ms) = record.former(), canary.attributes.window
-    expired_alone = expires_ms is not None and expires_ms <= command.t and expires_ms != record.attributes.expires_ms
-    if level >= Level.EVIDENCE and record.attributes.applier and expired_alone:
-        return canary  # it must not return, because the applier may have removed its values
-    attributes = _merge_into_settled(record, canary, change_for_settled(settled, command.attributes))
+    settled, change = record.former(), command.attributes
+    if level >= Level.EVIDENCE and record.attributes.applier:
+        change = change_for_older(canary.attributes, record, command)
+    attributes = _merge_into_settled(record, canary, change_for_settled(settled, change))
     if attributes == canary.attributes:
         return canary
     rotation = rescheduled(

@@ -166,7 +166,7 @@ def _risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:
     if not new.attributes.applier:
         if old is None or not _leaves_values_unapplied(old, new):
             return {}
-        takes_file = old.is_held and not overlap.is_valid(new.settled(), command.t)
+        takes_file = old.is_held and not new.settled().is_valid(command.t)
         return {"logins_may_fail": True} | ({"outside_window": True} if takes_file else {})
     risks = _window_risks(old, new, command) if old is not None else {}
     if old is None or (old.version, old.attributes.applier) != (new.version, new.attributes.applier):
@@ -189,11 +189,13 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     withdraws = isinstance(command, c.Put) and command.withdraws
     ends = (version.attributes.window[1] for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
+    takes_file = isinstance(command, c.PatchMeta) and old.is_held and old.released().is_valid(t)
     is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
     affected = new.settled() if is_forced else new.newest_valid(t)
     return {
         "discarded_version": old.version if withdraws and overlap.is_outside_window(old, t) else 0,
-        "outside_window": (is_forced or withdraws or was_withdrawn) and not overlap.is_valid(affected, t),
+        "outside_window": ((is_forced or withdraws or was_withdrawn) and not affected.is_valid(t))
+        or (takes_file and not new.released().is_valid(t)),
         "outlasts_expiry": bool(new.attributes.overlap)
         and any(end and end != new.attributes.window[1] for end in ends),
     }

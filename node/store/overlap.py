@@ -85,15 +85,10 @@ def is_live(version: Record, now_ms: int) -> bool:
     return bool(version.version) and not version.deleted and (expires_ms is None or now_ms < expires_ms)
 
 
-def is_valid(version: Record, now_ms: int) -> bool:
-    """Return whether pods get this version now."""
-    return is_live(version, now_ms) and (version.attributes.window[0] or 0) <= now_ms
-
-
 def is_outside_window(record: Record, now_ms: int) -> bool:
     """Return whether applications keep generated values because the settled version is outside its validity window."""
     released = record.released()
-    return released.rotation is not None and is_valid(released, now_ms) and not is_valid(record.settled(), now_ms)
+    return released.rotation is not None and released.is_valid(now_ms) and not record.settled().is_valid(now_ms)
 
 
 def confirmed_version(record: Record, version: Record, unused_ms: int) -> int:

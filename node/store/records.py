@@ -290,11 +290,26 @@ class Record(Stored, frozen=True):
         starts_later = self.trying is not None and (self.attributes.window[0] or 0) > wall_ms
         return self.former() if starts_later else self
 
-    def for_applier(self, wall_ms: int) -> Record:
-        """Return the version that the applier should have now.
+    def is_valid(self, wall_ms: int) -> bool:
+        """Return whether this version exists, is not deleted, and is within its validity window."""
+        begins, ends = self.attributes.window
+        is_within = (begins or 0) <= wall_ms and (ends is None or wall_ms < ends)
+        return bool(self.version) and not self.deleted and is_within
 
-        The applier must confirm the settled version before it gets the version on trial.
+    def for_applier(self, wall_ms: int) -> Record:
+        """Return the version that the applier should have now: the next to release, or else what applications have.
+
+        A pod accepts no older version, so the leader writes the latter again if the applier may have had a newer one.
         """
+        upcoming = self._next_to_release(wall_ms)
+        if upcoming.is_valid(wall_ms) or self.kept is None or self.kept.withdrawn:
+            return upcoming
+        in_use = (self.released_trial(), self.released())
+        valid = (version for version in in_use if version is not None and version.is_valid(wall_ms))
+        return max(valid, key=lambda version: version.version, default=upcoming)
+
+    def _next_to_release(self, wall_ms: int) -> Record:
+        """Return the newest version, unless the applier must confirm the settled one before the one on trial."""
         # `trying.before` is the number of the settled version. There is nothing to confirm first if that is deleted,
         # or if it has expired and applications have no valid version to lose.
         if self.trying is not None and self.applying is not None and self.applying.released < self.trying.before:
@@ -302,11 +317,7 @@ class Record(Stored, frozen=True):
             ends = (version.attributes.window[1] for version in (settled, self.released()))
             has_expired = all(end is not None and end <= wall_ms for end in ends)
             return self.newest_valid(wall_ms) if settled.deleted or has_expired else settled
-        newest = self.newest_valid(wall_ms)
-        # Until the new version becomes valid, the applier keeps what applications have.
-        if (newest.attributes.window[0] or 0) > wall_ms and self.kept is not None and not self.kept.withdrawn:
-            return max(filter(None, (self.released(), self.released_trial())), key=lambda kept: kept.version)
-        return newest
+        return self.newest_valid(wall_ms)
 
     def released(self) -> Record:
         """Return the secret as applications outside a canary have it. Version 0 means that nothing is released yet."""

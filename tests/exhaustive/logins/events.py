@@ -22,6 +22,7 @@ from .world import Backup, World
 PATTERNS = {"user": "app_[a-z]{10}", "password": "[a-z]{20}"}
 GENERATE = " ".join(f"--generate {field}={pattern}" for field, pattern in PATTERNS.items())
 OVERLAP = f"{GENERATE} --overlap 1h"
+NO_OVERLAP = f"{GENERATE} --rotate-every 30d"
 ACCESS = f"--for shop/{APPLICATION} --for shop/{APPLIER}"
 BY_HAND = b"shop"
 """The user name that the store has not generated."""
@@ -113,7 +114,7 @@ def put_by_hand(world):
 
 @event("put")
 @event("put --canary", options=f"{OVERLAP} --canary")
-@event("put without overlap", options=f"{GENERATE} --rotate-every 30d")
+@event("put without overlap", options=NO_OVERLAP)
 def put(world, options=OVERLAP):
     only_if(world.member.record and world.member.record.grants)
     write(world, f"put {NAME} {options}")
@@ -254,12 +255,14 @@ def extend(world):
 
 
 @event("put a value that expires")
-def put_expiring(world):
+@event("put a value that expires, without overlap", SETUP, options=NO_OVERLAP)
+@event("put a canary that expires", SETUP, options=f"{OVERLAP} --canary")
+def put_expiring(world, options=OVERLAP):
     """Its window is its own: pods that never get the value keep what they have.
 
     A file from a lost store has no window, so it follows the only one that the new store knows.
     """
-    put(world, f"{OVERLAP} --expires {in_seconds(world, 600)}")
+    put(world, f"{options} --expires {in_seconds(world, 600)}")
     world.settle()
     if login_of(world.outside.job.files) == login_of(newest(world)):
         world.ledger.withdraw()
@@ -270,11 +273,35 @@ def put_expiring(world):
     world.ledger.may_be_withdrawn = True
 
 
-@event("put --canary --not-before", options="--canary")
+@event("put --canary --not-before", options=f"{OVERLAP} --canary")
 @event("put --not-before")
-def put_for_later(world, options=""):
-    only_if(options or world.ledger.has_applier)  # otherwise, it withdraws the secret until then
-    put(world, f"{OVERLAP} {options} --not-before {in_seconds(world, 3000)}")
+@event("put --not-before without overlap", options=NO_OVERLAP)
+def put_for_later(world, options=OVERLAP):
+    only_if("--canary" in options or world.ledger.has_applier)  # otherwise, it withdraws the secret until then
+    put(world, f"{options} --not-before {in_seconds(world, 3000)}")
+
+
+def _is_scheduled(world: World) -> bool:
+    record = world.member.record
+    return bool(record and (record.attributes.not_before_ms or 0) > world.outside.clock.wall_ms())
+
+
+@event("postpone")
+def postpone(world):
+    only_if(world.ledger.has_applier and _is_scheduled(world))
+    change(world, f"patch {NAME} --not-before {in_seconds(world, 3300)}")
+
+
+@event("apply another setting")
+def apply_setting(world):
+    """The file declares the scheduled version, with its window."""
+    only_if(world.ledger.has_applier and _is_scheduled(world) and not world.member.record.deleted)
+    attributes = world.member.record.attributes
+    only_if(attributes.overlap and not world.member.record.trying and "host" not in newest(world))
+    fields = {field: {"generate": pattern} for field, pattern in PATTERNS.items()}
+    window = {"not-before": output.when(attributes.not_before_ms)}
+    declared = {"fields": fields, "overlap": "1h", "rotate-every": "60d", **window}
+    change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
 
 
 @event("delete or undelete")
@@ -341,6 +368,10 @@ def restore(world):
     ledger.bring_back(backup.logins)
     unchanged = (logins_in(backup.served) - backup.ledger.given_up) & world.outside.accepted
     ledger.give_up(ledger.known - unchanged, was_told=is_warned(world, text))
+    if backup.served and _is_scheduled(world) and not is_plain:
+        world.settle()
+        is_back = login_of(world.outside.job.files) == login_of(backup.served)
+        world.require(is_back or not ledger.has_applier, "a restore does not deliver the login that was in use")
     if before is None:
         restored = map(login_of, world.member.versions().values())
         world.require(not backup.served or login_of(backup.served) in restored, "a backup lacks the login in use")

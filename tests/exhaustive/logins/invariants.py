@@ -27,12 +27,27 @@ def happen(world: World, event: Event) -> None:
         ledger.give_up(ledger.known)  # an undo has led back to the withdrawal
     if record and not ledger.is_lost:
         world.require(bool(record.attributes.applier) == ledger.has_applier, "the applier changes unasked")
+    _check_idle_applier(world)
     if outside.job.files and not is_waiting(world) and not ledger.forced and not ledger.is_lost:
         world.require(not (outside.accepted | outside.offered) & ledger.leaked, "a leaked login stays live")
         # Whatever the user gave up earlier, the logins that are delivered now are protected again.
         current = {login_of(pod.files) for pod in world.connected} & outside.accepted
         ledger.given_up, ledger.untold = ledger.given_up - current, ledger.untold - current
         ledger.may_be_withdrawn = False
+
+
+def _check_idle_applier(world: World) -> None:
+    """While no version that waits can be released, the applier has what applications have."""
+    record, ledger, in_use = world.member.record, world.ledger, login_of(world.outside.job.files)
+    if not (in_use and ledger.has_applier and APPLIER in world.pods) or ledger.is_lost or in_use in ledger.leaked:
+        return
+    settled, now_ms = record.settled(), world.outside.clock.wall_ms()
+    begins, ends = (record if settled.version == world.outside.job.version else settled).attributes.window
+    if record.is_held and not (begins or 0) <= now_ms < (ends or now_ms + 1):
+        files = world.pods[APPLIER].files
+        world.require(in_use in logins_in(files), "the applier lacks the login in use while nothing can be released")
+        delivered = {login_of(pod.files) for pod in world.applications} | ledger.used | {in_use, None}
+        world.require(login_of(files) in delivered, "the applier keeps a version that will not be released")
 
 
 def is_waiting(world: World) -> bool:

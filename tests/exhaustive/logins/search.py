@@ -27,6 +27,7 @@ STATES = {
     "canary at startup": [START, "put --canary", "the canary restarts pods", "the worker restarts"],
     "waiting for an absent applier": [START, "the applier is deleted", "put"],
     "refused value": [START, "patch a refused password"],
+    "scheduled without overlap": [START, "put --not-before without overlap"],
     "recreated from Git": ["apply from Git", "backup", "total loss", "apply from Git"],
 }
 """The events that lead to each starting state. If they take no backup, one is taken at their end."""

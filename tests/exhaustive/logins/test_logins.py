@@ -66,6 +66,20 @@ SEQUENCES = [
     "idle | the applier is deleted | add or remove the applier | web goes offline or returns | rotate"
     " | add or remove the applier | the database lacks the staged login | web goes offline or returns",
     "recreated from Git | a healthy applier starts | rotate --force",
+    "idle | put --not-before | apply another setting",
+    "idle | put --not-before | postpone",
+    "idle | put --canary --not-before | postpone",
+    "idle | the applier stops confirming | put without overlap | put --not-before without overlap",
+    "refused value | put --not-before",
+    "idle | the applier stops confirming | put --canary | put --canary --not-before",
+    "idle | put --not-before | put --canary",
+    "canary | the applier stops confirming | put | put --not-before",
+    "scheduled without overlap | rotate --now | total loss | restore",
+    "scheduled without overlap | put | restore",
+    "scheduled without overlap | delete or undelete | restore",
+    "idle | put | the applier stops confirming | put a value that expires",
+    "idle | the applier stops confirming | put a value that expires, without overlap",
+    "idle | the applier stops confirming | put a canary that expires",
 ]
 
 
