@@ -62,6 +62,10 @@ and a node decrypts it only here.
 """
 CONFLICT_CODES: Final = ("conflict", "deleted", "not_found")
 """The store's error codes for a secret that changed after its step was planned."""
+NOT_IN_BACKUP: Final = (
+    "the backup lacks it, so pods drop the lost store's value; they get this store's when the applier has confirmed "
+    "it, and logins with any other then fail"
+)
 
 _T = TypeVar("_T")
 
@@ -216,8 +220,17 @@ class Restorer:
         part.check(known)
         if part.everything and self._comparison.is_from_lost_store():
             await self._restore_quotas()
+            self._note_newer_secrets()
         if part.everything and not self._dry and self._complete:
             await self._inherit()
+
+    def _note_newer_secrets(self) -> None:
+        """Name the secrets with an applier that the backup lacks, and that pods may have from the lost store."""
+        for record in () if self._plan.replace else self._store.with_applier():
+            if not (record.name in self._in_backup or record.deleted or record.is_applied):
+                self._notes_count += 1
+                if len(self._notes) < MAX_LISTED_SECRETS:
+                    self._notes.append(Note(name=record.name, note=NOT_IN_BACKUP))
 
     def add_notes(self, contents: Contents) -> Contents:
         """Return `contents` with the notes about the rotations and canaries that this restore affects."""

@@ -114,20 +114,28 @@ class RestoreCommands:
         If applications have no version from this store, they get that one at once. Anything else waits for the applier.
         """
         released, at_once = saved.released, _has_released_nothing(existing)
-        if released is None or saved.settled is None or (released is saved.settled and not at_once):
+        if released is None or saved.settled is None:
             return (), put
-        if released is saved.settled:
-            return (), replace(put, released=True)
+        recreated = existing if step.generated_only else None
+        # Applications cannot have had a recreated version that is not valid yet, or whose values this store generated.
+        is_new = recreated is not None and (
+            (put.attributes.window[0] or 0) > self._api.services.clock.wall_ms()
+            or (recreated.rotation is not None and not recreated.provisional)
+        )
+        if released is saved.settled and not (at_once and is_new):
+            return (), replace(put, released=at_once)
         had = generated.Content(self._open(released), released.rotation)
         access = Access(put.grants or (), replace(released.attributes, applier=put.attributes.applier))
-        git_has_changed = step.generated_only and content.fields != self._open(saved.settled)
-        if git_has_changed and self._is_within_window(put):
+        if recreated is not None and not is_new and content.fields != self._open(saved.settled):
+            # Git has changed since the backup.
             had, access = self._content_to_restore(released, existing), Access(access.grants, put.attributes)
         first, _ = self._build_settled_put(origin, saved.name, had, access)
         if (kept := saved.saved.kept) is not None:
             withdraws = kept.withdrawn
         else:  # a wait that began below level EVIDENCE has not recorded it
-            withdraws = overlap.drops_login(released, had.fields, put.attributes, content.fields)
+            withdraws = saved.saved.is_held and overlap.drops_login(
+                released, had.fields, put.attributes, content.fields
+            )
         return (replace(first, released=at_once),), replace(put, withdraws=at_once and withdraws)
 
     def _is_within_window(self, put: commands.Put) -> bool:
@@ -176,14 +184,16 @@ class RestoreCommands:
     def _content_to_restore(self, saved: Record, recreated: Record | None) -> generated.Content:
         """Return the fields and the rotation to restore.
 
-        A `recreated` secret takes only its generated values from the backup: its other fields come from Git, and may be
-        newer.
+        A `recreated` secret takes only its provisional values from the backup: its other fields come from Git, and may
+        be newer.
         """
         saved_fields = self._open(saved)
         settled = None if recreated is None else settled_version(recreated)
         if settled is None:
             return generated.Content(saved_fields, saved.rotation)
         attributes, stored = settled.attributes, decrypt_version(self._api, settled.name, settled.content())
+        if recreated is not None and not recreated.provisional:
+            return generated.Content(dict(stored), settled.rotation)
         # Keep the fields that are neither generated nor reserved for overlap.
         given = {field: stored[field] for field in stored.keys() - {*attributes.patterns, *attributes.reserved}}
         # A generated field that the backup lacks keeps its stored value, or gets a new one.

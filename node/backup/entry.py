@@ -55,6 +55,11 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
             f"version {settled.version} was waiting for the applier, and waits again after a restore; the value of "
             f"version {released}, which applications had, is restored too"
         )
+        if record.kept is not None and record.kept.withdrawn:
+            notes.append(
+                f"`rotate --now` had replaced the value of version {released}: if the applier has ended it since, "
+                "logins fail until the applier confirms again, or until `safe rotate --force`"
+            )
     if settled is not None and _ends_before_it_starts(settled):
         end = settled.attributes.window[1] or 0
         # Version 0.2.0 could store a window that ends before it starts. No command can write one now.

@@ -90,7 +90,7 @@ class RestoreStep(NamedTuple):
     reason: str = ""
     """The error message, if the secret is skipped."""
     generated_only: bool = False
-    """Whether only the generated fields are taken from the backup."""
+    """Whether the secret was recreated, and takes only provisional fields and a released version from the backup."""
 
     def skipped(self, code: str, reason: str) -> RestoreStep:
         """Return a step that skips this secret because of an error."""
@@ -147,7 +147,7 @@ class RestorePlan:
         if stored is None:
             access = entry.settled.access if entry.settled else Access(entry.saved.grants, NONE)
             return step_for_missing(name, access)
-        if self._is_same(entry, stored):
+        if self._is_same(entry, stored) and not self._lacks_released(entry, stored):
             # If it came to match only after the restore was planned, an earlier attempt may have restored it.
             return _step_already_taken(stored) if stored.edited > self.as_of else RestoreStep(name, "same")
         if entry.settled is None:
@@ -172,17 +172,28 @@ class RestorePlan:
             return self._unless_modified(kept._replace(action="restored" if stored.deleted else "replaced"), stored)
         if stored.deleted or not self.is_recreated(entry, stored):
             return kept
-        return self._complete_recreated(kept, saved.access, stored)
+        return self._complete_recreated(kept, entry, saved.access, stored)
 
-    def _complete_recreated(self, kept: RestoreStep, saved: Access, stored: Record) -> RestoreStep:
+    def _lacks_released(self, entry: BackupEntry, stored: Record) -> bool:
+        """Return whether a recreated secret waits for its applier, while applications have only the lost store's file.
+
+        They drop that file when the restore ends, so the restore must release a version.
+        """
+        if not stored.is_held or stored.released().version or stored.deleted or stored.trying is not None:
+            return False
+        return entry.released is not None and self.is_recreated(entry, stored)
+
+    def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.
 
         `kept` is the step that leaves the secret as it is, and `saved` is its access in the backup. Generated values
         are restored only over *provisional* ones, which an apply generated and only the schedule has replaced since.
         """
         grants_undecided = self.has_open_grants(stored)
-        if stored.provisional and (settled := settled_version(stored)) is not None:
-            access = _merged_access(settled, saved, other_value=False) if grants_undecided else settled.access
+        needs_values = stored.provisional or self._lacks_released(entry, stored)
+        if needs_values and (settled := settled_version(stored)) is not None:
+            other_value = kept.other_value and not stored.provisional
+            access = _merged_access(settled, saved, other_value) if grants_undecided else settled.access
             return kept._replace(action="replaced", after=_with_applier(access, saved), generated_only=True)
         merged = _with_applier(
             _merged_access(stored, saved, kept.other_value) if grants_undecided else stored.access, saved

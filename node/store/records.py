@@ -302,8 +302,10 @@ class Record(Stored, frozen=True):
         A pod accepts no older version, so the leader writes the latter again if the applier may have had a newer one.
         """
         upcoming = self._next_to_release(wall_ms)
-        if upcoming.is_valid(wall_ms) or self.kept is None or self.kept.withdrawn:
+        if upcoming.is_valid(wall_ms) or not self.is_held:
             return upcoming
+        if self.kept is None or self.kept.withdrawn:
+            return upcoming if self.released().version else self.released()
         in_use = (self.released_trial(), self.released())
         valid = (version for version in in_use if version is not None and version.is_valid(wall_ms))
         return max(valid, key=lambda version: version.version, default=upcoming)

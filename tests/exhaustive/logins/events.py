@@ -143,13 +143,15 @@ def put_with_user(world):
 @event("apply from Git")
 @event("apply from Git with a canary", SETUP, canary=True)
 @event("apply from Git without access", SETUP, with_access=False)
-def apply(world, canary=False, with_access=True):
+@event("apply from Git for later", SETUP, starts_in=3000)
+def apply(world, canary=False, with_access=True, starts_in=0):
     """It keeps the generated values, and changes another field."""
     ledger, was_deleted = world.ledger, not world.member.record or world.member.record.deleted
     only_if(ledger.has_applier or not ledger.is_lost)  # Git has the applier only if the lost store had it
     fields = {field: {"generate": pattern} for field, pattern in PATTERNS.items()} | {"host": secrets.token_hex(4)}
     access = {"applier": f"shop/{APPLIER}", "for": [f"shop/{APPLICATION}", f"shop/{APPLIER}"]} if with_access else {}
     declared = {"fields": fields, "overlap": "1h", "canary": canary, **access}
+    declared |= {"not-before": in_seconds(world, starts_in)} if starts_in else {}
     write(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
     ledger.has_applier |= with_access
     ledger.is_granted |= with_access
@@ -368,7 +370,7 @@ def restore(world):
     ledger.bring_back(backup.logins)
     unchanged = (logins_in(backup.served) - backup.ledger.given_up) & world.outside.accepted
     ledger.give_up(ledger.known - unchanged, was_told=is_warned(world, text))
-    if backup.served and _is_scheduled(world) and not is_plain:
+    if backup.served and _is_scheduled(world) and not (is_plain or ledger.forced):
         world.settle()
         is_back = login_of(world.outside.job.files) == login_of(backup.served)
         world.require(is_back or not ledger.has_applier, "a restore does not deliver the login that was in use")

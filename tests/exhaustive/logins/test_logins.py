@@ -80,6 +80,8 @@ SEQUENCES = [
     "idle | put | the applier stops confirming | put a value that expires",
     "idle | the applier stops confirming | put a value that expires, without overlap",
     "idle | the applier stops confirming | put a canary that expires",
+    "idle | total loss | apply from Git for later | restore",
+    "idle | total loss | the applier is deleted | put --applier | restore",
 ]
 
 
@@ -138,6 +140,45 @@ def test_restore_keeps_logins_whose_field_has_changed_in_git_since_the_backup():
         assert login_of(world.outside.job.files) in world.outside.accepted
         happen(world, events.replace_applier)
         assert world.pods[WEB].loaded.user == b"second" and world.pods[WEB].loaded in world.outside.accepted
+
+
+@pytest.mark.parametrize("declared_last", ["first-and-long-enough", "second-and-long-enough"])
+def test_restore_releases_a_given_password_that_git_has_recreated(declared_last):
+    def apply(password):
+        declared = {"fields": {"user": "shop", "password": password}, "applier": "shop/applier", "for": ["shop/*"]}
+        events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+        world.settle()
+
+    with new_worlds() as loop:
+        world = World(loop)
+        world.ledger.has_applier = True
+        for pod in (APPLIER, WEB):
+            world.start_pod(pod)
+        apply("first-and-long-enough")
+        happen(world, events.delete_applier)
+        apply(declared_last)
+        for event in (events.take_backup, events.lose_everything):
+            happen(world, event)
+        apply(declared_last)
+        happen(world, events.restore)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+        happen(world, events.replace_applier)
+        assert world.pods[WEB].loaded.password.decode() == declared_last
+
+
+def test_restore_says_that_now_had_replaced_the_released_login():
+    _, transcript = replay("idle", "the applier is deleted", "rotate --now", "backup", "total loss", "restore")
+    assert "`rotate --now` had replaced the value of version 1" in transcript
+
+
+def test_restore_names_a_recreated_secret_that_the_backup_lacks():
+    declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "for": ["shop/*"]}
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        happen(world, events.lose_everything)
+        world.safe("apply -f -", json.dumps({"secrets": {"shop/newer": declared}}).encode())
+        text = world.safe("backup restore -", world.outside.backup.file).text
+    assert "shop/newer: the backup lacks it" in text
 
 
 def test_search_reports_a_store_that_does_not_wait_for_the_applier(monkeypatch):
