@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -39,6 +39,15 @@ NOT_RESCHEDULED: Final = (
     "the version that waited for the applier is outside its validity window, so it is only in the history and does not "
     "wait again; write it again if you need it"
 )
+
+
+class _SettledPuts(NamedTuple):
+    """The puts that restore a settled version, in the order in which they are written."""
+
+    earlier: tuple[commands.Put, ...]
+    held_back: tuple[commands.Put, ...]
+    newest: tuple[commands.Put, ...]
+    notes: tuple[str, ...]
 
 
 def new_origin(api: AdminApi) -> Origin:
@@ -83,15 +92,8 @@ class RestoreCommands:
         trial: tuple[commands.Put, ...] = ()
         settled: tuple[commands.Put, ...] = ()
         if saved.settled is not None:
-            content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
-            put, rotation_notes = self._build_settled_put(origin, step.name, content, step.after)
-            if step.after.attributes.applier:
-                released, put = self._split_released(origin, step, saved, existing, content, put)
-            if released and not released[0].released and not self._is_within_window(put):
-                # Only one version can wait, and the applier would not get this one.
-                trial, put, released = (self._build_held_back_put(origin, saved.settled, ()),), released[0], ()
-                rotation_notes = (NOT_RESCHEDULED,)
-            settled, notes = (put,), notes + _describe_applier(step, existing) + rotation_notes
+            released, trial, settled, settled_notes = self._build_settled(origin, step, saved, existing)
+            notes += _describe_applier(step, existing) + settled_notes
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if (released or trial) and (command := _first_that_fits(batch, released + trial + settled, released + settled)):
@@ -99,6 +101,22 @@ class RestoreCommands:
         if released:
             notes += ("the version that waited for the applier is too large to restore as well; write it again",)
         return batch(changes=released or settled), notes
+
+    def _build_settled(
+        self, origin: Origin, step: RestoreStep, saved: BackupEntry, existing: Record | None
+    ) -> _SettledPuts:
+        """Return the puts for the backup's settled version, and for the released one if that is another."""
+        assert saved.settled is not None and step.after is not None
+        content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
+        put, notes = self._build_settled_put(origin, step.name, content, step.after)
+        if not step.after.attributes.applier:
+            return _SettledPuts((), (), (put,), notes)
+        released, put = self._split_released(origin, step, saved, existing, content, put)
+        if released and not released[0].released and not self._is_within_window(put):
+            # Only one version can wait, and the applier would not get this one.
+            held_back = self._build_held_back_put(origin, saved.settled, ())
+            return _SettledPuts((), (held_back,), released, (NOT_RESCHEDULED,))
+        return _SettledPuts(released, (), (put,), notes)
 
     def _split_released(
         self,

@@ -179,7 +179,7 @@ class RestorePlan:
 
         They drop that file when the restore ends, so the restore must release a version.
         """
-        if not stored.is_held or stored.released().version or stored.deleted or stored.trying is not None:
+        if not stored.is_held or stored.released().version or settled_version(stored) is None:
             return False
         return entry.released is not None and self.is_recreated(entry, stored)
 

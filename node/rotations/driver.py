@@ -77,6 +77,16 @@ def _report_key(record: Record) -> str:
     return record.name if record.applying is None else f"{record.name} applier"
 
 
+def _due_ms(record: Record, version: Record | None, wall_ms: int) -> int | None:
+    """Return when the leader must next write the secret. `version` is the one whose rotation runs, if any."""
+    if applier.must_reissue(record, wall_ms):
+        return min(record.updated_ms, wall_ms)
+    if version is None or version.rotation is None:
+        return None
+    may_write = version is record or (version.rotation.step and applier.retires_meanwhile(record, wall_ms))
+    return version.rotation.timed_ms(record.name, version.attributes) if may_write else None
+
+
 def interleave_namespaces(due: list[tuple[int, Record]]) -> list[Record]:
     """Order the (due time, secret) pairs fairly: the oldest of each namespace, then the second oldest, and so on."""
     seen: Counter[str] = Counter()
@@ -204,17 +214,13 @@ class RotationDriver:
         for count, record in enumerate(self._rotating(), start=1):
             if count % RECEIPTS_PER_TURN == 0:
                 await asyncio.sleep(0)
-            if is_leader and record.name not in self._retry_at and applier.must_reissue(record, wall_ms):
-                due.append((record.updated_ms, record))
-                continue
             version = record if record.applying is None else applier.served(record, wall_ms)
-            if version is None or version.rotation is None or record.deleted or record.trying is not None:
-                continue
-            if version.rotation.waits_for_pods:
+            if record.deleted or record.trying is not None:
+                version = None
+            if version is not None and version.rotation is not None and version.rotation.waits_for_pods:
                 waiting.append(version)
-            may_write = version is record or (version.rotation.step and applier.retires_meanwhile(record, wall_ms))
-            if is_leader and may_write and record.name not in self._retry_at:
-                due_ms = version.rotation.timed_ms(record.name, version.attributes)
+            if is_leader and record.name not in self._retry_at:
+                due_ms = _due_ms(record, version, wall_ms)
                 if due_ms is not None and due_ms <= wall_ms:
                     due.append((due_ms, record))
         return waiting, due

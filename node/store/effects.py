@@ -189,16 +189,21 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     withdraws = isinstance(command, c.Put) and command.withdraws
     ends = (version.attributes.window[1] for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
-    takes_file = isinstance(command, c.PatchMeta) and old.is_held and old.released().is_valid(t)
     is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
     affected = new.settled() if is_forced else new.newest_valid(t)
     return {
         "discarded_version": old.version if withdraws and overlap.is_outside_window(old, t) else 0,
         "outside_window": ((is_forced or withdraws or was_withdrawn) and not affected.is_valid(t))
-        or (takes_file and not new.released().is_valid(t)),
+        or _withdraws_released(old, new, command),
         "outlasts_expiry": bool(new.attributes.overlap)
         and any(end and end != new.attributes.window[1] for end in ends),
     }
+
+
+def _withdraws_released(old: Record, new: Record, command: Change) -> bool:
+    """Return whether a patch of the window takes away the version that applications keep during the wait."""
+    had_file = old.is_held and old.released().is_valid(command.t)
+    return isinstance(command, c.PatchMeta) and had_file and not new.released().is_valid(command.t)
 
 
 def _login_risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:

@@ -143,11 +143,12 @@ def put_with_user(world):
 @event("apply from Git")
 @event("apply from Git with a canary", SETUP, canary=True)
 @event("apply from Git without access", SETUP, with_access=False)
-@event("apply from Git for later", SETUP, starts_in=3000)
+@event("apply from Git for later", starts_in=3000)
 def apply(world, canary=False, with_access=True, starts_in=0):
     """It keeps the generated values, and changes another field."""
     ledger, was_deleted = world.ledger, not world.member.record or world.member.record.deleted
     only_if(ledger.has_applier or not ledger.is_lost)  # Git has the applier only if the lost store had it
+    only_if(ledger.has_applier or not starts_in)  # otherwise, it withdraws the secret until then
     fields = {field: {"generate": pattern} for field, pattern in PATTERNS.items()} | {"host": secrets.token_hex(4)}
     access = {"applier": f"shop/{APPLIER}", "for": [f"shop/{APPLICATION}", f"shop/{APPLIER}"]} if with_access else {}
     declared = {"fields": fields, "overlap": "1h", "canary": canary, **access}
