@@ -80,6 +80,9 @@ SEQUENCES = [
     "idle | put | the applier stops confirming | put a value that expires",
     "idle | the applier stops confirming | put a value that expires, without overlap",
     "idle | the applier stops confirming | put a canary that expires",
+    "canary | put --canary | put --not-before without overlap",
+    "canary at startup | put --canary | apply from Git for later",
+    "set by hand | add or remove the applier | put --canary | put --not-before",
     "idle | total loss | apply from Git for later | restore",
     "idle | total loss | the applier is deleted | put --applier | restore",
 ]
