@@ -86,7 +86,11 @@ class Case(abc.ABC):
 
         def ended() -> Any:
             secret = self.shared.secrets[self.secret]
-            return secret["version"] > self._version_before and (secret["canary"] or {}).get("state") != "running" and secret
+            return (
+                secret["version"] > self._version_before
+                and (secret["canary"] or {}).get("state") != "running"
+                and secret
+            )
 
         return self.wait("the canary ends", ended)
 

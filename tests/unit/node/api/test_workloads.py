@@ -129,6 +129,7 @@ async def test_sidecars_are_listed(api):
             "told": None,
             "unwell": None,
             "notify_check": None,
+            "optional": [],
             "pinned": [],
             "notify_kind": "http",
             "verifies": False,
