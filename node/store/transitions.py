@@ -16,6 +16,7 @@ add some. A `Draft` holds changed records on top of a state that stays untouched
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any
 
 from msgspec.structs import replace
@@ -124,7 +125,8 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
         record = quotas.prune_history(
             state.quotas, used, used.after(old, unpruned), old, unpruned, put=isinstance(command, c.Put)
         )
-        quotas.check(state.quotas, namespace, used, used.after(old, record))
+        if not _replaces_leaked(old, record, (command,)):
+            quotas.check(state.quotas, namespace, used, used.after(old, record))
         if record is not unpruned:
             notes["pruned"] = True
     _note_side_effects(notes, _replaced_version(old, record, state.level), record, command)
@@ -133,6 +135,12 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     return Outcome(
         encode_success(record.name, defects.written_version(record, command), index, **notes), records=(record,)
     )
+
+
+def _replaces_leaked(old: Record | None, record: Record, changes: Iterable[c.Single]) -> bool:
+    """Return whether `rotate --now` writes no larger values. Those need no room beside the ones that pods keep."""
+    withdraws = all(isinstance(change, c.Put) and change.withdraws for change in changes)
+    return withdraws and old is not None and record.content().weight <= old.content().weight
 
 
 def _replaced_version(old: Record | None, record: Record, level: int) -> Record | None:
@@ -176,7 +184,7 @@ def _decide_batch(state: View, batch: c.Batch, index: int, limits: Limits) -> Ou
     draft = _apply_to_draft(state, batch, index, limits)
     put_names = {change.name for change in batch.changes if isinstance(change, c.Put)}
     # A restore is `exempt` from the namespaces' limits.
-    pruned = _enforce_batch_quotas(state, draft, put_names) if state.quotas and not batch.exempt else []
+    pruned = _enforce_batch_quotas(state, draft, batch, put_names) if state.quotas and not batch.exempt else []
     records = tuple(draft.changed.values())
     changed = _list_changes(state, batch, records)
     untried = [record.name for record in records if record.mark == UNTRIED and record.name in put_names]
@@ -231,7 +239,7 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
     return draft
 
 
-def _enforce_batch_quotas(state: View, draft: Draft, put_names: set[str]) -> list[str]:
+def _enforce_batch_quotas(state: View, draft: Draft, batch: c.Batch, put_names: set[str]) -> list[str]:
     """Prune older versions in `draft` to meet the quotas, and return the names of the pruned secrets. Raises Rejected.
 
     Quotas are checked against the net effect of the batch, so that a batch that frees space always succeeds.
@@ -245,8 +253,9 @@ def _enforce_batch_quotas(state: View, draft: Draft, put_names: set[str]) -> lis
         ) is not record:
             draft.put(smaller)
             pruned.append(record.name)
-    for namespace, usage in draft.usage.items():
-        quotas.check(state.quotas, namespace, state.used(namespace), usage)
+    if not all(_replaces_leaked(state.get(name), record, batch.changes) for name, record in draft.changed.items()):
+        for namespace, usage in draft.usage.items():
+            quotas.check(state.quotas, namespace, state.used(namespace), usage)
     return pruned
 
 
