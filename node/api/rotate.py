@@ -72,7 +72,8 @@ def _build_forced_release(
     """
     if fate is Fate.REFUSED or version_changed:
         message = f"version {version} of {record.name} waits for its applier {record.attributes.applier}"
-        hint = f"`safe get {record.name}` says why; --force stops waiting, and --now replaces a compromised value"
+        force = "--force stops waiting, and " if record.settled().is_valid(origin["t"]) else ""
+        hint = f"`safe get {record.name}` says why; {force}--now replaces a compromised value"
         raise Rejected(message, code="conflict", hint=hint)
     return commands.NoteApplier(**origin, name=record.name, index=record.index, version=version, outcome="forced")
 

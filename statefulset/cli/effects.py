@@ -95,7 +95,7 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
         yield f"version {report.discarded_version} of {name} is discarded, because it is outside its validity window"
     if report.applier == "waiting":
         is_live = not (report.replaces_unknown_logins or report.outside_window)
-        earlier = "if they had an earlier version, the old value is still live; " if is_live else ""
+        earlier = "until then, any old value may still be live; " if is_live else ""
         yield (
             f"applications get the new value of {name} only when its applier has accepted it; {earlier}"
             f"follow it: safe get {name}"

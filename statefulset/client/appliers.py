@@ -53,6 +53,12 @@ def is_late(secret: Secret, now_ms: int) -> bool:
     return bool(secret.applying.cause) or now_ms - secret.applying.since_ms > LATE_AFTER_MS
 
 
+def is_outside_window(secret: Secret) -> bool:
+    """Return whether the newest version is not valid yet, or has expired."""
+    (begin, end), now_ms = secret.window, time.time() * 1000
+    return now_ms < (begin or 0) or (end is not None and end <= now_ms)
+
+
 def describe_risks(name: str, report: InProgress) -> Iterator[str]:
     """Describe which logins a change can end too early, or leaves valid for longer than it seems."""
     if report.replaces_unknown_logins:
@@ -79,6 +85,11 @@ def describe_risks(name: str, report: InProgress) -> Iterator[str]:
             f"{name} is outside its validity window, so pods lose it, and the applier ends no old value; to change "
             f"that: safe patch {name} --not-before never --expires never"
         )
+    if report.shares_window:
+        yield (
+            f"until the store reaches level 12, the version of {name} that applications keep has the new one's "
+            "validity window: they lose it outside that window, and get it again if it had expired"
+        )
     if report.outlasts_expiry:
         yield (
             f"the replaced value of {name} stays valid until its overlap ends, even after its expiry; to end it: "
@@ -91,13 +102,14 @@ def describe_wait(secret: Secret) -> str:
     if not (waiting := secret.applying):
         return ""
     cause = APPLIER_CAUSES.get(waiting.cause, waiting.cause)
-    (begin, end), now_ms = secret.window, time.time() * 1000
-    if now_ms < (begin or 0) or (end is not None and end <= now_ms):
+    if is_outside_window(secret):
         cause = "does not get it outside its validity window"
     applier = f"the applier {secret.applier}" + (f", which {cause}" if cause else "")
     if waiting.released == secret.version:
         return f"an old value may still be live: version {secret.version} is not confirmed by {applier}"
-    meanwhile = f"keep version {waiting.released}, which is still live" if waiting.released else "get nothing yet"
+    # The applier makes a change before the store learns of it, and one pod of several is enough for that.
+    kept = f"keep version {waiting.released}, whose login may still work or may have ended"
+    meanwhile = kept if waiting.released else "get nothing yet"
     if waiting.tried:
         meanwhile += f", but pods that got version {waiting.tried} or an earlier one in a canary keep that"
     canary = secret.canary

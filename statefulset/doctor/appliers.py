@@ -53,11 +53,20 @@ def _waiting_finding(secret: Secret, secrets: Iterable[Secret]) -> Finding:
     others = [other.name for other in secrets if other.applying and other.applier == secret.applier and other != secret]
     if others and secret.applying.cause in ("not_notified", "unhealthy"):
         remedy += f"; one verify covers all its secrets, so the cause may be a value in {few(others)}"
-    return Finding(CHECK, "warn", f"{secret.name}: {words.describe_wait(secret)}", f"{remedy}; {_force_hint(secret)}")
+    return Finding(CHECK, "warn", f"{secret.name}: {words.describe_wait(secret)}", f"{remedy}; {_way_out(secret)}")
 
 
-def _force_hint(secret: Secret) -> str:
-    return f"to stop waiting, although logins may then be rejected: safe rotate {secret.name} --force"
+def _way_out(secret: Secret) -> str:
+    """Return how to end the wait. Forcing a version that is outside its window would take the secret from pods."""
+    if words.is_outside_window(secret):
+        return (
+            f"unless it is meant to wait, discard it with `safe rollback {secret.name}`, or change its window with "
+            f"`safe patch {secret.name} --not-before never --expires never`"
+        )
+    return (
+        "to stop waiting, which restores logins if the other system has the new value, and can break them if not: "
+        f"safe rotate {secret.name} --force"
+    )
 
 
 def applied_by(facts: Facts, pod: Sidecar) -> Secret | None:
@@ -73,4 +82,4 @@ def unhealthy_remedy(pod: Sidecar, secret: Secret) -> str:
         f"see `kubectl -n {pod.namespace} logs {pod.pod}`, and check the system that it updates; if that rejects the "
         f"value, write a corrected value to {secret.name}"
     )
-    return f"{remedy}; {_force_hint(secret)}" if secret.applying else remedy
+    return f"{remedy}; {_way_out(secret)}" if secret.applying else remedy

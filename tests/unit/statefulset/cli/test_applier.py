@@ -36,8 +36,38 @@ def do(safe, server):
     return run
 
 
-def test_rotate_now_says_that_the_old_value_is_live_until_it_is_forced(do):
-    assert "the old value is still live" in do("rotate", "--now")
+def test_wait_claims_neither_that_the_old_value_is_live_nor_that_it_has_ended(do):
+    assert "any old value may still be live" in do("rotate", "--now")
+    assert "whose login may still work or may have ended" in do("get")
+
+
+def test_scheduled_version_is_not_advised_to_be_forced(do):
+    assert "level 12" not in do("put", *ROTATING, "--not-before", "2d")
+    assert "--force" not in do("rotate", code=1)
+
+
+@pytest.mark.parametrize("store_level", [11])
+def test_write_below_level_12_says_that_the_released_version_shares_its_window(do, safe):
+    warning = "they lose it outside that window, and get it again if it had expired"
+    assert warning not in do("put", *ROTATING)
+    assert warning in do("put", *ROTATING, "--not-before", "2d")
+    declared = {"secrets": {NAME: {"fields": {"password": "given"}, "expires": "2099-01-31"}}}
+    assert warning in safe("apply", "-f", "-", stdin=json.dumps(declared).encode()).error
+    assert warning in do("put", *ROTATING, "--expires", "never")
+
+
+@pytest.mark.parametrize("has_canary", [False, True])
+def test_rotate_now_works_at_the_quota(do, safe, has_canary):
+    if has_canary:
+        do("put", *ROTATING, "--canary")
+    assert safe("quota", "set", "payments", "--bytes", "100").code == 0
+    for _ in range(5):
+        do("rotate", "--now")
+    assert len(do("history", "--json")["versions"]) <= 2 + has_canary
+
+
+def test_rotate_now_waits_until_it_is_forced(do):
+    do("rotate", "--now")
     waiting = "version 2 waits for the applier payments/applier, which is not granted the secret"
     assert f"{waiting}; applications keep version 1" in do("get")
     assert "--force stops waiting" in do("rotate", code=1)
@@ -52,7 +82,7 @@ def test_rotate_force_says_that_the_applier_has_not_confirmed_the_version(do):
 
 def test_first_version_does_not_claim_that_applications_have_an_old_value(do, safe):
     result = safe("put", "payments/new", *ROTATING, "--applier", APPLIER)
-    assert "such as those from a lost store" in result.error and "still live" not in result.error
+    assert "such as those from a lost store" in result.error and "still be live" not in result.error
 
 
 def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):
@@ -123,6 +153,12 @@ def test_doctor_names_the_cause_and_the_remedy_of_a_waiting_change():
     assert finding.level == "warn" and "has no running pod; applications keep version 2" in finding.what
     assert "Pending" in finding.remedy and "--force" in finding.remedy
     assert merge.lowest_current_version(facts.with_applier[0]) == 2, "pods with that version are not behind"
+
+
+@pytest.mark.parametrize("window", [{"not_before_ms": 2**42}, {"expires_ms": 1}])
+def test_doctor_does_not_advise_forcing_a_version_outside_its_window(window):
+    (finding,) = appliers(Facts(applying=Applying(released=2, since_ms=0, cause=""), **window))
+    assert "safe rollback" in finding.remedy and "--force" not in finding.remedy
 
 
 def test_doctor_points_to_the_error_of_an_applier_that_was_never_healthy():
