@@ -101,7 +101,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     # From this level, the store saves the grants and attributes that a restore replaces.
     undoable = api.services.store.level >= Level.MARKS
     return Restored(
-        **asdict(restorer.add_notes(contents)),
+        **asdict(restorer.add_notes(contents, verify_only=query.verify_only)),
         **tally.view(),
         dry_run=dry,
         as_of=as_of,
@@ -177,6 +177,8 @@ class Restorer:
         self._notes: list[Note] = []
         """The first notes about affected rotations and canaries. `_notes_count` counts all of them."""
         self._notes_count = 0
+        self._untouched: set[tuple[str, str]] = set()
+        """The backup's own notes, as (name, note), about secrets whose values this restore does not write."""
         self.quotas = 0
         """The number of limits that were restored."""
         self.restored_recovery_key: Record | None = None
@@ -201,6 +203,8 @@ class Restorer:
         for saved in entries:
             if step := steps.get(saved.name):
                 self._tally.add(step, in_backup=True)
+                if step.action not in ("restored", "replaced"):
+                    self._untouched.update((saved.name, note) for note in saved.notes)
 
     async def finish(self) -> None:
         """Delete the secrets that the backup lacks, if requested.
@@ -232,10 +236,12 @@ class Restorer:
                 if len(self._notes) < MAX_LISTED_SECRETS:
                     self._notes.append(Note(name=record.name, note=NOT_IN_BACKUP))
 
-    def add_notes(self, contents: Contents) -> Contents:
+    def add_notes(self, contents: Contents, *, verify_only: bool) -> Contents:
         """Return `contents` with the notes about the rotations and canaries that this restore affects."""
-        notes = (*contents.notes, *self._notes)[:MAX_LISTED_SECRETS]
-        return replace(contents, notes=notes, notes_count=contents.notes_count + self._notes_count)
+        untouched = set() if verify_only else self._untouched
+        written = (note for note in contents.notes if (note.name, note.note) not in untouched)
+        count = contents.notes_count - len(untouched) + self._notes_count
+        return replace(contents, notes=(*written, *self._notes)[:MAX_LISTED_SECRETS], notes_count=count)
 
     def recovery_keys_in_use(self) -> tuple[str, ...]:
         """Return the IDs of the recovery keys that backups are encrypted for after this restore."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -25,7 +25,7 @@ from node.backup.reader import BackupReader, Decrypted
 from node.errors import Rejected
 from node.generated import fields as generated
 from node.model import patterns
-from node.model.attributes import NONE
+from node.model.attributes import NONE, Attributes
 from node.model.levels import Level
 from node.store import commands, overlap
 from node.store.command_bytes import encode
@@ -111,50 +111,62 @@ class RestoreCommands:
         put, notes = self._build_settled_put(origin, step.name, content, step.after)
         if not step.after.attributes.applier:
             return _SettledPuts((), (), (put,), notes)
-        released, put = self._split_released(origin, step, saved, existing, content, put)
-        if released and not released[0].released and not self._is_within_window(put):
+        if saved.released is None:
+            return _SettledPuts((), (), (put,), notes)
+        # If applications have no version from this store, they get one at once. Anything else waits for the applier.
+        at_once, recreated = _has_released_nothing(existing), existing if step.generated_only else None
+        had, access = self._what_applications_had(saved, recreated, content, put)
+        notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
+        is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
+        if saved.released is saved.settled and (is_same or not at_once):
+            return _SettledPuts((), (), (replace(put, released=at_once),), notes)
+        first, _ = self._build_settled_put(origin, saved.name, had, access)
+        if not at_once and not self._is_within_window(put):
             # Only one version can wait, and the applier would not get this one.
             held_back = self._build_held_back_put(origin, saved.settled, ())
-            return _SettledPuts((), (held_back,), released, (NOT_RESCHEDULED,))
-        return _SettledPuts(released, (), (put,), notes)
+            return _SettledPuts((), (held_back,), (first,), (NOT_RESCHEDULED,))
+        withdraws = at_once and self._withdraws(saved, recreated, had, content, put)
+        return _SettledPuts((replace(first, released=at_once),), (), (replace(put, withdraws=withdraws),), notes)
 
-    def _split_released(
+    def _what_applications_had(
+        self, saved: BackupEntry, recreated: Record | None, content: generated.Content, put: commands.Put
+    ) -> tuple[generated.Content, Access]:
+        """Return the version that applications are taken to have had. `put` has the newest `content`.
+
+        That is the backup's released version, with the changes that Git has had since the backup. Those are left out if
+        they include a change that was still in progress, because nothing shows that the applier ever accepted that.
+        """
+        released = saved.released
+        assert released is not None
+        grants, fields = put.grants or (), self._open(released)
+        # Applications cannot have had a recreated version that is not valid yet, or whose values a user has replaced.
+        starts_later = (put.attributes.window[0] or 0) > self._api.services.clock.wall_ms()
+        is_new = recreated is not None and (starts_later or _has_own_values(recreated))
+        pending = [self._open(each) for each in (saved.settled, saved.trial) if each and each is not released]
+        changing = {name for each in pending for name in _given_differences(fields, each, put.attributes)}
+        if is_new or content.fields in pending or changing & _given_differences(fields, content.fields, put.attributes):
+            attributes = replace(released.attributes, applier=put.attributes.applier)
+            return generated.Content(fields, released.rotation), Access(grants, attributes)
+        declared = content if released is saved.settled else self._content_to_restore(released, recreated)
+        return declared, Access(grants, put.attributes)
+
+    def _withdraws(
         self,
-        origin: Origin,
-        step: RestoreStep,
         saved: BackupEntry,
-        existing: Record | None,
+        recreated: Record | None,
+        had: generated.Content,
         content: generated.Content,
         put: commands.Put,
-    ) -> tuple[tuple[commands.Put, ...], commands.Put]:
-        """Return the put of the version that applications had, if `put` with its `content` is another, and `put`.
-
-        If applications have no version from this store, they get that one at once. Anything else waits for the applier.
-        """
-        released, at_once = saved.released, _has_released_nothing(existing)
-        if released is None or saved.settled is None:
-            return (), put
-        recreated = existing if step.generated_only else None
-        # Applications cannot have had a recreated version that is not valid yet, or whose values this store generated.
-        is_new = recreated is not None and (
-            (put.attributes.window[0] or 0) > self._api.services.clock.wall_ms()
-            or (recreated.rotation is not None and not recreated.provisional)
-        )
-        if released is saved.settled and not (at_once and is_new):
-            return (), replace(put, released=at_once)
-        had = generated.Content(self._open(released), released.rotation)
-        access = Access(put.grants or (), replace(released.attributes, applier=put.attributes.applier))
-        if recreated is not None and not is_new and content.fields != self._open(saved.settled):
-            # Git has changed since the backup.
-            had, access = self._content_to_restore(released, existing), Access(access.grants, put.attributes)
-        first, _ = self._build_settled_put(origin, saved.name, had, access)
-        if (kept := saved.saved.kept) is not None:
-            withdraws = kept.withdrawn
-        else:  # a wait that began below level EVIDENCE has not recorded it
-            withdraws = saved.saved.is_held and overlap.drops_login(
-                released, had.fields, put.attributes, content.fields
-            )
-        return (replace(first, released=at_once),), replace(put, withdraws=at_once and withdraws)
+    ) -> bool:
+        """Return whether a user has replaced the login of `had` without overlap, in the lost store or in this one."""
+        kept, released = saved.saved.kept, saved.released
+        assert released is not None
+        if kept is not None and kept.withdrawn:
+            return True
+        # Neither a wait that began below level EVIDENCE nor a store that has released nothing has recorded it.
+        is_replaced_here = recreated is not None and _has_own_values(recreated) and self._is_within_window(put)
+        is_unrecorded = is_replaced_here or (kept is None and saved.saved.is_held)
+        return is_unrecorded and overlap.drops_login(released, had.fields, put.attributes, content.fields)
 
     def _is_within_window(self, put: commands.Put) -> bool:
         (begins, ends), now_ms = put.attributes.window, self._api.services.clock.wall_ms()
@@ -248,9 +260,36 @@ def _has_released_nothing(existing: Record | None) -> bool:
     return not existing.deleted and (is_unconfirmed or not existing.released().version)
 
 
-def _has_given_fields(record: Record) -> bool:
-    """Return whether the secret has a field that the store does not generate."""
-    return bool(dict(record.fields).keys() - {*record.attributes.patterns, *record.attributes.reserved})
+def _given_differences(old: Mapping[str, bytes], new: Mapping[str, bytes], attributes: Attributes) -> set[str]:
+    """Return the fields that differ between two versions, apart from those that the store generates."""
+    given = {*old, *new} - {*attributes.patterns, *attributes.reserved}
+    return {name for name in given if old.get(name) != new.get(name)}
+
+
+def _has_own_values(recreated: Record) -> bool:
+    """Return whether a user has replaced the generated values of a recreated secret."""
+    return recreated.rotation is not None and not recreated.provisional
+
+
+def _describe_declared(
+    recreated: Record | None,
+    at_once: bool,
+    released: Mapping[str, bytes],
+    had: generated.Content,
+    content: generated.Content,
+) -> tuple[str, ...]:
+    """Return notes on the values of a recreated secret that differ from the backup's `released` ones."""
+    if recreated is None or not at_once:
+        return ()
+    notes = []
+    if _given_differences(released, had.fields, recreated.attributes):
+        notes.append(
+            "applications get the fields that have changed since the backup as declared, so logins fail if those were "
+            "never applied"
+        )
+    if had.fields != content.fields:
+        notes.append("its newest values wait for the applier, and then go to all pods without a canary")
+    return tuple(notes)
 
 
 def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:
@@ -267,8 +306,6 @@ def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, 
     if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
         notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
     elif step.action != "regranted":
-        if step.generated_only and existing is not None and _has_given_fields(existing):
-            notes.append("applications get its other fields as declared, so logins fail if those were never applied")
         notes.append("if running pods use other values, their logins fail until they have loaded the restored ones")
     return tuple(notes)
 

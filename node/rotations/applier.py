@@ -55,19 +55,25 @@ def retires_meanwhile(record: Record, wall_ms: int) -> bool:
 def must_reissue(record: Record, wall_ms: int) -> bool:
     """Return whether the applier should have what applications have, but may have had a newer version.
 
-    That is one which was superseded or has expired before its release.
+    That is one which was superseded or has expired before its release, or that of a cancelled canary.
     """
     if record.kept is None or record.kept.withdrawn or not record.released().is_valid(wall_ms):
         return False
-    due = record.for_applier(wall_ms).version
-    if due > max(kept.version for kept in (record.kept, record.kept_trial) if kept is not None):
+    offered = record.for_applier(wall_ms)
+    if offered.version > max(kept.version for kept in (record.kept, record.kept_trial) if kept is not None):
         return False
-    if record.kept.attributes.overlap:  # it has room for the login of a cancelled canary, whose pods return to it
-        due = record.kept.version
+    # Pods return from a cancelled canary, unless only its version can accept the logins of both.
+    due = offered.version if _has_slots_only(offered) and not record.kept.attributes.overlap else record.kept.version
     waiting = {version.version: version for version in (record.settled(), record) if version.version > due}
     ends = ((version.written_ms, version.attributes.window[1]) for version in waiting.values())
     has_expired = any(end is not None and written_ms < end <= wall_ms - CLOCK_MARGIN_MS for written_ms, end in ends)
     return has_expired or record.version - due > len(waiting)
+
+
+def _has_slots_only(version: Record) -> bool:
+    """Return whether every field of a version has overlap, so that it accepts the login that it has replaced."""
+    attributes = version.attributes
+    return bool(attributes.overlap) and dict(version.fields).keys() <= {*attributes.patterns, *attributes.reserved}
 
 
 def cause(version: Record, waiting: Waiting, live_pods: Sequence[Pod] | None) -> Cause | None:

@@ -115,6 +115,7 @@ def put_by_hand(world):
 @event("put")
 @event("put --canary", options=f"{OVERLAP} --canary")
 @event("put without overlap", options=NO_OVERLAP)
+@event("put --canary without overlap", SETUP, options=f"{NO_OVERLAP} --canary")
 def put(world, options=OVERLAP):
     only_if(world.member.record and world.member.record.grants)
     write(world, f"put {NAME} {options}")

@@ -169,6 +169,76 @@ def test_restore_releases_a_given_password_that_git_has_recreated(declared_last)
         assert world.pods[WEB].loaded.password.decode() == declared_last
 
 
+def declare(world, canary=False, overlap=None, **fields):
+    declared = {"fields": fields, "canary": canary, "applier": "shop/applier", "for": ["shop/*"]}
+    declared |= {"overlap": overlap} if overlap else {}
+    events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+    world.settle()
+
+
+def start(loop, *pods):
+    world = World(loop)
+    world.ledger.has_applier = True
+    for pod in (APPLIER, *pods):
+        world.start_pod(pod)
+    return world
+
+
+@pytest.mark.parametrize("canary", [False, True])
+@pytest.mark.parametrize(("user", "password"), [("shop", "second-and-long-enough"), ("other", "third-and-long-enough")])
+def test_restore_keeps_a_password_waiting_that_the_applier_never_confirmed(canary, user, password):
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        declare(world, canary, user="shop", password="first-and-long-enough")
+        happen(world, events.delete_applier)
+        declare(world, canary, user="shop", password="second-and-long-enough")
+        for event in (events.take_backup, events.lose_everything):
+            happen(world, event)
+        declare(world, canary, user=user, password=password)
+        text = world.safe("backup restore -", world.outside.backup.file).text
+        world.settle()
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+        assert "wait for the applier" in text and "as declared" not in text
+        happen(world, events.replace_applier)
+        assert world.pods[WEB].loaded.password.decode() == password
+
+
+def test_restore_does_not_describe_a_secret_that_it_leaves_alone():
+    with new_worlds() as loop:
+        world = reach(loop, "waiting for an absent applier")
+        assert "waits again" not in world.safe("backup restore -", world.outside.backup.file).text
+
+
+def test_restore_gives_no_overlap_to_a_login_that_now_has_replaced_in_the_new_store():
+    with new_worlds() as loop:
+        world = reach(loop, "recreated from Git")
+        (leaked,) = world.outside.accepted
+        happen(world, events.delete_applier)
+        events.change(world, f"rotate {NAME} --now")
+        events.change(world, "backup restore -", world.outside.backup.file)
+        for event in (events.apply, events.replace_applier):
+            happen(world, event)
+        assert leaked not in world.outside.accepted
+
+
+def test_scheduled_put_returns_the_database_from_a_cancelled_canary():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        for name in ("put without overlap", "put --canary without overlap", "put --not-before without overlap"):
+            happen(world, (events.EVENTS | events.SETUP)[name])
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+def test_scheduled_put_returns_the_database_from_a_canary_of_a_field_without_slots():
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        declare(world, user="shop", password="first-and-long-enough")
+        declare(world, True, "1h", user="shop", password="second-and-long-enough", key={"generate": "[a-z]{20}"})
+        assert login_of(world.outside.job.files) not in world.outside.accepted
+        happen(world, events.put_for_later)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
 def test_restore_says_that_now_had_replaced_the_released_login():
     _, transcript = replay("idle", "the applier is deleted", "rotate --now", "backup", "total loss", "restore")
     assert "`rotate --now` had replaced the value of version 1" in transcript
