@@ -6,7 +6,6 @@ sortOptions:
   order: fifo
 resources:
   - namespace.yaml
-  - updates.yaml
   - rbac/node.yaml
   - rbac/roles.yaml
   - services.yaml

@@ -1,29 +1,32 @@
-"""Decides whether a member's pod may be evicted or updated now, from the live state of the other members.
+"""Decides whether a member's pod may be stopped now, by asking the members (statefulset/base/control/webhook.yaml).
 
-The PodDisruptionBudget and the policies in statefulset/base/updates.yaml read state that lags by seconds: the pod of a
-member that has just failed is still Ready, and the budget may still count a pod that was just deleted. This check only
-covers that lag, and leaves every case that it cannot decide to them.
+An update or a scale-down stops a running member only on proof, so whatever cannot be checked makes it wait. An eviction
+gets the same check, but what cannot be checked is left to the PodDisruptionBudget, so that a drain is never blocked for
+good.
 """
 
 from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from statefulset.client.errors import ClientError
+from statefulset.controller import quorum_proof, rollout
+from statefulset.controller.quorum_proof import Evidence
+from statefulset.controller.replacement import read
 from statefulset.controller.store import Store
 from statefulset.controller.update_hold import pending_deletion
-from statefulset.installation import NODE_SELECTOR, STATEFULSET, pod_names
+from statefulset.installation import pod_names
 from statefulset.kube import pod_status
-from statefulset.kube.api import Api, Document
+from statefulset.kube.api import Api
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
 
-DISCONNECT_SECONDS: Final = 4.0
-"""How long after a member has failed the others no longer report it as connected. They drop a silent peer after 3 s."""
+CATCH_UP_PAUSES_SECONDS: Final = (0.0, 0.1, 0.3, 0.6)
+"""The pause before each check that the others have caught up. Followers learn of a commit with the next heartbeat."""
 LAG_MS: Final = 60_000
 """How long after a change of a pod's readiness Kubernetes has certainly acted on it."""
 
@@ -31,22 +34,23 @@ LAG_MS: Final = 60_000
 class _State(NamedTuple):
     """The StatefulSet and its pods at one moment."""
 
-    owner: Document
-    pods: dict[str, Document]
+    owner: rollout.Document
+    pods: dict[str, rollout.Document]
     """By name."""
     now_ms: int
 
-    def members(self) -> list[str]:
-        """Return the pods that the StatefulSet should have, except those that have long been unready. The budget
-        accounts for these, and an administrator may have relaxed it.
-        """
-        names = pod_names(self.owner["spec"].get("replicas", 1))
-        settled = {name for name, pod in self.pods.items() if not (pod_status.is_ready(pod) or self._has_changed(pod))}
-        return [name for name in names if name not in settled]
+    @property
+    def members(self) -> tuple[str, ...]:
+        """The pods that the StatefulSet should have."""
+        return pod_names(self.owner["spec"].get("replicas", 1))
 
-    def unavailable(self) -> dict[str, str]:
-        """Return the state of each member whose pod is missing, terminating or not ready, by name."""
-        return {name: state for name in self.members() if (state := _unavailable_state(self.pods.get(name)))}
+    def needs_proof(self, target: str) -> bool:
+        """Return whether `target` runs, in a store that is not scaled to 0 and has other members."""
+        return target in self.pods and rollout.is_running(self.pods[target]) and self.members not in ((), (target,))
+
+    def long_unready(self) -> set[str]:
+        """Return the pods that the budget has certainly counted as unavailable."""
+        return {name for name, pod in self.pods.items() if not (pod_status.is_ready(pod) or self._has_changed(pod))}
 
     def is_deletion_imminent(self, target: str) -> bool:
         """Return whether the StatefulSet controller may be about to delete a pod other than `target`.
@@ -62,7 +66,7 @@ class _State(NamedTuple):
             return False
         return any(map(self._has_changed, self.pods.values()))
 
-    def _has_changed(self, pod: Document) -> bool:
+    def _has_changed(self, pod: rollout.Document) -> bool:
         """Return whether the pod was created, or its readiness changed, within LAG_MS."""
         changed = pod_status.condition(pod, "Ready").get("lastTransitionTime")
         return self.now_ms - pod_status.ms(changed or pod["metadata"].get("creationTimestamp")) < LAG_MS
@@ -87,21 +91,26 @@ class DisruptionCheck:
             return self._obstacles(target, is_eviction)
         except (ClientError, ForbiddenError, UnavailableError) as error:
             log.warning("cannot check whether the store can spare pod %s: %s", target, error)
-            return []
+            return [] if is_eviction else ["safe-control cannot ask the members, and its log says why"]
 
     def _obstacles(self, target: str, is_eviction: bool) -> list[str]:
+        """Ask the members, and if they allow it, confirm that with their newest state."""
         state = self._read_state()
-        failed: list[str] = []
-        if state is not None and target in state.members() and not state.unavailable():
-            failed = self._find_failed(target, state.members())
-            state = self._read_state()  # another pod may have been deleted while the members were asked
-        if state is None or target not in state.members():
+        if state is None or not state.needs_proof(target):
             return []
-        unavailable = dict.fromkeys(failed, "is not responding") | state.unavailable()
-        if target in unavailable:
+        others = [name for name in state.members if name != target]
+        available = [name for name in others if not quorum_proof.pod_problem(state.pods.get(name))]
+        evidence = Evidence(target, others, state.pods, self._store.statuses([target, *available]))
+        if rollout.is_starting(state.pods[target]) and not evidence.has_seen_target():
+            return []  # its container runs, but no member does, as with a wrong image
+        if obstacles := _judge(state, evidence, is_eviction):
+            return obstacles
+        evidence = self._confirm(evidence)
+        state = self._read_state()  # another pod may have been deleted while the members were asked
+        if state is None:
             return []
-        if unavailable:
-            return [f"{name} {condition}" for name, condition in sorted(unavailable.items())]
+        if obstacles := _judge(state, evidence._replace(pods=state.pods), is_eviction):
+            return obstacles
         # Two simultaneous reviews, possibly by different replicas, would both find every pod available. The budget
         # serializes evictions. Between an eviction and an update, the eviction yields, because drains retry sooner.
         return ["the StatefulSet is being updated"] if is_eviction and state.is_deletion_imminent(target) else []
@@ -109,35 +118,53 @@ class DisruptionCheck:
     def _read_state(self) -> _State | None:
         """Return the current state, or None if the store is being uninstalled."""
         # The controller deletes a pod before it updates the StatefulSet's status, so this order misses no deletion.
-        owner = self._api.get(f"/apis/apps/v1/namespaces/{self._namespace}/statefulsets/{STATEFULSET}")
-        if owner is None or owner["metadata"].get("deletionTimestamp"):
+        if (owner := read.statefulset(self._api, self._namespace)) is None:
             return None
-        pods = self._api.items(f"/api/v1/namespaces/{self._namespace}/pods", labelSelector=NODE_SELECTOR)
-        return _State(owner, {pod["metadata"]["name"]: pod for pod in pods}, round(self._now() * 1000))
+        return _State(owner, read.pods(self._api, self._namespace), round(self._now() * 1000))
 
-    def _find_failed(self, target: str, members: Sequence[str]) -> list[str]:
-        """Return the members that do not respond, and to which no other member is connected.
+    def _confirm(self, first: Evidence) -> Evidence:
+        """Ask the witnesses again, until they have applied what was committed when they were first asked.
 
-        No response is not enough, because the DNS name of a new pod may still have its old address. The StatefulSet
-        controller retries a denied deletion when a pod changes, and otherwise with a backoff of up to 1000 s. The pod
-        of a disconnected member does change: unreachable.py marks it not ready, and it becomes Ready on recovery.
+        The first responses are not enough: they are seconds old if the request to the target has timed out.
         """
-        disconnected_at = self._now() + DISCONNECT_SECONDS
-        responding = self._store.statuses(members)
-        silent = [name for name in members if name not in responding]
-        if not silent or target in silent:
-            return silent
-        self._sleep(max(0.0, disconnected_at - self._now()))
-        witnesses = self._store.statuses(list(responding))
-        if target not in witnesses:
-            return [target]
-        return [name for name in silent if not any(name in status.connected for status in witnesses.values())]
+        committed = max((status.commit_index for status in first.statuses.values()), default=0)
+        witnesses = sorted(first.witnesses())
+        for pause in CATCH_UP_PAUSES_SECONDS:
+            self._sleep(pause)
+            newest = self._store.statuses(witnesses)
+            behind = [name for name, status in newest.items() if status.applied < committed]
+            if not behind or len(newest) < len(witnesses):
+                break
+        rest = {name: status for name, status in first.statuses.items() if name not in witnesses}
+        return first._replace(statuses=rest | newest, behind=behind)
 
 
-def _unavailable_state(pod: Document | None) -> str | None:
-    """Describe why a member's pod is unavailable, or return None if it is available."""
-    if pod is None:
-        return "is missing"
-    if pod["metadata"].get("deletionTimestamp"):
-        return "is terminating"
-    return None if pod_status.is_ready(pod) else "is not ready"
+def finish_scaling_to_zero(api: Api, namespace: str) -> None:
+    """Delete the pods of a store that is scaled to 0. A replica does this as it exits: if safe-control is scaled to 0
+    together with the store, nothing would allow their deletion afterwards.
+    """
+    try:
+        owner = read.statefulset(api, namespace)
+        if owner is not None and owner["spec"].get("replicas") == 0:
+            for name, pod in read.pods(api, namespace).items():
+                api.delete(f"/api/v1/namespaces/{namespace}/pods/{name}", uid=pod_status.uid(pod))
+    except (ForbiddenError, UnavailableError) as error:
+        log.warning("cannot check whether the store is scaled to 0: %s", error)
+
+
+def _judge(state: _State, evidence: Evidence, is_eviction: bool) -> list[str]:
+    """Describe the obstacles that the evidence shows."""
+    if is_eviction and not evidence.statuses:
+        # No member responds, so the fault may be safe-control's own.
+        problems = {name: quorum_proof.pod_problem(state.pods.get(name)) for name in evidence.others}
+        return _recent(state, evidence.target, {name: why for name, why in problems.items() if why})
+    if is_eviction and state.long_unready() & {evidence.target, *evidence.others}:
+        return _recent(state, evidence.target, evidence.unavailable())
+    return quorum_proof.obstacles(evidence, is_surplus=evidence.target not in state.members)
+
+
+def _recent(state: _State, target: str, unavailable: dict[str, str]) -> list[str]:
+    """Describe what the budget may not know yet. It decides the rest, because an administrator may have relaxed it."""
+    counted = state.long_unready()
+    recent = {name: why for name, why in unavailable.items() if name not in counted}
+    return [] if target in counted else quorum_proof.describe(recent)

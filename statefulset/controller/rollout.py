@@ -2,7 +2,7 @@
 
 The controller replaces the next pod when the previous one is ready, and a node is ready when it has a quorum. After a
 first installation with a wrong image, the first corrected pod and the others would wait for each other forever. An
-update also waits for any other pod that is not ready (statefulset/base/updates.yaml), even if it would repair that pod.
+update also waits for any other pod that is not ready (disruptions.py), even if it would repair that pod.
 
 `owner` is the store's StatefulSet. A pod's *node* is its container that runs the store, and not a Kubernetes node.
 
@@ -26,10 +26,7 @@ UNREADY_TIMEOUT_MS: Final = 120_000
 
 
 def stuck(owner: Document, pods: Sequence[Document], now_ms: int) -> list[Document]:
-    """Return the pods to delete. A pod may be listed twice."""
-    if owner["spec"].get("replicas") == 0:
-        # The admission policy cannot tell stopping the store from updating it.
-        return [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+    """Return the pods to delete, provided that the store can spare them. A pod may be listed twice."""
     return [*held_back(owner, pods), *_blocking_update(owner, pods, now_ms)]
 
 
@@ -38,15 +35,26 @@ def held_back(owner: Document, pods: Iterable[Document]) -> Iterator[Document]:
     those that never ran, because the others may have data."""
     has_pvcs = bool(owner["spec"].get("volumeClaimTemplates"))
     for pod in _outdated(owner, pods):
-        node_containers = [
-            container
-            for container in (pod.get("status") or {}).get("containerStatuses") or ()
-            if container["name"] == "node"
-        ]
-        is_running = any("running" in (container.get("state") or {}) for container in node_containers)
-        would_lose_data = not has_pvcs and any(map(_has_run, node_containers))
-        if not is_running and not would_lose_data:
+        would_lose_data = not has_pvcs and _has_run(_node_container(pod))
+        if not is_running(pod) and not would_lose_data:
             yield pod
+
+
+def is_running(pod: Document) -> bool:
+    """Return whether the pod's node runs according to its kubelet, and so may vote even if the pod is not Ready."""
+    has_process = pod_status.is_ready(pod) or "running" in (_node_container(pod).get("state") or {})
+    return has_process and not pod_status.ended(pod)
+
+
+def is_starting(pod: Document) -> bool:
+    """Return whether the pod's node has not passed its startup probe."""
+    return _node_container(pod).get("started") is False
+
+
+def _node_container(pod: Document) -> Document:
+    """Return the status of the pod's node, or an empty mapping."""
+    containers = (pod.get("status") or {}).get("containerStatuses") or ()
+    return next((container for container in containers if container["name"] == "node"), {})
 
 
 def _blocking_update(owner: Document, pods: Sequence[Document], now_ms: int) -> Iterator[Document]:

@@ -22,7 +22,7 @@ from node import unhandled
 from statefulset import VERSION
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
-from statefulset.controller.disruptions import DisruptionCheck
+from statefulset.controller.disruptions import DisruptionCheck, finish_scaling_to_zero
 from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
 from statefulset.controller.replacement import read
@@ -103,7 +103,9 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         authority = functools.partial(_read_store_ca, api, settings)
         restarts = Restarts(api, store, webhooks)
         parts = secrets, events, store, certificate, webhooks, restarts
-        tasks = Tasks(api, *parts, settings.namespace, authority, replace_after=settings.replace_after)
+        tasks = Tasks(
+            api, *parts, settings.namespace, authority, replace_after=settings.replace_after, disruptions=disruptions
+        )
         renewing = asyncio.create_task(renew(certificate, tasks))
         watch_arguments = (api, member_store, settings.namespace, authority, stop_threads)
         threading.Thread(target=unreachable.watch_members, args=watch_arguments, name="members", daemon=True).start()
@@ -113,6 +115,7 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         stop_threads.set()
         tasks.wake()
         await webhook.stop()
+        await asyncio.to_thread(finish_scaling_to_zero, api, settings.namespace)
         await worker
     renewing.cancel()
 

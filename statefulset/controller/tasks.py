@@ -22,8 +22,9 @@ from node.model import requests, routes
 from node.model.answers_cluster import Status
 from statefulset import installation
 from statefulset.client.errors import ClientError
-from statefulset.controller import bundle, rollout
+from statefulset.controller import bundle, rollout, update_hold
 from statefulset.controller.canary_events import CanaryEvents
+from statefulset.controller.disruptions import DisruptionCheck
 from statefulset.controller.events import PODS, PodEvents
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.replacement.act import Replacer
@@ -132,12 +133,13 @@ class Tasks:
         ca: Callable[[], str],
         now: Callable[[], float] = time.monotonic,
         replace_after: float | None = None,
+        disruptions: DisruptionCheck | None = None,
     ) -> None:
         """Create the queue, with every periodic task due at once.
 
         `ca` returns the PEM certificate with which sidecars verify the nodes, and may raise UnavailableError.
         `replace_after` is how many seconds a Kubernetes node must be down before its member is replaced, or None for
-        never.
+        never. `disruptions` checks whether a member may be stopped, by default through `store`.
         """
         self._api, self._secrets, self._events, self._store = api, secrets, events, store
         self._certificate, self._webhooks, self._namespace = certificate, webhooks, namespace
@@ -148,6 +150,7 @@ class Tasks:
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         # Records an Event while the store's rolling update waits to protect the quorum.
         self._holds = HoldReporter(api)
+        self._disruptions = disruptions or DisruptionCheck(api, store, namespace)
         self._ca, self._now = ca, now
         self._stuck_since: dict[str, float] = {}  # UID of a pod or PVC -> when it was first found stuck
         # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
@@ -333,22 +336,19 @@ class Tasks:
     def _delete_stuck(self, owner: Document) -> None:
         """Delete the pods and PVCs that the StatefulSet controller would never replace or remove.
 
-        An object is deleted only after it has been stuck for some time. This also reports a rolling update that waits
-        for unready pods. `owner` is the store's StatefulSet.
+        An object is deleted only after it has been stuck for some time, and a pod only if the store can spare it.
+        `owner` is the store's StatefulSet.
         """
-        status, spec = owner.get("status") or {}, owner["spec"]
-        replicas = spec.get("replicas", 1)
-        is_stopping = replicas == 0 and status.get("replicas")
-        # Nothing can be stuck while all pods are ready.
-        if (status.get("readyReplicas") or 0) >= replicas and not is_stopping:
+        status, replicas = owner.get("status") or {}, owner["spec"].get("replicas", 1)
+        # Nothing can be stuck while the StatefulSet has exactly its pods, and all are updated and ready.
+        if all(status.get(count, 0) == replicas for count in ("replicas", "updatedReplicas", "readyReplicas")):
             self._stuck_since = {}
-            self._holds.report(owner, (), self._now())
+            self._holds.report(owner, None, (), self._now())
             return
         namespace_path, query = f"/api/v1/namespaces/{self._namespace}", {"labelSelector": installation.NODE_SELECTOR}
         pods = list(self._api.items(f"{namespace_path}/pods", **query))
-        self._holds.report(owner, pods, self._now())
-        pvcs = self._read_pvcs(owner, namespace_path)
-        stuck = rollout.stuck(owner, pods, time.time_ns() // 1_000_000)
+        pvcs, now_ms = self._read_pvcs(owner, namespace_path), time.time_ns() // 1_000_000
+        stuck = [*rollout.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
         to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
         # A PVC is not removed while a pod uses it, so that pod is deleted too.
         for pvc in rollout.never_bound(owner, pvcs):
@@ -360,12 +360,26 @@ class Tasks:
             item["metadata"]["uid"]: self._stuck_since.get(item["metadata"]["uid"], now) for item in to_delete.values()
         }
         for path, item in to_delete.items():
-            uid = item["metadata"]["uid"]
-            if now - self._stuck_since[uid] >= rollout.STUCK_TIMEOUT_SECONDS and self._api.delete(
-                f"{namespace_path}/{path}", uid=uid
-            ):
-                why = "the store is scaled to 0" if is_stopping else "it is not ready, and the installation has changed"
-                log.warning("deleted %s: %s", path, why)
+            name, uid = item["metadata"]["name"], item["metadata"]["uid"]
+            if now - self._stuck_since[uid] < rollout.STUCK_TIMEOUT_SECONDS:
+                continue
+            if path.startswith("pods/") and self._disruptions.obstacles(name):
+                continue
+            if self._api.delete(f"{namespace_path}/{path}", uid=uid):
+                log.warning("deleted %s: the StatefulSet has changed, and its controller has not done so", path)
+
+    def _check_pending_deletion(self, owner: Document, pods: list[Document], now_ms: int) -> list[Document]:
+        """Report an update or a scale-down that must wait. If it need not, return the pod that it deletes next.
+
+        After a denial, the StatefulSet controller retries when a pod changes, and otherwise with a backoff of up to
+        1000 s. So if it does not delete this pod soon, safe-control does.
+        """
+        deletion = update_hold.pending_deletion(owner, pods)
+        obstacles = self._disruptions.obstacles(deletion.pod) if deletion else []
+        self._holds.report(owner, deletion, obstacles, self._now())
+        if deletion is None or obstacles or not update_hold.may_proceed(owner, pods, now_ms):
+            return []
+        return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]
 
     def _read_pvcs(self, owner: Document, namespace_path: str) -> list[Document]:
         """Return the existing PVCs of the StatefulSet's pods."""

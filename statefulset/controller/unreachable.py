@@ -1,4 +1,4 @@
-"""Marks the pod of an unreachable member not ready, so that rolling updates and drains wait for it.
+"""Marks the pod of an unreachable member not ready, so that the disruption budget makes drains wait for it.
 
 When a Kubernetes node fails, its pods stay Ready until the node controller notices, which takes about 50 s. The other
 members notice within seconds. The mark needs no cleanup: a running kubelet restores its own view of the condition.

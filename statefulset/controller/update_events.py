@@ -2,19 +2,18 @@
 
 The StatefulSet controller's own FailedDelete Event is not enough: its retries soon use up its rate limit for Events.
 
-Such a wait is a *hold*: an admission policy denies the deletion of a Ready pod while another of the store's pods is not
-ready.
+Such a wait is a *hold*: the webhook denies the deletion of a running pod until the store can spare it.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from statefulset.controller import event_schedule
 from statefulset.controller.rollout import Document
 from statefulset.controller.trouble import Trouble
-from statefulset.controller.update_hold import pending_deletion
+from statefulset.controller.update_hold import Deletion
 from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.objects import write_event
@@ -29,14 +28,13 @@ class HoldReporter:
         self._api = api
         self._schedule = event_schedule.EventSchedule()
 
-    def report(self, owner: Document, pods: Iterable[Document], now: float) -> None:
-        """Record the Event if an update or a scale-down is waiting and the Event is due. `now` is in monotonic
-        seconds.
-        """
-        deletion, metadata, holds = pending_deletion(owner, pods), owner["metadata"], []
-        if deletion is not None and deletion.blockers:
-            message = f"{deletion.describe_hold()}. It continues automatically; see `safe doctor`"
-            holds.append(Trouble(metadata["namespace"], metadata["name"], metadata["uid"], "UpdateWaiting", message))
+    def report(self, owner: Document, deletion: Deletion | None, obstacles: Sequence[str], now: float) -> None:
+        """Record the Event if a deletion has obstacles and the Event is due. `now` is in monotonic seconds."""
+        metadata, holds = owner["metadata"], []
+        if deletion is not None and obstacles:
+            message = f"{deletion.describe_hold(obstacles)}. It continues automatically; see `safe doctor`"
+            about = metadata["namespace"], metadata["name"], metadata["uid"]
+            holds.append(Trouble(*about, "UpdateWaiting", message, subject=message))
         for hold in self._schedule.due(holds, now):
             log.warning("%s", hold.message)
             try:

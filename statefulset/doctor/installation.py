@@ -11,14 +11,7 @@ from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, node_statuses
 from statefulset.installation import IDENTITY, MUTATING, VALIDATING, webhook_name
 
-OPTIONAL_OBJECTS: Final = (
-    "ClusterRole",
-    "PodDisruptionBudget",
-    "NetworkPolicy",
-    VALIDATING,
-    "ValidatingAdmissionPolicy raftsafe-update-",
-    "ValidatingAdmissionPolicyBinding raftsafe-update-",
-)
+OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy", VALIDATING)
 """Prefixes of the objects whose absence is only a warning: everything works until something else fails."""
 REQUIRED_ROLES: Final = ("raftsafe-review", "raftsafe-control")
 """Prefixes of the roles that are required although their kind is optional."""

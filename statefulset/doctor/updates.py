@@ -1,41 +1,68 @@
-"""Reports a rolling update or a scale-down that waits to protect the quorum (statefulset/base/updates.yaml)."""
+"""Reports a rolling update or a scale-down that waits to protect the quorum (controller/disruptions.py)."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from typing import Final
 
 from statefulset.controller.update_hold import pending_deletion
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Document, Facts, Installed, Unknown
-from statefulset.doctor.finding import Finding, installation_check, newest_warning
-from statefulset.installation import STATEFULSET
+from statefulset.doctor.finding import Finding, installation_check
+from statefulset.installation import CONTROL, NODE_SELECTOR, STATEFULSET
+from statefulset.kube import pod_status
+
+DENIALS: Final = ("UpdateWaiting", "FailedDelete")
+"""The reasons of the Events in which safe-control and the StatefulSet controller report a wait."""
 
 
 @installation_check("updates")
 def updates(facts: Facts, installed: Installed) -> Iterator[Finding]:
-    """Warn if the StatefulSet's next pod deletion waits for other pods, or was denied although all are ready."""
+    """Warn if the StatefulSet's next pod deletion waits for other pods or for safe-control, or was denied."""
     owner = installed.documents.get(f"StatefulSet {STATEFULSET}")
     if isinstance(installed.pods, Unknown) or owner is None:
         why = installed.pods.why if isinstance(installed.pods, Unknown) else "the StatefulSet is missing or unreadable"
         yield Finding("updates", "skipped", why)
         return
     deletion = pending_deletion(owner, installed.pods)
-    denial = newest_warning(installed, _is_statefulset, "FailedDelete")
-    if deletion is not None and deletion.blockers:
-        yield Finding("updates", "warn", deletion.describe_hold(), _remedy(facts, deletion.blockers[0]))
-    elif deletion is not None and f" {deletion.pod} " in denial:
-        remedy = f"if this persists: {commands.kubectl(facts, f'delete pod {deletion.pod}')}"
-        yield Finding("updates", "warn", f"all pods are ready, but the last attempt was denied: {denial}", remedy)
+    if deletion is None:
+        yield Finding("updates", "ok", "no update is waiting")
+        return
+    force = f"To proceed without the check, which can cost the quorum: {_delete(facts, deletion.pod)}"
+    if owner["spec"].get("replicas") == 0:
+        force = f"To stop the store now: {commands.kubectl(facts, f'delete pods -l {NODE_SELECTOR}')}"
+    if deletion.blockers:
+        yield Finding("updates", "warn", deletion.describe_hold(), _remedy(facts, deletion.blockers[0], force))
+    elif not isinstance(installed.control, Unknown) and not any(map(pod_status.ready, installed.control)):
+        what = deletion.describe_hold([f"{CONTROL}, which checks the members, has no ready replica"])
+        yield Finding("updates", "warn", what, f"it continues automatically when {CONTROL} is back. {force}")
+    elif denial := _newest_denial(installed, deletion.pod):
+        what = f"the other pods are ready, but the last attempt was denied: {denial}"
+        yield Finding("updates", "warn", what, f"it continues automatically once the members respond. {force}")
     else:
         yield Finding("updates", "ok", "no update is waiting")
 
 
-def _remedy(facts: Facts, blocker: str) -> str:
-    delete = commands.kubectl(facts, f"delete pod {blocker}")
+def _remedy(facts: Facts, blocker: str, force: str) -> str:
     return (
         "it continues automatically when they are ready or replaced; see the machines and pods checks. If the update "
-        f"repairs {blocker}, safe-control updates that pod first, or you can: {delete}"
+        f"repairs {blocker}, safe-control updates that pod first, or you can: {_delete(facts, blocker)}. {force}"
     )
+
+
+def _delete(facts: Facts, pod: str) -> str:
+    return commands.kubectl(facts, f"delete pod {pod}")
+
+
+def _newest_denial(installed: Installed, pod: str) -> str:
+    """Describe the newest Event about a denied deletion of `pod`, or return ""."""
+    for event in () if isinstance(installed.warnings, Unknown) else installed.warnings:
+        message = event.get("message") or ""
+        is_denial = _is_statefulset(event["involvedObject"]) and event.get("reason") in DENIALS
+        if is_denial and re.search(rf"(deletes|[Pp]od) {pod}\b", message):
+            return f"{event['reason']}: {message}"[: pod_status.MAX_PROBLEM_LENGTH]
+    return ""
 
 
 def _is_statefulset(reference: Document) -> bool:

@@ -113,7 +113,9 @@ def application(
     app.router.add_post("/mutate", mutate_and_close)
     app.router.add_post("/validate", validate)
     if find_obstacles is not None:
-        app.router.add_post("/disruptions", _disruption_handler(namespace, find_obstacles))
+        handler = _disruption_handler(namespace, find_obstacles)
+        app.router.add_post("/updates", handler)
+        app.router.add_post("/disruptions", handler)
     app.router.add_get("/livez", livez)
     app.router.add_get("/readyz", readyz)
     return app
@@ -131,10 +133,11 @@ def _disruption_handler(
             pod = disrupted_pod(body, namespace)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
-        obstacles: list[str] = []
+        is_eviction = body["request"].get("subResource") == "eviction"
+        # Without a result, an update waits. A store whose reviews come to another store updates its pods itself.
+        obstacles = [] if is_eviction else ["this replica of safe-control could not check the members"]
         if pod is not None:
             with contextlib.suppress(TimeoutError):
-                is_eviction = body["request"].get("subResource") == "eviction"
                 check = asyncio.wrap_future(threads.submit(find_obstacles, pod, is_eviction))
                 obstacles = await asyncio.wait_for(check, DISRUPTION_TIMEOUT_SECONDS)
         if obstacles:

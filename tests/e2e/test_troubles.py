@@ -104,7 +104,7 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
 
     driver.api.patch(SET, {"spec": {"template": {"metadata": {"annotations": {"raftsafe.io/e2e": min(before)}}}}})
     checks = json.loads(driver.safe("doctor", "--json", code=1))["checks"]
-    assert any(each["check"] == "updates" and "Not ready: safe-0" in each["what"] for each in checks)
+    assert any(each["check"] == "updates" and "safe-0 is not ready" in each["what"] for each in checks)
     rotates(driver, "while the update waits")
     assert uids(driver) == before
 
@@ -115,8 +115,29 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
 
     driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
     owner = driver.api.get(SET)
-    driver.until("an Event says why", lambda: any("Not ready: safe-0" in each for each in driver.events(owner)))
+    driver.until(
+        "an Event says why", lambda: any("quorum: safe-0 is not ready" in each for each in driver.events(owner))
+    )
     driver.until("all pods are updated", updated, seconds=600)
+    healed(driver)
+
+
+def test_an_update_waits_for_safe_control_and_then_continues(driver: Driver) -> None:
+    needs(driver, 3)
+    before = uids(driver)
+    driver.api.patch(CONTROL, {"spec": {"replicas": 0}})
+    driver.until("safe-control is gone", lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)))
+    driver.api.patch(SET, {"spec": {"template": {"metadata": {"annotations": {"raftsafe.io/e2e": min(before)}}}}})
+
+    def explained() -> bool:
+        checks = json.loads(driver.safe("doctor", "--json", code=1))["checks"]
+        return any(each["check"] == "updates" and "has no ready replica" in each["what"] for each in checks)
+
+    driver.until("the doctor says why", explained)
+    rotates(driver, "while the update waits for safe-control")
+    assert uids(driver) == before and all(map(pod_status.ready, driver.pods().values()))
+    driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
+    driver.wait_ready(3, before)
     healed(driver)
 
 

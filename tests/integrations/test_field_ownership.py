@@ -99,7 +99,7 @@ def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, maj
     cluster.api.delete(VALIDATING_HOOKS)
     for chart, seconds in (("new", 5), ("later", 9)):
         assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reuse-values")
-        assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 3)
+        assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
         assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
     pinned = ("--reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
     assert "WARNING: images.node pins" in cluster.helm(major, "upgrade", "safe", charts / "new", *pinned)
@@ -137,7 +137,7 @@ def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cl
     cluster.api.patch(HOOKS, old, "apply", fieldManager="safe-control")
     cluster.webhooks = Webhooks(cluster.api, "other")
     upgraded = cluster.keep()
-    assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 3
+    assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 4
     cluster.webhooks = Webhooks(cluster.api, "other")
     assert cluster.keep() == upgraded, "a restart changes nothing"
     cluster.edit("kubectl-edit", 7)

@@ -82,21 +82,38 @@ def test_only_a_pod_that_was_injected_is_spared_the_second_attempt(labels, volum
     assert called({"metadata": metadata, "spec": {"volumes": [{"name": volume}]}}) == [True, again]
 
 
+CONTROLLER = "system:serviceaccount:kube-system:statefulset-controller"
+RUNNING = {"phase": "Running", "containerStatuses": [{"name": "node", "ready": False, "state": {"running": {}}}]}
+CRASHING = [{"name": "node", "state": {"waiting": {}}}, {"name": "kms", "state": {"running": {}}}]
+
+
+def is_sent_to(name: str, **values: Any) -> bool:
+    (hook,) = (hook for hook in the("MutatingWebhookConfiguration")["webhooks"] if hook["name"] == name)
+    return all(evaluate(condition["expression"], **values) for condition in hook["matchConditions"])
+
+
+@pytest.mark.parametrize(("name", "sent"), [("safe-0", True), ("safe-4", True), ("safe-control-abc", False)])
+def test_only_evictions_of_members_are_reviewed(name, sent):
+    assert is_sent_to("quorum.raftsafe.io", request={"name": name}) is sent
+
+
 @pytest.mark.parametrize(
-    ("operation", "name", "user", "sent"),
+    ("user", "status", "sent"),
     [
-        ("CREATE", "safe-0", "alice", True),
-        ("CREATE", "safe-control-abc", "alice", False),
-        ("DELETE", "safe-4", "system:serviceaccount:kube-system:statefulset-controller", True),
-        ("DELETE", "safe-0", "alice", False),
-        ("DELETE", "safe-0", "system:serviceaccount:raftsafe:safe-control", False),
-        ("DELETE", None, "system:serviceaccount:kube-system:namespace-controller", False),
+        (CONTROLLER, RUNNING, True),
+        (CONTROLLER, {"phase": "Pending"}, False),
+        (CONTROLLER, RUNNING | {"containerStatuses": CRASHING}, False),
+        (CONTROLLER, RUNNING | {"phase": "Failed"}, False),
+        ("alice", RUNNING, False),
+        ("system:node:m1", RUNNING, False),
+        ("system:serviceaccount:raftsafe:safe-control", RUNNING, False),
+        ("system:serviceaccount:kube-system:generic-garbage-collector", RUNNING, False),
+        ("system:serviceaccount:kube-system:namespace-controller", RUNNING, False),
     ],
 )
-def test_quorum_webhook_receives_only_evictions_and_updates_of_members(operation, name, user, sent):
-    hook = the("MutatingWebhookConfiguration")["webhooks"][2]
-    request = {"operation": operation, "userInfo": {"username": user}} | ({"name": name} if name else {})
-    assert all(evaluate(condition["expression"], request=request) for condition in hook["matchConditions"]) is sent
+def test_only_the_statefulset_controller_needs_proof_and_only_for_a_running_member(user, status, sent):
+    values = {"request": {"userInfo": {"username": user}}, "oldObject": {"status": status}}
+    assert is_sent_to("updates.raftsafe.io", **values) is sent
 
 
 # -- who may write a SafeSecret, and who may hand it out by one ------------------------------------------------------

@@ -89,10 +89,48 @@ webhooks:
         expression: >-
           !(has(object.metadata.labels) && 'raftsafe.io/injected' in object.metadata.labels
           && has(object.spec.volumes) && object.spec.volumes.exists(each, each.name == 'raftsafe-identity'))
-  # Denies the eviction or update of a healthy member while another has just failed or been deleted, which the
-  # disruption budget and the policies in updates.yaml notice only seconds later. It changes nothing. It is a mutating
-  # webhook so that those are checked after it: if the call goes to a replica that failed with the member, the other
-  # replica marks the member not ready before the timeout.
+  # An update or a scale-down stops a running member only if safe-control has just confirmed that the others are a
+  # caught-up majority. The StatefulSet controller itself waits only for the pods that it has already updated, and ignores
+  # the disruption budget (kubernetes#96218). No other client is matched, so `kubectl delete` and uninstalling always work.
+  # Replicas of 0.4.0 do not serve this path, because they allow what they cannot check.
+  - name: updates.raftsafe.io
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: safe-control
+        namespace: raftsafe
+        path: /updates
+        port: 443
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 10
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [pods]
+        scope: Namespaced
+    namespaceSelector:
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: In
+          values: [raftsafe]
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: raftsafe
+        app.kubernetes.io/component: node
+    matchConditions:
+      - name: by-statefulset-controller
+        expression: request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller'
+      # Any other pod is part of no quorum, and may be repaired without safe-control. A pod that is not Ready may vote.
+      - name: member-runs
+        expression: >-
+          has(oldObject.status.phase) && !(oldObject.status.phase in ['Failed', 'Succeeded'])
+          && has(oldObject.status.containerStatuses)
+          && oldObject.status.containerStatuses.exists(c, c.name == 'node' && has(c.state.running))
+  # The same check for a drain, because the disruption budget notices a failed member only seconds later. It is skipped
+  # if it fails, so that a drain needs no safe-control. The budget is checked afterwards: if the call goes to a
+  # replica that failed with the member, the other replica marks the member not ready before the timeout.
   - name: quorum.raftsafe.io
     admissionReviewVersions: [v1]
     clientConfig:
@@ -110,24 +148,15 @@ webhooks:
         operations: [CREATE]
         resources: [pods/eviction]
         scope: Namespaced
-      - apiGroups: [""]
-        apiVersions: [v1]
-        operations: [DELETE]
-        resources: [pods]
-        scope: Namespaced
     namespaceSelector:
       matchExpressions:
         - key: kubernetes.io/metadata.name
           operator: In
           values: [raftsafe]
     matchConditions:
-      # An Eviction has no labels to select by. A request to delete a collection has no name.
+      # An Eviction has no labels to select by.
       - name: member-pod
         expression: has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']
-      - name: eviction-or-statefulset-controller
-        expression: >-
-          request.operation == 'CREATE'
-          || request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller'
 ---
 # Returns the warnings that a workload's pods would get, so that `kubectl apply` prints them. It receives only workloads
 # with annotations or the label of raftsafe, never denies one, and is skipped if it fails, as with replicas of 0.3.0.

@@ -36,7 +36,7 @@ PURPOSE: Final = {
     "StatefulSet": "the nodes",
     "Deployment": "webhook and controller",
     "CustomResourceDefinition": "secrets that can be committed to Git",
-    "MutatingWebhookConfiguration": "injects the sidecar on request; delays evictions that would cost the quorum",
+    "MutatingWebhookConfiguration": "injects the sidecar on request; makes updates and drains wait for the quorum",
     "ValidatingWebhookConfiguration": "warns about workloads whose pods request the sidecar; never denies",
     "ValidatingAdmissionPolicyBinding": "enforces it",
     "PersistentVolumeClaim": "storage for backups",
@@ -47,8 +47,6 @@ PURPOSE: Final = {
 }
 """Describes each kind of object, for --review."""
 POLICY_PURPOSE: Final = {
-    "raftsafe-update-pods": "makes an update wait while another node's pod is not ready",
-    "raftsafe-update-budget": "makes an update wait while another node's pod is missing",
     "raftsafe-size": "denies removing half or more of the nodes at once",
     "raftsafe-grants": "requires the store's permissions to write a SafeSecret",
     "raftsafe-definition": "denies deleting the CRD while this store exists",

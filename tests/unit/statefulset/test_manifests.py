@@ -200,7 +200,7 @@ def test_certificates_carry_every_name_of_every_service():
 
 def test_a_call_that_went_to_a_dead_replica_is_made_again():
     """An API server keeps connections for each clientConfig, so each attempt has a path. 0.2.0 serves the second."""
-    first, second, _ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
+    first, second, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
     differ = {key for key in first | second if first.get(key) != second.get(key)}
     assert differ == {"name", "clientConfig", "failurePolicy", "timeoutSeconds", "matchConditions"}
     assert (first["failurePolicy"], second["clientConfig"]["service"]["path"]) == ("Ignore", "/mutate")
@@ -210,7 +210,7 @@ def test_a_call_that_went_to_a_dead_replica_is_made_again():
 
 def test_the_webhook_serves_on_until_nobody_is_sent_to_it():
     """A call to a pod that has stopped denies somebody's pod (failurePolicy Fail), and the grace period covers it."""
-    _, hook, _ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
+    _, hook, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
     pod = the(made(), "Deployment")["spec"]["template"]["spec"]
     (container,) = pod["containers"]
     pause = container["lifecycle"]["preStop"]["sleep"]["seconds"]

@@ -1,78 +1,24 @@
-"""A healthy member is not evicted or updated while another is unavailable, with the permissions of the manifests."""
+"""A running member is updated only on proof that the store can spare it, and a drain is never blocked for good."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any, cast
+import threading
+from typing import Any
 
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
-from msgspec import structs
 
 from statefulset import manifests
 from statefulset.client.errors import UNAVAILABLE, ClientError
-from statefulset.controller.disruptions import LAG_MS, DisruptionCheck
-from statefulset.controller.rollout import REVISION
+from statefulset.controller.disruptions import LAG_MS
+from statefulset.injector import server
 from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.server import DISRUPTION_TIMEOUT_SECONDS, application
-from statefulset.installation import MUTATING, NODE_LABELS, STATEFULSET, pod_names, webhook_name
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from statefulset.installation import STATEFULSET, pod_names, webhook_name
 
-from ..doctor.healthy import status
+from .members import RUNNING, Members
 
-MEMBERS = pod_names(3)
-PEER_TIMEOUT_SECONDS = 3.0
-TIME_ZERO = "1970-01-01T00:00:00Z"
 UPDATING = ["the StatefulSet is being updated"]
-
-
-class Members:
-    """Three members with Ready pods, and a simulated clock."""
-
-    def __init__(self, api: Any) -> None:
-        self.cluster, self.now = api.cluster, 0.0
-        self.failed: set[str] = set()
-        """Members that failed at time 0. The others report them as connected until the peer timeout."""
-        self.unresolvable: set[str] = set()
-        """Healthy members that safe-control cannot reach."""
-        self.on_request: Callable[[], object] = lambda: None
-        self.check = DisruptionCheck(
-            Api(in_cluster(*api.found)), cast(Any, self), "raftsafe", lambda: self.now, self.sleep
-        )
-        self.scale(3)
-        for name in MEMBERS:
-            self.put_pod(name)  # creating a pod drops its status
-            self.put_pod(name)
-
-    def sleep(self, seconds: float) -> None:
-        self.now += seconds
-
-    def scale(self, replicas: int) -> None:
-        metadata = {"name": STATEFULSET, "namespace": "raftsafe"}
-        self.cluster.put("apps", "statefulsets", {"metadata": metadata, "spec": {"replicas": replicas}})
-
-    def update(self, *, is_observed: bool) -> None:
-        """Change the pod template, and let the StatefulSet controller report the new revision or not."""
-        owner = {"metadata": {"name": STATEFULSET, "namespace": "raftsafe"}, "spec": {"replicas": 3, "template": {}}}
-        generation = self.cluster.put("apps", "statefulsets", owner)["metadata"]["generation"]
-        observed, revision = (generation, "new") if is_observed else (generation - 1, "old")
-        owner["status"] = {"observedGeneration": observed, "updateRevision": revision}
-        self.cluster.put("apps", "statefulsets", owner)
-
-    def put_pod(self, name: str, ready: str = "True", **extra: Any) -> None:
-        metadata = {"name": name, "namespace": "raftsafe", "labels": {**NODE_LABELS, REVISION: "old"}, **extra}
-        conditions = [{"type": "Ready", "status": ready, "lastTransitionTime": TIME_ZERO}]
-        self.cluster.put("", "pods", {"metadata": metadata, "status": {"conditions": conditions}})
-
-    def delete_pod(self, name: str) -> None:
-        self.cluster.delete(("", "pods", "raftsafe", name))
-
-    def statuses(self, names: Sequence[str]) -> dict[str, Any]:
-        self.on_request()
-        connected = [name for name in MEMBERS if name not in self.failed or self.now <= PEER_TIMEOUT_SECONDS]
-        responding = set(names) - self.failed - self.unresolvable
-        return {name: structs.replace(status(name, connected=connected), name=name) for name in responding}
+NO_MAJORITY = "the members that would remain are not a connected majority without {}"
 
 
 @pytest.fixture
@@ -80,118 +26,214 @@ def members(api: Any) -> Members:
     return Members(api)
 
 
-def test_member_of_a_healthy_store_may_stop_without_delay(members: Members) -> None:
-    assert (members.check.obstacles("safe-2"), members.now, members.cluster.denied) == ([], 0, [])
+@pytest.mark.parametrize("is_eviction", [False, True])
+class TestUpdatesAndEvictions:
+    def test_member_of_a_healthy_store_may_stop_without_delay(self, members, is_eviction):
+        assert (members.check.obstacles("safe-2", is_eviction), members.now, members.cluster.denied) == ([], 0, [])
+
+    def test_member_that_just_failed_holds_the_others_but_may_stop_itself(self, members, is_eviction):
+        members.silent = {"safe-0"}
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is not responding"]
+        assert members.check.obstacles("safe-0", is_eviction) == []
+
+    def test_silent_target_needs_proof_too(self, members, is_eviction):
+        members.silent = {"safe-0", "safe-2"}
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is not responding"]
+
+    def test_target_that_votes_but_is_not_ready_yet_needs_proof_too(self, members, is_eviction):
+        members.silent = {"safe-0"}
+        members.put_pod("safe-1", ready="False")
+        assert members.check.obstacles("safe-1", is_eviction) == ["safe-0 is not responding"]
+
+    def test_member_whose_pod_is_still_ready_is_judged_by_its_own_report(self, members, is_eviction):
+        members.reports["safe-0"] = {"ready": False}
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is not ready"]
+
+    def test_terminating_pod_holds_the_others(self, members, is_eviction):
+        members.put_pod("safe-0", finalizers=["example.com/keep"])
+        members.delete_pod("safe-0")
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is terminating"]
+
+    def test_pod_that_is_deleted_during_the_check_holds_the_others(self, members, is_eviction):
+        members.on_request = lambda: "safe-0" in members.pods() and members.delete_pod("safe-0")
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is missing"]
+
+    def test_member_that_fails_after_its_first_response_holds_the_others(self, members, is_eviction):
+        rounds = iter([set(), {"safe-0"}])
+        members.on_request = lambda: setattr(members, "silent", next(rounds))
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is not responding"]
+
+    def test_member_that_lags_holds_the_others_until_it_has_caught_up(self, members, is_eviction):
+        members.reports["safe-0"] = {"applied": 9}
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is catching up"]
+        caught_up_at = members.now + 0.05
+        members.on_request = lambda: members.now > caught_up_at and members.reports.clear()
+        assert members.check.obstacles("safe-2", is_eviction) == []
+
+    def test_members_that_reach_only_the_target_are_no_majority(self, members, is_eviction):
+        members.reports = {name: {"connected": ["safe-2"]} for name in ("safe-0", "safe-1")}
+        assert members.check.obstacles("safe-2", is_eviction) == [NO_MAJORITY.format("safe-2")]
+
+    @pytest.mark.parametrize("node", [{"state": {"waiting": {}}}, RUNNING | {"started": False}])
+    def test_member_that_does_not_run_may_stop_without_a_quorum(self, members, is_eviction, node):
+        members.silent = set(members.voters)
+        members.put_pod("safe-2", ready="False", node=node)
+        assert members.check.obstacles("safe-2", is_eviction) == []
+
+    def test_member_that_has_a_peer_runs_whatever_its_startup_probe_says(self, members, is_eviction):
+        members.silent = {"safe-0", "safe-2"}
+        members.put_pod("safe-2", ready="False", node=RUNNING | {"started": False})
+        assert members.check.obstacles("safe-2", is_eviction) == ["safe-0 is not responding"]
+
+    @pytest.mark.parametrize("replicas", [1, 0, None], ids=["one-member", "stopped", "uninstalled"])
+    def test_store_without_a_quorum_to_protect_needs_no_proof(self, members, is_eviction, replicas):
+        members.silent = set(members.voters)
+        if replicas is None:
+            members.cluster.delete(("apps", "statefulsets", "raftsafe", STATEFULSET))
+        else:
+            members.scale(replicas)
+        assert members.check.obstacles("safe-0", is_eviction) == []
 
 
-def test_member_that_just_failed_holds_the_others_but_may_stop_itself(members: Members) -> None:
-    members.failed = {"safe-0"}
-    assert members.check.obstacles("safe-2") == ["safe-0 is not responding"]
-    assert members.check.obstacles("safe-0") == []
-
-
-@pytest.mark.parametrize("unresolvable", [["safe-0"], MEMBERS])
-def test_members_that_only_safe_control_cannot_reach_hold_nothing(members: Members, unresolvable: list[str]) -> None:
-    members.unresolvable = set(unresolvable)
-    assert members.check.obstacles("safe-2") == []
-
-
-def test_terminating_pod_holds_the_others(members: Members) -> None:
-    members.put_pod("safe-0", finalizers=["example.com/keep"])
+def test_update_waits_if_no_member_responds_and_an_eviction_is_left_to_the_budget(members):
+    members.silent = set(members.voters)
+    assert members.check.obstacles("safe-2") == ["safe-0 is not responding", "safe-1 is not responding"]
+    assert members.check.obstacles("safe-2", is_eviction=True) == []
     members.delete_pod("safe-0")
-    assert members.check.obstacles("safe-2") == ["safe-0 is terminating"]
+    assert members.check.obstacles("safe-2", is_eviction=True) == ["safe-0 is missing"]
 
 
-def test_pod_that_is_deleted_during_the_check_holds_the_others(members: Members) -> None:
-    members.on_request = lambda: members.delete_pod("safe-0")
-    assert members.check.obstacles("safe-2") == ["safe-0 is missing"]
+def test_update_waits_if_the_check_fails_and_an_eviction_is_left_to_the_budget(members):
+    def fail() -> None:
+        raise ClientError("no CA certificate", code="unavailable", exit_code=UNAVAILABLE)
+
+    members.on_request = fail
+    assert members.check.obstacles("safe-2") and not members.check.obstacles("safe-2", is_eviction=True)
 
 
-def test_unready_pods_hold_ready_ones_but_not_each_other(members: Members) -> None:
-    members.put_pod("safe-0", ready="False")
-    members.put_pod("safe-1", ready="False")
-    assert members.check.obstacles("safe-2") == ["safe-0 is not ready", "safe-1 is not ready"]
-    assert members.check.obstacles("safe-1") == []
-
-
-def test_pod_that_has_long_been_unready_is_left_to_the_budget(members: Members) -> None:
-    members.failed = {"safe-0"}
+def test_update_waits_for_a_pod_that_has_long_been_unready_and_an_eviction_is_left_to_the_budget(members):
+    members.silent = {"safe-0"}
     members.put_pod("safe-0", ready="False")
     members.sleep(LAG_MS / 1000)
+    assert members.check.obstacles("safe-2") == ["safe-0 is not ready"]
     assert members.check.obstacles("safe-2", is_eviction=True) == []
 
 
+def test_no_running_member_is_updated_without_a_quorum(members):
+    for name in members.voters:
+        members.put_pod(name, ready="False")
+    assert all(members.check.obstacles(name) for name in members.voters)
+
+
+def test_store_of_five_keeps_a_spare_but_repairs_two_broken_members(api):
+    members = Members(api, 5)
+    for name in ("safe-0", "safe-1"):
+        members.put_pod(name, ready="False")
+        members.reports[name] = {"ready": False}
+    assert members.check.obstacles("safe-0") == []
+    members.put_pod("safe-1")
+    members.reports.pop("safe-1")
+    assert members.check.obstacles("safe-4") == ["safe-0 is not ready"]
+
+
+def test_store_of_two_is_updated_while_the_other_member_is_ready(api):
+    members = Members(api, 2)
+    assert members.check.obstacles("safe-1") == []
+    members.silent = {"safe-0"}
+    assert members.check.obstacles("safe-1") == ["safe-0 is not responding"]
+
+
+def test_scaling_down_waits_until_the_remaining_members_are_a_majority(api):
+    members = Members(api, 5)
+    members.scale(3)
+    assert members.check.obstacles("safe-4") == []
+    members.silent = {"safe-0"}
+    assert members.check.obstacles("safe-4") == ["safe-0 is not responding"]
+    members.voters = pod_names(3)
+    assert members.check.obstacles("safe-4") == []
+
+
+def test_update_waits_until_members_that_were_scaled_away_no_longer_vote(api):
+    members = Members(api, 5)
+    members.scale(3)
+    assert members.check.obstacles("safe-2") == [NO_MAJORITY.format("safe-2")]
+
+
 @pytest.mark.parametrize("is_observed", [False, True])
-def test_only_the_update_passes_if_an_eviction_is_reviewed_at_the_same_time(
-    members: Members, is_observed: bool
-) -> None:
+def test_only_the_update_passes_if_an_eviction_is_reviewed_at_the_same_time(members, is_observed):
     members.on_request = lambda: members.update(is_observed=is_observed)
     assert members.check.obstacles("safe-0", is_eviction=True) == UPDATING
     assert members.check.obstacles("safe-2") == []
 
 
-def test_pod_that_is_updated_next_may_be_evicted(members: Members) -> None:
-    members.update(is_observed=True)
+def test_pod_that_is_updated_next_may_be_evicted(members):
+    members.update()
     assert members.check.obstacles("safe-2", is_eviction=True) == []
 
 
-def test_stalled_update_does_not_hold_evictions(members: Members) -> None:
-    members.update(is_observed=True)
+def test_stalled_update_does_not_hold_evictions(members):
+    members.update()
     members.sleep(LAG_MS / 1000)
     assert members.check.obstacles("safe-0", is_eviction=True) == []
 
 
-def test_only_member_may_stop(members: Members) -> None:
-    members.scale(1)
-    assert members.check.obstacles("safe-0") == []
-
-
-@pytest.mark.parametrize("replicas", [2, 0, None], ids=["scaled-down", "stopped", "uninstalled"])
-def test_surplus_pod_may_stop_while_a_member_is_down(members: Members, replicas: int | None) -> None:
-    members.failed = {"safe-0"}
-    if replicas is None:
-        members.cluster.delete(("apps", "statefulsets", "raftsafe", STATEFULSET))
-    else:
-        members.scale(replicas)
-    assert members.check.obstacles("safe-2") == []
-
-
-def test_pod_may_stop_if_the_check_fails(members: Members) -> None:
-    def fail() -> None:
-        raise ClientError("no CA certificate", code="unavailable", exit_code=UNAVAILABLE)
-
-    members.failed, members.on_request = {"safe-0"}, fail
-    assert members.check.obstacles("safe-2") == []
+def hook(name: str, namespace: str = "raftsafe") -> Any:
+    (found,) = (each for each in manifests.webhook(webhook_name(namespace))["webhooks"] if each["name"] == name)
+    return found
 
 
 @pytest.mark.parametrize("namespace", ["raftsafe", "other"])
-def test_webhook_selects_only_its_own_namespace_and_fails_open(namespace: str) -> None:
-    hook = manifests.webhook(webhook_name(namespace), MUTATING)["webhooks"][-1]
+@pytest.mark.parametrize(("name", "policy"), [("updates.raftsafe.io", "Fail"), ("quorum.raftsafe.io", "Ignore")])
+def test_webhooks_select_only_their_own_namespace_and_only_updates_fail_closed(namespace, name, policy):
+    entry = hook(name, namespace)
     selected = {"key": "kubernetes.io/metadata.name", "operator": "In", "values": [namespace]}
-    assert hook["namespaceSelector"] == {"matchExpressions": [selected]}
-    assert (hook["failurePolicy"], hook["timeoutSeconds"]) == ("Ignore", DISRUPTION_TIMEOUT_SECONDS)
+    assert entry["namespaceSelector"] == {"matchExpressions": [selected]}
+    assert (entry["failurePolicy"], entry["timeoutSeconds"]) == (policy, server.DISRUPTION_TIMEOUT_SECONDS)
 
 
-async def test_webhook_denies_with_429_only_in_its_own_namespace(members: Members) -> None:
-    members.failed = {"safe-0"}
-    path = manifests.webhook("raftsafe")["webhooks"][-1]["clientConfig"]["service"]["path"]
+@pytest.fixture
+async def review(members):
+    """Sends the review of safe-2's update or eviction to the path that the manifests name."""
     injector = InjectorSettings("sidecar", "node:8400")
-    app = application(injector, "raftsafe", lambda: True, find_obstacles=members.check.obstacles)
+    app = server.application(injector, "raftsafe", lambda: True, find_obstacles=members.check.obstacles)
     async with TestClient(TestServer(app)) as client:
 
-        async def review(namespace: str, **fields: str) -> Any:
-            request = {"uid": "1", "namespace": namespace, "name": "safe-2", **fields}
+        async def send(namespace: str = "raftsafe", *, is_eviction: bool = False) -> Any:
+            request = {"uid": "1", "namespace": namespace, "name": "safe-2", "subResource": "eviction" * is_eviction}
+            path = hook("quorum.raftsafe.io" if is_eviction else "updates.raftsafe.io")["clientConfig"]["service"][
+                "path"
+            ]
+            assert (await client.post(path, json={"request": []})).status == 400
             response = await client.post(path, json={"apiVersion": "admission.k8s.io/v1", "request": request})
             assert response.headers["Connection"] == "close"
             return (await response.json())["response"]
 
-        denial = await review("raftsafe")
-        assert (denial["allowed"], denial["status"]["code"]) == (False, 429)
-        assert "safe-0 is not responding" in denial["status"]["message"]
-        assert await review("other") == {"uid": "1", "allowed": True}
-        assert (await client.post(path, json={"request": []})).status == 400
+        yield send
 
-        members.failed = set()
-        members.update(is_observed=False)
-        assert (await review("raftsafe"))["allowed"]
-        assert UPDATING[0] in (await review("raftsafe", subResource="eviction"))["status"]["message"]
+
+@pytest.mark.parametrize("is_eviction", [False, True])
+async def test_webhook_denies_with_429_and_the_cause(members, review, is_eviction):
+    assert await review(is_eviction=is_eviction) == {"uid": "1", "allowed": True}
+    members.silent = {"safe-0"}
+    denial = await review(is_eviction=is_eviction)
+    assert (denial["allowed"], denial["status"]["code"]) == (False, 429)
+    assert "safe-0 is not responding" in denial["status"]["message"]
+
+
+async def test_webhook_allows_only_the_eviction_of_another_stores_member(review):
+    assert not (await review("other"))["allowed"] and (await review("other", is_eviction=True))["allowed"]
+
+
+async def test_webhook_allows_only_an_eviction_if_the_check_times_out(members, review, monkeypatch):
+    monkeypatch.setattr(server, "DISRUPTION_TIMEOUT_SECONDS", 0.05)
+    released = threading.Event()
+
+    def hang() -> None:
+        released.wait(30)
+        raise ClientError("timed out", code="unavailable", exit_code=UNAVAILABLE)
+
+    members.on_request = hang
+    try:
+        assert not (await review())["allowed"] and (await review(is_eviction=True))["allowed"]
+    finally:
+        released.set()

@@ -84,10 +84,3 @@ def running(revision: str, ready: str = "True", containers: str = "True") -> dic
 )
 def test_a_pod_that_stays_unready_is_updated_first(first, second, seconds, deleted):
     assert stuck(owner(), [first, second, running("old")], seconds * 1000) == ([first] if deleted else [])
-
-
-def test_a_store_that_is_scaled_to_zero_stops_although_a_member_is_down():
-    stopped, pods = owner(), [running("new", "False"), running("new"), running("new")]
-    assert stuck(stopped, pods, 0) == []
-    stopped["spec"]["replicas"] = 0
-    assert stuck(stopped, pods, 0) == pods

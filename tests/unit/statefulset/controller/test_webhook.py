@@ -80,9 +80,9 @@ def test_changed_or_deleted_configuration_is_restored_as_applied(stores: Stores)
     assert stores.calls() == ("raftsafe", "CA") and good["webhooks"][0]["timeoutSeconds"] == 9
     assert good["metadata"]["ownerReferences"][0]["kind"] == "Namespace"
     for change in ({"failurePolicy": "Ignore"}, {"namespaceSelector": {}}, {"objectSelector": {"a": "b"}}):
-        first, hook, last = good["webhooks"]
+        first, hook, *rest = good["webhooks"]
         stores.cluster.put(
-            GROUP, PLURAL, {**good, "metadata": stores.read()["metadata"], "webhooks": [first, hook | change, last]}
+            GROUP, PLURAL, {**good, "metadata": stores.read()["metadata"], "webhooks": [first, hook | change, *rest]}
         )
         webhooks.refresh("CA")
         assert stores.read()["webhooks"] == good["webhooks"]

@@ -33,7 +33,7 @@ def store(*states: str, replicas: int = 3, strategy: dict[str, Any] | None = Non
     ],
 )
 def test_a_waiting_update_is_reported_with_the_pod_that_it_waits_for(states, operation, target):
-    expected = f"{operation} waits before it deletes {target}, to protect the quorum. Not ready: safe-0 ->"
+    expected = f"{operation} waits before it deletes {target}, to protect the quorum: safe-0 is not ready ->"
     assert levels(store(*states), "updates") == ["warn"]
     assert said(store(*states), "updates").startswith(expected)
 
@@ -52,8 +52,17 @@ def test_an_update_that_proceeds_is_finished_or_is_paused_is_not_reported(states
     assert levels(store(*states, strategy=strategy), "updates") == ["ok"]
 
 
-def test_a_denial_is_quoted_until_its_pod_is_updated():
-    about = {"kind": "StatefulSet", "name": "safe"}
-    events = [{"involvedObject": about, "reason": "FailedDelete", "message": "delete Pod safe-2 failed: a policy"}]
-    assert "failed: a policy -> if this persists" in said(store("old", "old", "old", warnings=events), "updates")
+@pytest.mark.parametrize(
+    ("reason", "message"),
+    [("FailedDelete", "delete Pod safe-2 failed: a webhook"), ("UpdateWaiting", "it deletes safe-2, safe-1 is silent")],
+)
+def test_a_denial_is_quoted_until_its_pod_is_updated(reason, message):
+    events = [{"involvedObject": {"kind": "StatefulSet", "name": "safe"}, "reason": reason, "message": message}]
+    assert f"{message} -> it continues" in said(store("old", "old", "old", warnings=events), "updates")
     assert levels(store("old", "old", "new", warnings=events), "updates") == ["ok"]
+
+
+@pytest.mark.parametrize(("replicas", "command"), [(3, "delete pod safe-2"), (0, "delete pods -l ")])
+def test_a_wait_for_safe_control_is_reported_with_a_way_around_it(replicas, command):
+    finding = said(store("old", "old", "old", replicas=replicas, control=[]), "updates")
+    assert "safe-control, which checks the members, has no ready replica" in finding and command in finding
