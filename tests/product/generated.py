@@ -56,11 +56,11 @@ class Generating(Operations):
             return
         self.change(name, ["rotate", name], refused)
         self.change(name, ["rotate", name, "--now"], waiting)
-        self.delete(name)
-        self.undelete(name)
         self.revoke(name, "demo/*")
         self.grant(name, "demo/*")
         self.kill(name, node)
+        self.delete(name)
+        self.undelete(name)
         release = ["rotate", name, "--force"] if node else ["patch", name, "--applier", "never"]
         self.change(name, release, lambda one: dataclasses.replace(one, released=None), named=True, free=True)
         self.seen["applier"] += 1

@@ -54,7 +54,7 @@ class Secret:
     undecided: bool = False
     born: int = 0
     released: tuple | None = None
-    """The fields that pods keep while the current version waits for an applier."""
+    """The fields that pods keep while the current version waits for an applier. Empty if they have none."""
 
     @property
     def current(self):
@@ -88,6 +88,8 @@ def delivered(secret, pod, now):
     """The fields that `pod` has, or None."""
     inside = secret.trial and (secret.trial.wave == 3 or pod in secret.trial.pods)
     due = (secret.current.fields, secret.window) if inside and not secret.deleted else secret.settled()
+    if secret.released == ():
+        return None
     return (secret.released or due[0]) if due and reaches(secret.grants, pod) and is_open(due[1], now) else None
 
 
@@ -221,7 +223,8 @@ def rollback(secret, to, with_grants):
 
 
 def delete(secret):
-    return replace(existing(secret), deleted=True)
+    """In this model, only `--now` waits for an applier. The values that it replaces do not return after an undelete."""
+    return replace(existing(secret), deleted=True, released=secret.released and ())
 
 
 def undelete(secret):
