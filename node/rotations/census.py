@@ -15,12 +15,13 @@ from node.delivery import policy
 from node.model import pods
 from node.model.evidence import JOB_KINDS
 from node.model.workloads import restarted_at
-from node.rotations import pod_status
+from node.rotations import object_list, pod_status
 from node.rotations.object_list import ObjectList, Turns
 from node.store.records import Record
 from node.tokens.kube_api import KubeApi
 
 PODS_PER_PAGE: Final = 100
+MAX_PAGE_BYTES: Final = object_list.MAX_PAGE_BYTES
 KEEP_LIST_SECONDS: Final = 180.0
 """How long an unused list is kept. It exceeds the longest pause of a canary or a rotation."""
 MAX_LISTED_NAMESPACES: Final = 8

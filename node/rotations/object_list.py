@@ -19,6 +19,7 @@ import msgspec
 from node.clock import Clock
 from node.tokens import metadata
 from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi
+from node.tokens.resource_watch import EARLY_SECONDS
 
 MAX_PAGE_BYTES: Final = 32 << 20
 """A pod usually has 10 to 20 KiB."""
@@ -29,8 +30,6 @@ BOOKMARK_WATCH_SECONDS: Final = 3
 """The API server sends a bookmark two seconds before a watch ends, so a shorter one gets none."""
 BOOKMARK_AFTER_SECONDS: Final = 30.0
 """A resourceVersion of this age needs a bookmark. The API server keeps the events after it for as little as 75 s."""
-EARLY_SECONDS: Final = 0.1
-"""How much earlier a watch may end, because the API server's clock runs at a slightly different rate."""
 
 Item = TypeVar("Item")
 Object = Mapping[str, Any]
