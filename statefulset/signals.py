@@ -2,14 +2,16 @@
 
 `safe dev` and `safe chaos` use installed(), so that the same cleanup runs after any of these signals, and a second
 Ctrl-C does not interrupt it. shield() protects steps such as starting a process and recording its PID. Other commands
-use as_interrupt() around work that needs cleanup.
+use as_interrupt() around work that needs cleanup. All commands run within resending().
 """
 
 from __future__ import annotations
 
 import contextlib
 import signal
+import sys
 import threading
+import time
 from collections.abc import Iterator
 from types import FrameType
 from typing import Final
@@ -38,6 +40,37 @@ class _State:
     """leave() has been called."""
     interrupted_by = 0
     """The signal that as_interrupt() caught, or 0."""
+    discarded = 0
+    """The signal whose exception Python has discarded, until it is sent again; otherwise 0."""
+
+
+@contextlib.contextmanager
+def resending() -> Iterator[None]:
+    """Send a signal again if it arrived in a finalizer or a weakref callback, where Python discards exceptions."""
+    previous_hook = sys.unraisablehook
+
+    def on_discarded(unraisable: sys.UnraisableHookArgs) -> None:
+        error = unraisable.exc_value
+        if isinstance(error, Stopped | KeyboardInterrupt):
+            number = error.number if isinstance(error, Stopped) else _State.interrupted_by or signal.SIGINT
+            threading.Thread(target=_resend, daemon=True).start()
+            _State.discarded = number  # last, because an exception in this hook would be discarded too
+        else:
+            previous_hook(unraisable)
+
+    sys.unraisablehook = on_discarded
+    try:
+        yield
+    finally:
+        sys.unraisablehook = previous_hook
+
+
+def _resend() -> None:
+    """Wait until the main thread has left the hook of resending(), and send it the discarded signal."""
+    while not (number := _State.discarded):
+        time.sleep(0.01)
+    _State.discarded, _State.raised, _State.interrupted_by = 0, False, 0
+    signal.pthread_kill(threading.main_thread().ident or 0, number)
 
 
 def _deliver() -> None:

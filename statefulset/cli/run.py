@@ -36,7 +36,8 @@ def run(args: Sequence[str]) -> int:
     """
     reader.reset()
     try:
-        return signals.exit_code(_run_and_report(args))
+        with signals.resending():
+            return signals.exit_code(_run_and_report(args))
     finally:
         hints.select()
 

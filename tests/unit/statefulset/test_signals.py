@@ -99,3 +99,27 @@ def test_whoever_leaves_is_not_killed_by_one_more() -> None:
         "os.kill(os.getpid(), signal.SIGINT)\n"
     )
     assert subprocess.run([sys.executable, "-c", source], check=False).returncode == 0
+
+
+@pytest.mark.parametrize("number", signals.STOPPING)
+@pytest.mark.parametrize(("block", "raised"), [("installed", "signals.Stopped"), ("as_interrupt", "KeyboardInterrupt")])
+def test_a_signal_during_a_finalizer_is_not_lost(number: int, block: str, raised: str) -> None:
+    program = f"""
+import signal, time
+from statefulset import signals
+
+class Garbage:
+    def __del__(self):
+        signal.raise_signal({number})
+
+signal.signal({number}, signal.SIG_DFL)
+with signals.resending(), signals.{block}():
+    try:
+        Garbage()
+        for _ in range(600):
+            time.sleep(0.05)
+    except {raised}:
+        print("stopped")
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert (done.stdout, done.stderr) == ("stopped\n", "")
