@@ -101,7 +101,7 @@ class Editor:
 
         if action is Action.ROTATE_NOW and overlap.is_outside_window(record, self._origin["t"]):
             # The applier cannot get the waiting version, so that is discarded, together with any canary behind it.
-            released = record.released()
+            released = overlap.replaced_at_once(record)
             return self._for_applier(record, action, [self._put(_complete(edit(released), released), canary=False)])
 
         def build(version: Record | None, beside: Fields) -> Edited:
@@ -225,7 +225,7 @@ class Editor:
         """
         now_ms = self._origin["t"]
         versions = [] if self._was_withdrawn_unrecorded(record) else overlap.versions_in_use(record, now_ms)
-        uses = [use for version in versions for use in overlap.uses_of(version, self.decrypt(version), now_ms)]
+        uses = overlap.logins_in_use(record, [(version, self.decrypt(version)) for version in versions], now_ms)
         uses += self._reinstated_uses(record)
         if beside and beside == self._unreleased_settled(record):  # an undo will need room for all its logins
             uses += overlap.uses_of(record.settled(), beside, now_ms)

@@ -154,7 +154,8 @@ def replace_now(
     as `next_step` does.
     """
     editor = Editor(encryptor, decryptor, clock, origin, record.name)
-    versions = [record.released()] if overlap.is_outside_window(record, origin["t"]) else state_of(record).versions
+    discards_waiting = overlap.is_outside_window(record, origin["t"])
+    versions = [overlap.replaced_at_once(record)] if discards_waiting else state_of(record).versions
     new_values = _NewValues([(version, editor.decrypt(version)) for version in versions])
 
     def edit(version: Record | None) -> Edited:

@@ -176,9 +176,8 @@ class RotationDriver:
         }
         if is_leader:
             with contextlib.suppress(Retry):  # the next pass tries again
-                for version in self._late_pods.contradicted(self._reports_by_node):
-                    assert version.rotation is not None
-                    await self._note(version, "reopen", replace(version.rotation, confirmed_ms=0, spare_unused_ms=0))
+                for version, reopened in self._late_pods.contradicted(self._reports_by_node):
+                    await self._note(version, "reopen", reopened)
                 for record in tracked:
                     await (self._track_step(record) if record.applying is None else self._track_applier(record))
                 await self._take_due_steps(interleave_namespaces(due))
@@ -401,7 +400,9 @@ class RotationDriver:
             log.warning("%s cannot be written again for its applier: %s", record.name, refusal)
         elif not rotation.failure or rotation.retry_ms:
             log.warning("%s cannot be rotated: %s", record.name, refusal)
-            failed = replace(rotation, failure=commands.one_line(refusal), retry_ms=0, waiting=(), waiting_count=0)
+            # During the wait for an applier, the step may still be waiting for pods.
+            base = rotation if record.is_held else rotation.unblocked()
+            failed = replace(base, failure=commands.one_line(refusal), retry_ms=0)
             await self._note(released, "fail", failed, reason=failed.failure)
 
     async def _commit_step(

@@ -10,6 +10,8 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from node.clock import Clock
 from node.delivery import policy
 from node.delivery.hub import Hub
@@ -17,6 +19,7 @@ from node.delivery.rollout import RECEIPTS_PER_TURN, concerns, standing_of
 from node.rotations.report import StepReport
 from node.store import overlap
 from node.store.records import Record
+from node.store.rotation import MAX_HOLDUPS, Rotation
 from node.store.store import Store
 from sidecar.wire import reasons
 
@@ -31,6 +34,14 @@ def _timed_versions(record: Record) -> Iterator[tuple[Record, int]]:
             continue
         if unused_ms := max(rotation.confirmed_ms, rotation.spare_unused_ms):
             yield version, overlap.confirmed_version(record, version, unused_ms)
+
+
+def _reopened(version: Record, reports: list[StepReport]) -> Rotation:
+    """Return the rotation of `version`, waiting again for the late pods of `reports`."""
+    assert version.rotation is not None
+    named = tuple(holdup for report in reports for holdup in report.lagging)[:MAX_HOLDUPS]
+    count = sum(report.lagging_count for report in reports)
+    return replace(version.rotation, confirmed_ms=0, spare_unused_ms=0, waiting=named, waiting_count=count)
 
 
 def _report_key(name: str) -> str:
@@ -54,18 +65,26 @@ class LatePods:
             for record in self._store.with_applier():
                 if confirmed := max((number for _, number in _timed_versions(record)), default=0):
                     self._watched.append(record.name)
-                    if (oldest := await self._oldest_in_use(record, confirmed)) < confirmed:
-                        self._reports[_report_key(record.name)] = StepReport(oldest, b"", (), 1)
+                    if late := await self._started_before(record, confirmed):
+                        named = tuple((pod, "needs_restart") for pod in sorted(late, key=late.__getitem__))
+                        report = StepReport(min(late.values()), b"", named[:MAX_HOLDUPS], len(late))
+                        self._reports[_report_key(record.name)] = report
         return self._reports
 
-    def contradicted(self, by_node: Callable[[str], Mapping[str, StepReport | None]]) -> Iterator[Record]:
-        """Yield one version of each secret, whose running overlap a late pod on any node contradicts."""
+    def contradicted(
+        self, by_node: Callable[[str], Mapping[str, StepReport | None]]
+    ) -> Iterator[tuple[Record, Rotation]]:
+        """Yield one version of each secret whose running overlap a late pod contradicts, with its new rotation."""
         for record in filter(None, map(self._store.get, self._watched)):
-            if oldest := [report.version for report in by_node(_report_key(record.name)).values() if report]:
-                yield from [version for version, had in _timed_versions(record) if min(oldest) < had][:1]
+            reports = list(filter(None, by_node(_report_key(record.name)).values()))
+            for version, had in _timed_versions(record):
+                if late := [report for report in reports if report.version < had]:
+                    yield version, _reopened(version, late)
+                    break
 
-    async def _oldest_in_use(self, record: Record, oldest: int) -> int:
-        """Return the oldest version below `oldest` that a granted application started with; 0 for an unknown one."""
+    async def _started_before(self, record: Record, version: int) -> dict[str, int]:
+        """Return the granted pods that started with an older version, each with its number; 0 for an unknown one."""
+        late = {}
         for count, number in enumerate(self._hub.affected_subscribers(record), start=1):
             if count % RECEIPTS_PER_TURN == 0:
                 await asyncio.sleep(0)
@@ -77,5 +96,5 @@ class LatePods:
                 is_application = not policy.is_applier(record, receipt.namespace, receipt.serviceaccount)
                 counts = is_application and concerns(record, receipt) and standing.reason != reasons.NOT_GRANTED
                 if counts and receipt.at_ms and standing.pinned and standing.in_use != 0:
-                    oldest = min(oldest, standing.in_use or 0)
-        return oldest
+                    late[f"{receipt.namespace}/{receipt.pod}"] = standing.in_use or 0
+        return {pod: started_with for pod, started_with in late.items() if started_with < version}

@@ -108,6 +108,11 @@ class Canary(Stored, frozen=True):
         return self.accounts[-1][0] if self.accounts and not self.undone else ""
 
     @property
+    def has_admitted(self) -> bool:
+        """Whether any pod may have the version on trial."""
+        return bool(self.pods or self.accounts) or self.wave > Wave.ONE_POD
+
+    @property
     def has_step(self) -> bool:
         """Whether the version on trial includes a step of a rotation."""
         return self.contents in ("step", "both")

@@ -10,7 +10,7 @@ no pod has used an older login: `confirmed_ms`, or `spare_unused_ms` for the "sp
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -86,9 +86,23 @@ def is_live(version: Record, now_ms: int) -> bool:
 
 
 def is_outside_window(record: Record, now_ms: int) -> bool:
-    """Return whether applications keep generated values because the settled version is outside its validity window."""
+    """Return whether applications keep an older version because the settled one is outside its validity window.
+
+    It is False if no version has generated fields.
+    """
+    released, settled = record.released(), record.settled()
+    generates = any(version.rotation is not None for version in (released, settled, record))
+    return generates and released.is_valid(now_ms) and not settled.is_valid(now_ms)
+
+
+def replaced_at_once(record: Record) -> Record:
+    """Return the version whose generated values `rotate --now` replaces if `is_outside_window`: the released one.
+
+    If that has none, it takes over the generated fields of the version that waits, which may have the same values.
+    """
     released = record.released()
-    return released.rotation is not None and released.is_valid(now_ms) and not record.settled().is_valid(now_ms)
+    source = next(version for version in (released, record.settled(), record) if version.rotation is not None)
+    return replace(released, attributes=source.recipe.over(released.attributes), rotation=source.rotation)
 
 
 def confirmed_version(record: Record, version: Record, unused_ms: int) -> int:
@@ -117,6 +131,24 @@ def uses_of(version: Record, fields: Fields, now_ms: int) -> list[Use]:
             uses.append(Use(fields, PREVIOUS_SUFFIX, rotation.confirmed_ms))
         uses.append(Use(fields, spare_slot(rotation), rotation.spare_unused_ms or rotation.confirmed_ms))
     return [use for use in uses if not use.unused_ms or now_ms < use.unused_ms + version.attributes.overlap_ms]
+
+
+def logins_in_use(record: Record, versions: Sequence[tuple[Record, Fields]], now_ms: int) -> list[Use]:
+    """Return the logins of `versions_in_use`, given with their fields, that the other system may accept."""
+    uses: list[Use] = []
+    for version, fields in sorted(versions, key=lambda entry: entry[0].version):
+        names, own = version.attributes.patterns, uses_of(version, fields, now_ms)
+        if version.attributes.overlap:  # when the applier confirmed it, the older logins that it lacks have ended
+            uses = [use for use in uses if not use.slot or _has_login(fields, use, names)]
+        if not version.is_valid(now_ms) and not record.is_applied:  # neither the applier nor any pod has had it
+            own = [use for use in own if login_in(fields, use.slot, names) != login_in(fields, "", names)]
+        uses += own
+    return uses
+
+
+def _has_login(fields: Fields, use: Use, names: Iterable[str]) -> bool:
+    shared = [name for name in names if name in use.fields]
+    return login_in(use.fields, use.slot, shared) in logins_of(fields, shared)
 
 
 def with_logins_in_use(

@@ -313,12 +313,11 @@ class Record(Stored, frozen=True):
     def _next_to_release(self, wall_ms: int) -> Record:
         """Return the newest version, unless the applier must confirm the settled one before the one on trial."""
         # `trying.before` is the number of the settled version. There is nothing to confirm first if that is deleted,
-        # or if it has expired and applications have no valid version to lose.
+        # or if it is outside its validity window and applications have no valid version to lose.
         if self.trying is not None and self.applying is not None and self.applying.released < self.trying.before:
             settled = self.former()
-            ends = (version.attributes.window[1] for version in (settled, self.released()))
-            has_expired = all(end is not None and end <= wall_ms for end in ends)
-            return self.newest_valid(wall_ms) if settled.deleted or has_expired else settled
+            is_needed = not settled.deleted and (settled.is_valid(wall_ms) or self.released().is_valid(wall_ms))
+            return settled if is_needed else self.newest_valid(wall_ms)
         return self.newest_valid(wall_ms)
 
     def released(self) -> Record:
@@ -332,10 +331,10 @@ class Record(Stored, frozen=True):
         return self._as_kept(self.kept or _estimate_kept(old, settled.attributes))
 
     def released_trial(self) -> Record | None:
-        """Return the secret as the pods of a canary have it, or None if no version on trial was released to them."""
+        """Return the secret as the pods of a canary have it, or None if no pod was given a version on trial."""
         if self.is_held:
             return None if self.kept_trial is None else self._as_kept(self.kept_trial)
-        return None if self.trying is None else self
+        return self if self.trying is not None and self.trying.has_admitted else None
 
     def former(self) -> Record:
         """Return the secret as the pods outside its canary have it. The secret must have a canary.

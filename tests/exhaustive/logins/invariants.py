@@ -37,9 +37,14 @@ def happen(world: World, event: Event) -> None:
 
 
 def _check_idle_applier(world: World) -> None:
-    """While no version that waits can be released, the applier has what applications have."""
+    """While no version that waits can be released, the applier has what applications have.
+
+    It never gets a version again that `rotate --now` has replaced, even if a later one has brought its login back.
+    """
     record, ledger, in_use = world.member.record, world.ledger, login_of(world.outside.job.files)
     if not (in_use and ledger.has_applier and APPLIER in world.pods) or ledger.is_lost or in_use in ledger.leaked:
+        return
+    if record.kept and record.kept.withdrawn and in_use in ledger.given_up:
         return
     settled, now_ms = record.settled(), world.outside.clock.wall_ms()
     begins, ends = (record if settled.version == world.outside.job.version else settled).attributes.window

@@ -85,6 +85,14 @@ SEQUENCES = [
     "set by hand | add or remove the applier | put --canary | put --not-before",
     "idle | total loss | apply from Git for later | restore",
     "idle | total loss | the applier is deleted | put --applier | restore",
+    "set by hand | add or remove the applier | apply from Git for later | rotate --now",
+    "idle | it expires | put --not-before without overlap | put --canary",
+    "three logins in use | put without overlap | put --canary | put --not-before",
+    "two logins in use | put --not-before | rotate --force | rollback",
+    "refused value | apply from Git for later | add or remove the applier | restore",
+    "three logins in use | put --not-before without overlap | revoke or grant | apply from Git for later",
+    "three logins in use | revoke or grant | put --canary | revoke or grant",
+    "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
 ]
 
 
