@@ -53,6 +53,7 @@ from node.raft.node import RaftNode
 from node.raft.upkeep import Hooks
 from node.rotations.census import Census
 from node.rotations.driver import RotationDriver
+from node.scale_to_zero import ScaleToZero
 from node.settings import Settings
 from node.staleness import StalenessAnnouncer
 from node.store.proposing import is_essential
@@ -304,6 +305,8 @@ class App:
         self._tasks += [asyncio.ensure_future(self._members.run()), asyncio.ensure_future(self._rotations.run())]
         self._tasks.append(asyncio.ensure_future(StalenessAnnouncer(self.raft).run()))
         self._tasks.append(asyncio.ensure_future(self._expiries.run()))
+        if self.settings.namespace:
+            self._tasks.append(asyncio.ensure_future(ScaleToZero(self.tokens.kube_api, self.settings.namespace).run()))
         log.info(
             "serving: peers %s, delivery %s, admin %s",
             self.settings.peer_listen,

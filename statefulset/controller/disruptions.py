@@ -139,19 +139,6 @@ class DisruptionCheck:
         return first._replace(statuses=rest | newest, behind=behind)
 
 
-def finish_scaling_to_zero(api: Api, namespace: str) -> None:
-    """Delete the pods of a store that is scaled to 0. A replica does this as it exits: if safe-control is scaled to 0
-    together with the store, nothing would allow their deletion afterwards.
-    """
-    try:
-        owner = read.statefulset(api, namespace)
-        if owner is not None and owner["spec"].get("replicas") == 0:
-            for name, pod in read.pods(api, namespace).items():
-                api.delete(f"/api/v1/namespaces/{namespace}/pods/{name}", uid=pod_status.uid(pod))
-    except (ForbiddenError, UnavailableError) as error:
-        log.warning("cannot check whether the store is scaled to 0: %s", error)
-
-
 def _judge(state: _State, evidence: Evidence, is_eviction: bool) -> list[str]:
     """Describe the obstacles that the evidence shows."""
     if is_eviction and not evidence.statuses:

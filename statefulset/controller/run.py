@@ -22,7 +22,7 @@ from node import unhandled
 from statefulset import VERSION
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
-from statefulset.controller.disruptions import DisruptionCheck, finish_scaling_to_zero
+from statefulset.controller.disruptions import DisruptionCheck
 from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
 from statefulset.controller.replacement import read
@@ -115,7 +115,6 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         stop_threads.set()
         tasks.wake()
         await webhook.stop()
-        await asyncio.to_thread(finish_scaling_to_zero, api, settings.namespace)
         await worker
     renewing.cancel()
 

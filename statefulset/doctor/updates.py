@@ -31,8 +31,10 @@ def updates(facts: Facts, installed: Installed) -> Iterator[Finding]:
         return
     force = f"To proceed without the check, which can cost the quorum: {_delete(facts, deletion.pod)}"
     if owner["spec"].get("replicas") == 0:
-        force = f"To stop the store now: {commands.kubectl(facts, f'delete pods -l {NODE_SELECTOR}')}"
-    if deletion.blockers:
+        stop = commands.kubectl(facts, f"delete pods -l {NODE_SELECTOR}")
+        what = f"the store is scaled to 0, but {deletion.pod} still runs"
+        yield Finding("updates", "warn", what, f"its members delete their pods within seconds. If they do not: {stop}")
+    elif deletion.blockers:
         yield Finding("updates", "warn", deletion.describe_hold(), _remedy(facts, deletion.blockers[0], force))
     elif not isinstance(installed.control, Unknown) and not any(map(pod_status.ready, installed.control)):
         what = deletion.describe_hold([f"{CONTROL}, which checks the members, has no ready replica"])

@@ -9,11 +9,11 @@ import pytest
 
 from statefulset import manifests
 from statefulset.chart.write import write
-from statefulset.installation import NODE_LABELS
+from statefulset.installation import NODE_LABELS, pod_names
 
 from ..lab import host
 from ..upgrade import builds
-from .control_plane import control_plane
+from .control_plane import Store, control_plane
 from .programs import need, wait
 from .test_field_ownership import ARGO, Cluster
 
@@ -46,11 +46,11 @@ def releases(tmp_path_factory):
     return folder
 
 
-def create_member(plane, name, state, *, ready=False):
+def create_member(plane, name, state, *, ready=False, **metadata):
     (owner,) = (each for each in manifests.load() if each["kind"] == "StatefulSet")
     spec = owner["spec"]["template"]["spec"]
     spec["volumes"].append({"name": "data", "emptyDir": {}})
-    pod = plane.create(PODS, metadata={"name": name, "labels": NODE_LABELS}, spec=spec)
+    pod = plane.create(PODS, metadata={"name": name, "labels": NODE_LABELS, **metadata}, spec=spec)
     conditions, containers = [{"type": "Ready", "status": str(ready)}], [{"name": "node", "state": state}]
     pod["status"] = {"phase": "Running", "conditions": conditions, "containerStatuses": containers}
     assert plane.http.put(f"{PODS}/{name}/status", json=pod).is_success
@@ -77,6 +77,31 @@ def test_without_safe_control_only_the_update_of_a_running_member_waits(plane):
     plane.create(f"{PODS}/safe-0/eviction", apiVersion="policy/v1", kind="Eviction", metadata={"name": "safe-0"})
     create_member(plane, "safe-2", RUNNING)
     assert plane.http.delete(PODS).is_success and plane.http.get(PODS).json()["items"] == []
+
+
+class StoreInPods(Store):
+    """Nodes that know their namespace, as they do in a pod."""
+
+    def settings_of(self, name):
+        return {"SAFE_NAMESPACE": "raftsafe"}
+
+
+def test_without_safe_control_a_store_that_is_scaled_to_zero_stops(plane):
+    cluster = Cluster(plane.kubeconfig)
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    uid = cluster.kubectl("-n", "raftsafe", "get", "statefulset/safe", "-o", "jsonpath={.metadata.uid}")
+    owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "safe", "uid": uid, "controller": True}
+    for name in pod_names(3):
+        create_member(plane, name, RUNNING, ready=True, ownerReferences=[owner])
+    create_member(plane, "safe-debug", RUNNING)
+
+    def pods():
+        return [pod["metadata"]["name"] for pod in plane.http.get(PODS).json()["items"]]
+
+    with StoreInPods(plane):
+        wait_for_deletion(plane, "safe-0", allowed=False)
+        cluster.kubectl("-n", "raftsafe", "scale", "statefulset/safe", "--replicas", "0")
+        wait(lambda: pods() == ["safe-debug"], pods)
 
 
 @pytest.mark.parametrize("tool", [*host.HELM, "apply", "server-side apply"])

@@ -70,6 +70,11 @@ def test_store_nodes_may_only_read_workloads(documents):
     assert [(verbs, what.count(".apps")) for _, _, verbs, what, _ in rows] == [("get,list", 3)]
 
 
+def test_store_nodes_may_delete_only_the_stores_pods(documents):
+    rows = [row[1:] for row in rights.table(documents) if row[0] == "raftsafe/safe-node" and "delete" in row[2]]
+    assert rows == [("raftsafe", "delete", "pods", "safe-0,safe-1,safe-2,safe-3,safe-4")]
+
+
 def test_who_may_do_what(documents, overlay):
     table = rights.table(documents)
     print(f"\n{overlay}\n{output.table(rights.HEAD, table)}")

@@ -1,5 +1,5 @@
-# The permissions of a store node: review tokens and access, and maintain the store's identity. It cannot read any other
-# Secret.
+# The permissions of a store node: review tokens and access, maintain the store's identity, and stop a store that is
+# scaled to 0. It cannot read any other Secret.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -35,6 +35,11 @@ rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [create]
+  # Scaling to 0 must work while safe-control, which allows the StatefulSet controller's deletions, is down.
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [safe-0, safe-1, safe-2, safe-3, safe-4]
+    verbs: [delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

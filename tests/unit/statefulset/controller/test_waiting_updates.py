@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from statefulset.controller.disruptions import finish_scaling_to_zero
 from statefulset.controller.rollout import STUCK_TIMEOUT_SECONDS
 from statefulset.controller.tasks import PeriodicTask, Tasks
 from statefulset.kube.api import utc_now
@@ -102,10 +101,3 @@ def test_pods_that_never_started_are_repaired_without_any_member(members, pods_a
     for name in ALL:
         members.put_pod(name, ready="False", node={"state": {"waiting": {}}})
     assert pods_after_a_while() == []
-
-
-@pytest.mark.parametrize(("replicas", "remaining"), [(3, ALL), (0, [])])
-def test_exiting_replica_stops_only_a_store_that_is_scaled_to_zero(members, replicas, remaining):
-    members.scale(replicas)
-    finish_scaling_to_zero(members.api, "raftsafe")
-    assert (members.pods(), members.cluster.denied) == (remaining, [])

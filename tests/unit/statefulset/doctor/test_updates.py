@@ -62,7 +62,11 @@ def test_a_denial_is_quoted_until_its_pod_is_updated(reason, message):
     assert levels(store("old", "old", "new", warnings=events), "updates") == ["ok"]
 
 
-@pytest.mark.parametrize(("replicas", "command"), [(3, "delete pod safe-2"), (0, "delete pods -l ")])
-def test_a_wait_for_safe_control_is_reported_with_a_way_around_it(replicas, command):
-    finding = said(store("old", "old", "old", replicas=replicas, control=[]), "updates")
-    assert "safe-control, which checks the members, has no ready replica" in finding and command in finding
+def test_a_wait_for_safe_control_is_reported_with_a_way_around_it():
+    finding = said(store("old", "old", "old", control=[]), "updates")
+    assert "safe-control, which checks the members, has no ready replica" in finding and "delete pod safe-2" in finding
+
+
+def test_scaling_to_zero_is_not_said_to_wait_for_safe_control():
+    finding = said(store("old", "old", "old", replicas=0, control=[]), "updates")
+    assert "safe-2 still runs" in finding and "delete pods -l " in finding and "safe-control" not in finding
