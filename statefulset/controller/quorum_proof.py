@@ -67,20 +67,22 @@ def obstacles(evidence: Evidence, *, is_surplus: bool) -> list[str]:
     A target that works and is not scaled away also waits for every other member, so that a store of five keeps a spare.
     """
     unavailable, status = describe(evidence.unavailable()), evidence.statuses.get(evidence.target)
-    if not _is_majority(evidence):
+    if not _is_majority(evidence, is_store_of_two=len(evidence.others) == 1 and not is_surplus):
         return unavailable or [f"the members that would remain are not a connected majority without {evidence.target}"]
     return unavailable if status is not None and status.ready and not is_surplus else []
 
 
-def _is_majority(evidence: Evidence) -> bool:
+def _is_majority(evidence: Evidence, *, is_store_of_two: bool) -> bool:
     """Return whether each witness is connected to a majority of the voters that it knows, counting only witnesses.
 
-    Two voters have no majority without one of them. There, the other voter is enough, or no update could ever run.
+    Two voters have no majority without one of them. In a store of two, the other voter is enough, or no update could
+    ever run. Any other store has two voters only for a while, as during a replacement, and so waits.
     """
     witnesses = evidence.witnesses()
     for name in witnesses:
         status = evidence.statuses[name]
-        needed = min(len(status.voters) // 2 + 1, len(status.voters) - (evidence.target in status.voters))
+        is_only_other_voter = is_store_of_two and set(status.voters) == {name, evidence.target}
+        needed = 1 if is_only_other_voter else len(status.voters) // 2 + 1
         if len(witnesses & {name, *status.connected} & set(status.voters)) < needed:
             return False
     return bool(witnesses)

@@ -143,6 +143,24 @@ def test_store_of_two_is_updated_while_the_other_member_is_ready(api):
     assert members.check.obstacles("safe-1") == ["safe-0 is not responding"]
 
 
+@pytest.mark.parametrize("report", [None, {"ready": False}], ids=["silent", "not-ready"])
+def test_one_of_two_voters_waits_while_the_third_member_joins(members, report):
+    members.voters = ("safe-0", "safe-2")
+    members.put_pod("safe-1", ready="False")
+    members.silent, members.reports = (set(), {"safe-2": report}) if report else ({"safe-2"}, {})
+    assert members.check.obstacles("safe-2") == ["safe-1 is not ready"]
+    members.silent, members.reports = set(), {}
+    assert members.check.obstacles("safe-1") == []
+
+
+def test_one_of_two_voters_is_not_scaled_away_before_it_is_removed(api):
+    members = Members(api, 2)
+    members.scale(1)
+    assert members.check.obstacles("safe-1") == [NO_MAJORITY.format("safe-1")]
+    members.voters = pod_names(1)
+    assert members.check.obstacles("safe-1") == []
+
+
 def test_scaling_down_waits_until_the_remaining_members_are_a_majority(api):
     members = Members(api, 5)
     members.scale(3)
