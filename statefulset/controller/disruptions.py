@@ -27,6 +27,7 @@ log = logging.getLogger("safe-control")
 
 CATCH_UP_PAUSES_SECONDS: Final = (0.0, 0.1, 0.3, 0.6)
 """The pause before each check that the others have caught up. Followers learn of a commit with the next heartbeat."""
+DISCONNECT_SECONDS: Final = 4.0  # unused, but public in earlier releases
 LAG_MS: Final = 60_000
 """How long after a change of a pod's readiness Kubernetes has certainly acted on it."""
 

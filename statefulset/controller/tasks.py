@@ -343,7 +343,7 @@ class Tasks:
         # Nothing can be stuck while the StatefulSet has exactly its pods, and all are updated and ready.
         if all(status.get(count, 0) == replicas for count in ("replicas", "updatedReplicas", "readyReplicas")):
             self._stuck_since = {}
-            self._holds.report(owner, None, (), self._now())
+            self._holds.report(owner, (), self._now())
             return
         namespace_path, query = f"/api/v1/namespaces/{self._namespace}", {"labelSelector": installation.NODE_SELECTOR}
         pods = list(self._api.items(f"{namespace_path}/pods", **query))
@@ -376,7 +376,7 @@ class Tasks:
         """
         deletion = update_hold.pending_deletion(owner, pods)
         obstacles = self._disruptions.obstacles(deletion.pod) if deletion else []
-        self._holds.report(owner, deletion, obstacles, self._now())
+        self._holds.report(owner, pods, self._now(), obstacles)
         if deletion is None or obstacles or not update_hold.may_proceed(owner, pods, now_ms):
             return []
         return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]

@@ -8,12 +8,12 @@ Such a wait is a *hold*: the webhook denies the deletion of a running pod until 
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from statefulset.controller import event_schedule
 from statefulset.controller.rollout import Document
 from statefulset.controller.trouble import Trouble
-from statefulset.controller.update_hold import Deletion
+from statefulset.controller.update_hold import pending_deletion
 from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.objects import write_event
@@ -28,11 +28,16 @@ class HoldReporter:
         self._api = api
         self._schedule = event_schedule.EventSchedule()
 
-    def report(self, owner: Document, deletion: Deletion | None, obstacles: Sequence[str], now: float) -> None:
-        """Record the Event if a deletion has obstacles and the Event is due. `now` is in monotonic seconds."""
-        metadata, holds = owner["metadata"], []
-        if deletion is not None and obstacles:
-            message = f"{deletion.describe_hold(obstacles)}. It continues automatically; see `safe doctor`"
+    def report(
+        self, owner: Document, pods: Iterable[Document], now: float, obstacles: Sequence[str] | None = None
+    ) -> None:
+        """Record the Event if the next deletion must wait and the Event is due. `now` is in monotonic seconds.
+
+        `obstacles` is the result of asking the members. Without it, the pods' readiness decides.
+        """
+        deletion, metadata, holds = pending_deletion(owner, pods), owner["metadata"], []
+        if deletion is not None and (deletion.blockers if obstacles is None else obstacles):
+            message = f"{deletion.describe_hold(obstacles or ())}. It continues automatically; see `safe doctor`"
             about = metadata["namespace"], metadata["name"], metadata["uid"]
             holds.append(Trouble(*about, "UpdateWaiting", message, subject=message))
         for hold in self._schedule.due(holds, now):

@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from statefulset.controller.replacement import read
 from statefulset.controller.rollout import STUCK_TIMEOUT_SECONDS
 from statefulset.controller.tasks import PeriodicTask, Tasks
+from statefulset.controller.update_events import HoldReporter
 from statefulset.kube.api import utc_now
 
 from .members import Members
@@ -53,6 +55,15 @@ def test_update_waits_with_an_event_and_continues_without_a_change_to_any_pod(me
     members.silent = set()
     assert pods_after_a_while() == ["safe-0", "safe-1"]
     assert pods_after_a_while() == ["safe-0", "safe-1"], "the next pod waits for this one"
+
+
+def test_event_names_the_unready_pods_if_the_members_were_not_asked(members):
+    members.update()
+    members.put_pod("safe-0", ready="False")
+    owner, pods = read.statefulset(members.api, "raftsafe"), read.pods(members.api, "raftsafe")
+    HoldReporter(members.api).report(owner, pods.values(), 0.0)
+    (message,) = events(members)
+    assert "safe-0 is not ready" in message
 
 
 def test_member_that_fails_just_before_the_deletion_prevents_it(members, pods_after_a_while):
