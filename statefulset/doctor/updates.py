@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from statefulset.controller.update_hold import pending_deletion
@@ -34,12 +34,14 @@ def updates(facts: Facts, installed: Installed) -> Iterator[Finding]:
         stop = commands.kubectl(facts, f"delete pods -l {NODE_SELECTOR}")
         what = f"the store is scaled to 0, but {deletion.pod} still runs"
         yield Finding("updates", "warn", what, f"its members delete their pods within seconds. If they do not: {stop}")
+    elif not isinstance(installed.control, Unknown) and not any(map(pod_status.ready, installed.control)):
+        unready = [f"{name} is not ready" for name in deletion.blockers]
+        what = deletion.describe_hold([*unready, f"{CONTROL}, which checks the members, has no ready replica"])
+        remedy = f"it continues automatically when {CONTROL} is back and the members are ready. {force}"
+        yield Finding("updates", "warn", what, remedy)
     elif deletion.blockers:
         yield Finding("updates", "warn", deletion.describe_hold(), _remedy(facts, deletion.blockers[0], force))
-    elif not isinstance(installed.control, Unknown) and not any(map(pod_status.ready, installed.control)):
-        what = deletion.describe_hold([f"{CONTROL}, which checks the members, has no ready replica"])
-        yield Finding("updates", "warn", what, f"it continues automatically when {CONTROL} is back. {force}")
-    elif denial := _newest_denial(installed, deletion.pod):
+    elif denial := _newest_denial(installed, installed.pods, deletion.pod):
         what = f"the other pods are ready, but the last attempt was denied: {denial}"
         yield Finding("updates", "warn", what, f"it continues automatically once the members respond. {force}")
     else:
@@ -57,12 +59,14 @@ def _delete(facts: Facts, pod: str) -> str:
     return commands.kubectl(facts, f"delete pod {pod}")
 
 
-def _newest_denial(installed: Installed, pod: str) -> str:
-    """Describe the newest Event about a denied deletion of `pod`, or return ""."""
+def _newest_denial(installed: Installed, pods: Sequence[Document], pod: str) -> str:
+    """Describe the newest Event about a denied deletion of `pod`, or return "". Events outlast an earlier pod."""
+    created = next(each["metadata"].get("creationTimestamp") for each in pods if each["metadata"]["name"] == pod)
     for event in () if isinstance(installed.warnings, Unknown) else installed.warnings:
         message = event.get("message") or ""
         is_denial = _is_statefulset(event["involvedObject"]) and event.get("reason") in DENIALS
-        if is_denial and re.search(rf"(deletes|[Pp]od) {pod}\b", message):
+        is_older = 0 < pod_status.ms(event.get("lastTimestamp")) <= pod_status.ms(created)
+        if is_denial and not is_older and re.search(rf"(deletes|[Pp]od) {pod}\b", message):
             return f"{event['reason']}: {message}"[: pod_status.MAX_PROBLEM_LENGTH]
     return ""
 

@@ -70,3 +70,18 @@ def test_a_wait_for_safe_control_is_reported_with_a_way_around_it():
 def test_scaling_to_zero_is_not_said_to_wait_for_safe_control():
     finding = said(store("old", "old", "old", replicas=0, control=[]), "updates")
     assert "safe-2 still runs" in finding and "delete pods -l " in finding and "safe-control" not in finding
+
+
+def test_a_denial_from_an_earlier_update_is_not_reported():
+    event = {"involvedObject": {"kind": "StatefulSet", "name": "safe"}, "reason": "FailedDelete"}
+    event |= {"message": "delete Pod safe-1 failed", "lastTimestamp": "2026-01-01T10:00:00Z"}
+    updating = store("old", "old", "new", warnings=[event])
+    for created, level in (("09:59", "warn"), ("10:01", "ok")):
+        updating.installed.pods[1]["metadata"]["creationTimestamp"] = f"2026-01-01T{created}:00Z"
+        assert levels(updating, "updates") == [level]
+
+
+def test_a_wait_for_a_member_and_for_safe_control_names_both():
+    finding = said(store("old down", "old", "old", control=[]), "updates")
+    assert "safe-0 is not ready" in finding and "safe-control, which checks the members, has no ready" in finding
+    assert "safe-control updates that pod first" not in finding
