@@ -45,6 +45,9 @@ def conflicts(attributes: Attributes, rotated_ms: int, now_ms: int) -> list[Conf
             "so each rotation waits for the last overlap to end, and an old value is always accepted"
         )
         detected.append(Conflict(problem, "shorten the overlap, or lengthen the period"))
+    if attributes.applier and not attributes.overlap:
+        problem = "without overlap, each rotation ends the login that applications still use"
+        detected.append(Conflict(problem, "add an overlap"))
     return detected
 
 

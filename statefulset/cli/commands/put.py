@@ -152,7 +152,7 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
         output.note(f"warning: when {name} expires, its login stays valid in the system that {secret.applier} updates")
     if not answers.is_granted(secret.grants, secret.applier):
         output.note(f"warning: the applier is not granted {name}, so changes wait: safe grant {name} {secret.applier}")
-    if not secret.overlap:
+    if not secret.overlap and not secret.rotate_every:  # with a schedule, rotation_warnings reports it
         output.note(f"warning: {name}: {appliers.WITHOUT_OVERLAP}")
 
 
