@@ -301,4 +301,5 @@ async def get_value(api: AdminApi, call: Call[Nothing, ValueQuery]) -> Value:
     fields = decrypt_version(api, name, content)
     shown = {key: data for key, data in fields.items() if wanted in (None, key)}
     context.current().details["fields"] = sorted(shown)
-    return Value(name=name, version=content.version, fields=shown)
+    waits = record.is_held and content.version > record.released().version and not content.mark
+    return Value(name=name, version=content.version, fields=shown, waits_for_applier=waits or UNSET)

@@ -217,6 +217,7 @@ class Value(Answer, frozen=True, kw_only=True):
     name: SecretName
     version: int
     fields: Annotated[dict[str, bytes], doc("Field name -> value in base64."), limits_of("Values")]
+    waits_for_applier: Annotated[bool, doc("Applications do not get this version yet.")] | UnsetType = UNSET
 
     def __repr__(self) -> str:
         return f"<Value of {self.name}>"

@@ -130,6 +130,8 @@ def _reveal(
         answer = client.get(routes.VALUE, name, query)
     fields = answer.data.fields
     answers.note_stale(answer.stale, "value")
+    if answer.data.waits_for_applier:
+        output.note(f"note: this version waits for the applier; `safe get {name}` shows the one that applications have")
     if as_json:
         output.say_json(to_json(answer.data) | {"encoding": "base64"})
         return
