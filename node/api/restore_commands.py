@@ -36,8 +36,8 @@ from node.store.records import Access, Record
 Change = commands.Batch | commands.Delete
 
 NOT_RESCHEDULED: Final = (
-    "the version that waited for the applier is outside its validity window, so it is only in the history and does not "
-    "wait again; write it again if you need it"
+    "the version that waited for the applier is only in the history and does not wait again; write it again if you "
+    "need it"
 )
 
 
@@ -121,8 +121,9 @@ class RestoreCommands:
         if saved.released is saved.settled and (is_same or not at_once):
             return _SettledPuts((), (), (replace(put, released=at_once),), notes)
         first, _ = self._build_settled_put(origin, saved.name, had, access)
-        if not at_once and not self._is_within_window(put):
-            # Only one version can wait, and the applier would not get this one.
+        replaces_leaked = saved.saved.kept is not None and saved.saved.kept.withdrawn
+        if not at_once and not (replaces_leaked and self._is_within_window(put)):
+            # Only one version can wait, and the applier may reject this one.
             held_back = self._build_held_back_put(origin, saved.settled, ())
             return _SettledPuts((), (held_back,), (first,), (NOT_RESCHEDULED,))
         withdraws = at_once and self._withdraws(saved, recreated, had, content, put)

@@ -52,7 +52,7 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")
     if settled is not None and record.is_held and 0 < (released := record.released().version) < settled.version:
         notes.append(
-            f"version {settled.version} was waiting for the applier, and waits again after a restore; the value of "
+            f"version {settled.version} was waiting for the applier, and waits again in a new store; the value of "
             f"version {released}, which applications had, is restored too"
         )
         if record.kept is not None and record.kept.withdrawn:
