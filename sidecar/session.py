@@ -442,6 +442,7 @@ class Session:
             verifies=self._settings.verify is not None,
             optional=self._settings.optional_secrets,
             excluded=self._settings.excluded_secrets,
+            removed=self._inventory.removed_versions(have),
         )
 
     def _should_switch(self, welcome: m.Welcome) -> bool:

@@ -63,8 +63,8 @@ and a node decrypts it only here.
 CONFLICT_CODES: Final = ("conflict", "deleted", "not_found")
 """The store's error codes for a secret that changed after its step was planned."""
 NOT_IN_BACKUP: Final = (
-    "the backup lacks it, so pods drop the lost store's value; they get this store's when the applier has confirmed "
-    "it, and logins with any other then fail"
+    "the backup lacks it, so running pods keep the lost store's value until the applier has confirmed this store's, "
+    "and logins with any other then fail; if that was generated, it waits for `safe rotate --force`"
 )
 
 _T = TypeVar("_T")

@@ -130,6 +130,10 @@ class HelloCheck:
             return frozenset(hello.former)
         return frozenset() if self._inherits(hello.store) else frozenset((*hello.have, *hello.former))
 
+    def inherited_secrets(self, hello: m.Hello) -> tuple[str, ...]:
+        """Return the secrets in the pod's files if they are from the store that this one was restored from."""
+        return (*hello.have, *hello.former) if self.is_from_other_store(hello) and self._inherits(hello.store) else ()
+
     async def catch_up(self, hello: m.Hello) -> None:
         """Wait until this node has applied everything that the sidecar has seen, or raise Retry.
 
@@ -299,6 +303,8 @@ class Greeter:
             resumed=not is_from_other_store and hello.index > 0,
             former=tuple(hello.have) if is_from_other_store else (),
             kept=self._check.kept_secrets(hello),
+            inherited=self._check.inherited_secrets(hello),
+            removed={} if is_from_other_store else hello.removed,
             pod_uid=identity.pod_uid or "",
             tries_at_startup=hello.tries_at_startup and bool(identity.pod_uid),
             notify_kind=hello.notify_kind if hello.notify_kind in NOTIFY_KINDS else "",

@@ -249,9 +249,10 @@ class Hub:
         index, keys = self._index_for(subscriber)
         for key in keys:
             index.add(key, subscriber.id)
-        if subscription.kept:
-            self._kept_at_start[subscriber.id] = subscription.kept
-            for name in subscription.kept:
+        subscriber.resume(subscription, self._source.get, wall_ms)
+        if subscriber.kept:
+            self._kept_at_start[subscriber.id] = subscriber.kept
+            for name in subscriber.kept:
                 self._by_kept.add(name, subscriber.id)
         self._enqueue(subscriber)
         return subscriber.id, actions

@@ -11,7 +11,7 @@ does not name it. A secret is "kept" while the pod still has its file from a sto
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
@@ -67,6 +67,10 @@ class Subscription:
     """The secrets in its files, if those are from another store."""
     kept: frozenset[str] = frozenset()
     """The secrets that it has from a lost store."""
+    inherited: tuple[str, ...] = ()
+    """The secrets in its files, if this store was restored from the one that they came from."""
+    removed: Mapping[str, int] = field(default_factory=dict)
+    """The last versions of secrets that were removed from its files."""
     pod_uid: str = ""
     """The UID in its token, or "" if the token is bound to no pod."""
     tries_at_startup: bool = False
@@ -298,8 +302,10 @@ class Subscriber:
         )
         due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
         # While the applier holds the newest version back, a pod keeps what it got in a canary, with that one's window.
-        if record.kept_trial is not None and due.version < record.kept_trial.version == self.held.get(record.name):
-            return record.released_trial() or due
+        if record.kept_trial is not None and due.version < record.kept_trial.version:
+            lost = (self.withdrawn or {}).get(record.name, 0)
+            if self.held.get(record.name) == record.kept_trial.version or due.version < lost:
+                return record.released_trial() or due
         if self.tries_at_startup and due.version < record.version:
             return policy.earlier_trial_version(record, self._lost_version(record)) or due
         return due
@@ -363,16 +369,24 @@ class Subscriber:
             self.is_new, self.is_resumed, self.from_other_store = False, True, NOTHING
 
     def withdraw(self, name: str, record: Record | None) -> bool:
-        """Record that the pod loses a secret, and return whether it had it.
-
-        If the pod may have started with a version on trial, that version is remembered. The pod accepts no older one if
-        the secret returns.
-        """
+        """Record that the pod loses a secret, and return whether it had it."""
         version = self.held.pop(name, None)
-        canary = None if record is None else record.trying
-        if version and self.tries_at_startup and canary is not None and version > canary.before:
-            self.withdrawn = {**(self.withdrawn or {}), name: version}
+        if version and record is not None:
+            self._remember_trial(record, version)
         return version is not None
+
+    def _remember_trial(self, record: Record, version: int) -> None:
+        """Remember a removed version if it was on trial. The pod accepts no older one if the secret returns."""
+        if record.differs_by_pod and record.released().version < version <= record.version:
+            self.withdrawn = {**(self.withdrawn or {}), record.name: version}
+
+    def resume(self, subscription: Subscription, source: Callable[[str], Record | None], wall_ms: int) -> None:
+        """Take over what the pod has lost on an earlier stream, and what it keeps after a restore."""
+        for record in filter(None, map(source, subscription.removed)):
+            self._remember_trial(record, subscription.removed[record.name])
+        for record in filter(None, map(source, subscription.inherited)):
+            if not self.version_due(record, wall_ms).version:  # the applier has not confirmed any version yet
+                self.kept |= {record.name}
 
     def receipt(self, node: str) -> Receipt:
         """Return a snapshot of what the sidecar last reported.

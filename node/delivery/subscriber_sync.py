@@ -268,6 +268,8 @@ class SubscriberSync:
         if newest is not None and newest.differs_by_pod:
             due = subscriber.version_due(newest, self._now.wall_ms)
         access = self._check_access(subscriber, name, due)
+        if access is policy.NOT_YET_VALID and name in subscriber.kept:
+            return self._deny(subscriber, name, reasons.APPLIER)  # with any other reason, a restore removes the file
         if not isinstance(access, policy.Allowed):
             return self._withhold(subscriber, name, access.code)
         assert due is not None and newest is not None  # a missing secret is never allowed

@@ -18,7 +18,7 @@ The *first set* is complete once the files have every secret that the pod reques
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -29,6 +29,8 @@ from sidecar.wire import names, reasons
 
 MAX_FOREIGN_FLOORS: Final = 16
 """Removed foreign secrets whose floors are kept. More would let other namespaces fill the manifest."""
+MAX_REPORTED_FLOORS: Final = 32
+"""Removed secrets whose floors HELLO reports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +120,11 @@ class Inventory:
     def kept_former_secrets(self) -> set[str]:
         """Return the former secrets that are not about to be removed, which HELLO reports as still held."""
         return {name for name in self.former if name not in self._committed or self._committed[name] is not None}
+
+    def removed_versions(self, have: Container[str]) -> dict[str, int]:
+        """Return the floors of the secrets that the pod has had, and that HELLO does not report in `have`."""
+        removed = [(name, floor) for name, floor in self._floors.items() if name not in have and self.wanted(name)]
+        return dict(removed[-MAX_REPORTED_FLOORS:])
 
     def wanted(self, name: str) -> bool:
         return not self._want or name in self._want
@@ -290,11 +297,12 @@ class Inventory:
         """Switch to the awaited store on its first SYNC, and reset the floors. Return lines for the log.
 
         Secrets that the new store does not send stay as former secrets, because a recreated store may just not have
-        them yet. After a restore, only those that it cannot decrypt stay. Committed removals still apply, but unwritten
-        values from the old store are discarded.
+        them yet. After a restore, only those stay that it cannot decrypt, or that wait for their applier. Committed
+        removals still apply, but unwritten values from the old store are discarded.
         """
         old_store, self.store, self.awaited_store = self.store, self.awaited_store, ""
-        self.former = {name for name in self.held if not self._is_restored or self.denied.get(name) == reasons.SEALED}
+        delayed = {name for name, code in self.denied.items() if code in (reasons.SEALED, reasons.APPLIER)}
+        self.former = {name for name in self.held if not self._is_restored or name in delayed}
         self.written_index, self._floors = 0, {}
         self._committed = {name: None for name, change in self._committed.items() if change is None}
         kept = sorted(self.former - self._staged.keys() - self._committed.keys())

@@ -85,6 +85,8 @@ class Hello(Declared):
     """The secrets in `want` or `named` that the pod does not wait for."""
     excluded: Annotated[Names, OMIT_EMPTY] = ()
     """The secrets that the pod does not want, even if they are granted."""
+    removed: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
+    """The last versions of a few secrets that were removed from the files. The pod accepts no older ones."""
 
 
 @dataclass(frozen=True, slots=True)

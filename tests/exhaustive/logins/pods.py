@@ -100,6 +100,8 @@ class Stream:
             resumed=not is_foreign and hello.index > 0,
             former=tuple(have) if is_foreign else (),
             kept=check.kept_secrets(hello),
+            inherited=check.inherited_secrets(hello),
+            removed={} if is_foreign else inventory.removed_versions(have),
             pod_uid=f"{pod.name}-{pod.created_ms}",
             tries_at_startup=pod.name == WORKER,
             is_new=not hello.index,

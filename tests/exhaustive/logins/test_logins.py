@@ -262,6 +262,67 @@ def test_restore_names_a_recreated_secret_that_the_backup_lacks():
     assert "shop/newer: the backup lacks it" in text
 
 
+@pytest.mark.parametrize("withdrawal", ["delete or undelete", "revoke or grant"])
+@pytest.mark.parametrize("reconnects", [False, True])
+def test_pod_of_a_cancelled_canary_gets_its_file_back_during_the_wait(withdrawal, reconnects):
+    with new_worlds() as loop:
+        world = reach(loop, "canary")
+        for name in ("the applier is deleted", "put", withdrawal):
+            happen(world, events.EVENTS[name])
+        if reconnects:
+            world.load(world.save())
+        happen(world, events.EVENTS[withdrawal])
+        assert login_of(world.pods[WEB].files) in world.outside.accepted
+
+
+@pytest.mark.parametrize("loss", ["delete or undelete", "rotate --now"])
+def test_restore_into_a_running_store_delivers_the_login_behind_a_refused_one(loss):
+    with new_worlds() as loop:
+        world = reach(loop, "refused value")
+        had = login_of(world.outside.job.files)
+        for name in ("rollback", loss, "restore"):
+            happen(world, events.EVENTS[name])
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted == {had}
+
+
+@pytest.mark.parametrize("password", ["given-and-long-enough", {"generate": "[a-z]{20}"}])
+@pytest.mark.parametrize("backup_has_it", [False, True])
+def test_restore_leaves_pods_their_file_if_the_backup_has_no_released_version(password, backup_has_it):
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        world.end_pod(APPLIER)
+        if backup_has_it:
+            declare(world, user="shop", password=password)
+        happen(world, events.take_backup)
+        declare(world, user="shop", password=password)
+        for event in (events.replace_applier, events.delete_applier, events.lose_everything):
+            happen(world, event)
+        declare(world, user="shop", password=password)
+        events.change(world, "backup restore -", world.outside.backup.file)
+        for _ in range(2):
+            world.settle()
+            assert login_of(world.pods[WEB].files) in world.outside.accepted
+            happen(world, events.replace_applier)
+        assert world.member.record.applying is None or (not backup_has_it and password != "given-and-long-enough")
+        events.change(world, f"delete {NAME}")
+        world.settle()
+        assert not world.pods[WEB].files
+
+
+def test_declared_schedule_without_overlap_gets_a_warning():
+    declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "rotate-every": "30d"}
+    with new_worlds() as loop:
+        text = World(loop).safe("apply -f -", json.dumps({"secrets": {NAME: declared}}).encode()).text
+    assert "without overlap" in text
+
+
+def test_reveal_says_that_applications_do_not_have_the_value():
+    with new_worlds() as loop:
+        world = reach(loop, "refused value")
+        texts = [world.safe(f"get {NAME} --reveal --json {options}").text for options in ("", "--version 1")]
+    assert ["waits for the applier" in text for text in texts] == [True, False]
+
+
 def test_search_reports_a_store_that_does_not_wait_for_the_applier(monkeypatch):
     monkeypatch.setattr(applier, "cause", lambda *_: None)
     assert "an application is locked out, after `patch a refused password`" in search(["idle"], depth=1).shortest
