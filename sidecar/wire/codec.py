@@ -52,7 +52,8 @@ def _layout(kind: Any) -> tuple[tuple[str, Check, bool, bool, Any], ...]:
         # `__metadata__` has the arguments of Annotated that follow the type.
         if hasattr(field.type, "__metadata__"):
             check, *marks = field.type.__metadata__
-            layout.append((field.name, check, bool(marks), OMIT_EMPTY in marks, field.default))
+            default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+            layout.append((field.name, check, bool(marks), OMIT_EMPTY in marks, default))
     return tuple(layout)
 
 

@@ -94,6 +94,7 @@ async def test_value_that_leaked_before_an_upgrade_does_not_return(db):
 
 async def test_passwords_inside_and_outside_a_canary_outlast_the_history_limit(db):
     in_use = {await db.put(), await db.put(canary=True)}
+    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
     for _ in range(12):
         assert in_use | {await db.put(confirmed=False)} == db.accepted
 
