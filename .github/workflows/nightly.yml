@@ -70,6 +70,7 @@ jobs:
           - delivery
           - canary
           - rotation
+          - soak
           - integrations
           - images
           - release
