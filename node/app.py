@@ -48,6 +48,7 @@ from node.keys.kms_switch import KmsSwitch
 from node.keys.node_keys import FolderKeeper, NodeKeys
 from node.keys.rotator import KeyRotator
 from node.leader_duties import LeaderDuties
+from node.memory import keep_heap_trimmed
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.raft.upkeep import Hooks
@@ -304,7 +305,7 @@ class App:
         self._tasks += [asyncio.ensure_future(self._rotator.run()), asyncio.ensure_future(self._canaries.run())]
         self._tasks += [asyncio.ensure_future(self._members.run()), asyncio.ensure_future(self._rotations.run())]
         self._tasks.append(asyncio.ensure_future(StalenessAnnouncer(self.raft).run()))
-        self._tasks.append(asyncio.ensure_future(self._expiries.run()))
+        self._tasks += [asyncio.ensure_future(self._expiries.run()), asyncio.ensure_future(keep_heap_trimmed())]
         if self.settings.namespace:
             self._tasks.append(asyncio.ensure_future(ScaleToZero(self.tokens.kube_api, self.settings.namespace).run()))
         log.info(
