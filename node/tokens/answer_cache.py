@@ -21,6 +21,8 @@ Answer = TypeVar("Answer")
 
 REFRESH_WAIT_SECONDS: Final = 0.5
 """How long to wait for a new answer while an expired one is still within its grace period."""
+KEEP_SECONDS: Final = 600.0
+"""An older answer makes way for a new one. No grace period is longer."""
 
 
 class AnswerCache(Generic[Key, Answer]):
@@ -119,7 +121,7 @@ class AnswerCache(Generic[Key, Answer]):
         return task
 
     async def _fetch(self, key: Key) -> Answer:
-        """Ask for the answer and cache it, evicting the least recently used answers."""
+        """Ask for the answer and cache it."""
         try:
             answer = await self._ask(key)
         finally:
@@ -128,9 +130,16 @@ class AnswerCache(Generic[Key, Answer]):
         # The background refresh is due halfway through the time for which the answer is fresh.
         self._answers[key] = (answer, now, now + self._fresh(answer) / 2)
         self._answers.move_to_end(key)
-        while len(self._answers) > self._limit:
-            self._answers.popitem(last=False)
+        self._evict(now)
         return answer
+
+    def _evict(self, now: float) -> None:
+        """Forget the least recently used answers while they are old, or too many."""
+        while self._answers:
+            _, received_at, _ = next(iter(self._answers.values()))
+            if len(self._answers) <= self._limit and now - received_at <= KEEP_SECONDS:
+                return
+            self._answers.popitem(last=False)
 
 
 def _retrieve_exception(task: asyncio.Task[Answer]) -> None:

@@ -12,6 +12,7 @@ import hashlib
 import json
 import logging
 import re
+import sys
 from collections import OrderedDict
 from collections.abc import Collection
 from pathlib import Path
@@ -33,6 +34,8 @@ MAX_CACHED_TOKENS: Final = 4096
 """How many verified tokens are cached, by digest. Clients send the same token repeatedly, and checking an RSA signature
 costs more than the rest of a request.
 """
+CACHED_SECONDS: Final = 60.0
+"""An older verification makes way for a new one. A sidecar usually presents its token only once."""
 
 LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 DOMAIN: Final = re.compile(rf"(?=.{{1,253}}\Z){LABEL}(?:\.{LABEL})*")
@@ -103,10 +106,18 @@ class Verifier:
         if cached is not None:
             return cached
         workload, kid, key = await self._verify(token)
-        self._verified[_digest(token)] = (kid, key, workload, self._clock.wall_ms() / 1000)
-        if len(self._verified) > MAX_CACHED_TOKENS:
-            self._verified.popitem(last=False)
+        now = self._clock.wall_ms() / 1000
+        self._evict(now)
+        self._verified[_digest(token)] = (kid, key, workload, now)
         return workload
+
+    def _evict(self, now: float) -> None:
+        """Forget old verifications, and make room for one more."""
+        while self._verified:
+            *_, verified_at = next(iter(self._verified.values()))
+            if len(self._verified) < MAX_CACHED_TOKENS and 0 <= now - verified_at <= CACHED_SECONDS:
+                return
+            self._verified.popitem(last=False)
 
     async def is_from_this_cluster(self, token: str) -> bool:
         """Return whether a token claims to be a service account token of this cluster, without verifying it.
@@ -271,7 +282,7 @@ def _parse_workload(claims: dict[str, object], expires: float, issuer: str, kid:
     match = SUBJECT.fullmatch(subject) if isinstance(subject, str) else None
     if not isinstance(subject, str) or match is None or not DOMAIN.fullmatch(match[2]):
         _reject_subject("the token is not a service account token")
-    namespace, serviceaccount = match[1], match[2]
+    namespace, serviceaccount = sys.intern(match[1]), sys.intern(match[2])  # one copy for all pods of a workload
     kubernetes_claim = claims.get("kubernetes.io", {})
     if not isinstance(kubernetes_claim, dict):
         _reject_subject("the token's kubernetes.io claim is not an object")

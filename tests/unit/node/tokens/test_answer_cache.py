@@ -122,3 +122,10 @@ async def test_peek_returns_only_answers_that_need_no_refresh(server, cache, clo
     assert await cache.get("a") is True
     await turn()
     assert cache.peek("a") is True and server.asked == ["a", "a"]
+
+
+async def test_old_answers_are_forgotten_before_the_cache_is_full(cache, clock):
+    for key in "abc":
+        clock.seconds += 400
+        await cache.get(key)
+    assert [key in cache for key in "abc"] == [False, True, True]

@@ -435,3 +435,13 @@ async def test_token_cache_is_bounded(
     for _ in range(6):
         await verifier.verify(ec_signer.sign(issuer.claims()))
     assert len(verifier._verified) == 3
+
+
+async def test_token_cache_forgets_old_verifications(
+    verifier: Verifier, issuer: Any, ec_signer: Any, clock: Any
+) -> None:
+    tokens = [ec_signer.sign(issuer.claims()) for _ in range(3)]
+    for token in tokens:
+        clock.wall += 40_000
+        await verifier.verify(token)
+    assert [await verifier.cached(token) is not None for token in tokens] == [False, True, True]
