@@ -25,6 +25,10 @@ MAX_DEPARTED: Final = 20_000
 INIT_RETENTION_MS: Final = 86_400_000
 """One day. A pod with only an init container may run for a long time, and no node learns when it ends."""
 MAX_INIT_RECEIPTS: Final = 2000
+MAX_WORKLOADS: Final = 1024
+"""For how many service accounts the newest receipt is at hand, so that the next one can share its parts."""
+SHARED_FIELDS: Final = ("placed", "report", "want", "optional", "excluded", "pinned", "denied", "agent", "mode")
+"""The fields that take most of a receipt's memory, and that are usually equal in the pods of a workload."""
 REPORT_FIELDS: Final = tuple(name for name in Sidecar.__struct_fields__ if name in m.Report.__annotations__)
 """The fields of a report that the admin API shows."""
 
@@ -94,9 +98,18 @@ class Receipt:
         """Return `notify_kind`, or "sent" for an older sidecar that has notified its application."""
         return self.notify_kind or ("sent" if self.report is not None and self.report.notified else "")
 
-    def departed(self, wall_ms: int, left: bool = False) -> Receipt:
-        """Return a copy that is marked as disconnected at `wall_ms`."""
-        return replace(self, since_ms=wall_ms, connected=False, stale=True, left=left)
+    def departed(self, wall_ms: int, left: bool = False, like: Receipt | None = None) -> Receipt:
+        """Return a copy that is marked as disconnected at `wall_ms`. To save memory, it shares its equal parts with
+        `like`, a departed receipt of the same namespace.
+        """
+        shared = {} if like is None else self._equal_parts_of(like)
+        return replace(self, since_ms=wall_ms, connected=False, stale=True, left=left, **shared)
+
+    def _equal_parts_of(self, other: Receipt) -> dict[str, Any]:
+        parts = {name: part for name in SHARED_FIELDS if (part := getattr(other, name)) == getattr(self, name)}
+        if self.volume is not None and other.volume is not None and self.volume.has_same_result(other.volume):
+            parts["volume"] = other.volume
+        return parts
 
     def view(self) -> Sidecar:
         """Convert the receipt for the admin API. Fields that the sidecar is too old to report are None."""
@@ -157,7 +170,7 @@ def why_left_out(pod: SidecarState, name: str, index: int) -> str | None:
 class Departed:
     """The receipts of pods that are no longer connected to this node, oldest first."""
 
-    __slots__ = ("_inits", "_receipts")
+    __slots__ = ("_inits", "_newest", "_receipts")
 
     def __init__(self) -> None:
         self._receipts: OrderedDict[tuple[str, str, str], Receipt] = OrderedDict()
@@ -165,6 +178,8 @@ class Departed:
         # The receipts of init containers. There is one for each service account and set of versions, so that the pods
         # of a CronJob do not fill it.
         self._inits: OrderedDict[tuple[str, str, frozenset[tuple[str, int]]], Receipt] = OrderedDict()
+        self._newest: OrderedDict[tuple[str, str], Receipt] = OrderedDict()
+        """The newest receipt of each namespace and service account."""
 
     def __len__(self) -> int:
         return len(self._receipts)
@@ -175,7 +190,9 @@ class Departed:
         An init container with pinned secrets is remembered for longer, because its pod keeps running with those
         versions.
         """
-        departed = receipt.departed(wall_ms, left)
+        workload = receipt.namespace, receipt.serviceaccount
+        departed = receipt.departed(wall_ms, left, like=self._newest.get(workload))
+        _add(self._newest, workload, departed, MAX_WORKLOADS)
         _add(self._receipts, departed.key, departed, MAX_DEPARTED)
         if departed.mode == "init" and departed.pinned and departed.placed:
             _add(
@@ -191,6 +208,7 @@ class Departed:
 
     def expire(self, wall_ms: int) -> None:
         _expire(self._receipts, wall_ms, DEPARTED_RETENTION_MS)
+        _expire(self._newest, wall_ms, DEPARTED_RETENTION_MS)
         _expire(self._inits, wall_ms, INIT_RETENTION_MS)
 
     def all(self) -> list[Receipt]:

@@ -207,6 +207,10 @@ class VolumeBudget:
         """Make the current share final, because the stream has ended and no further pass will come."""
         self.is_outdated = False
 
+    def has_same_result(self, other: VolumeBudget) -> bool:
+        """Return whether two closed budgets of one namespace leave out the same secrets, for the same reasons."""
+        return (self.named, self.share, self.outgrown) == (other.named, other.share, other.outgrown)
+
     # -- swaps -----------------------------------------------------------------------------------------------------
 
     def begin_swap(self, old_own_bytes: Mapping[str, int], largest_foreign_bytes: int) -> int:

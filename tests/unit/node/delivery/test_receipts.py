@@ -1,9 +1,14 @@
 from __future__ import annotations
 
+import tracemalloc
+from dataclasses import replace
+
 import pytest
 
 from node.delivery import receipts
 from node.delivery.receipts import DEPARTED_RETENTION_MS, Departed, Receipt
+from node.delivery.volume_budget import VolumeBudget
+from sidecar.wire.messages import Report
 
 
 def of(pod: str) -> Receipt:
@@ -48,3 +53,28 @@ def test_number_of_departed_receipts_is_limited(monkeypatch: pytest.MonkeyPatch)
     for number in range(10):
         departed.put(of(f"p{number}"), number)
     assert [receipt.pod for receipt in departed.all()] == ["p7", "p8", "p9"]
+
+
+def with_volume(pod: str, placed: dict[str, int], named: str = "shop/db") -> Receipt:
+    volume = VolumeBudget("shop", frozenset({named}), 0, 0)
+    return replace(of(pod), placed=placed, report=Report(told=7), volume=volume)
+
+
+def test_departed_pods_of_one_workload_take_little_memory():
+    departed, count = Departed(), 1000
+    tracemalloc.start()
+    try:
+        for number in range(count):
+            departed.put(with_volume(f"web-{number}", {f"shop/s{each}": 1 for each in range(20)}), 1)
+        size, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert size / count < 700
+
+
+def test_departed_pods_of_one_workload_keep_their_differences():
+    departed = Departed()
+    pods = [with_volume("a", {"shop/db": 1}), with_volume("b", {"shop/db": 2}), with_volume("c", {}, "shop/tls")]
+    for pod in pods:
+        departed.put(pod, 1)
+    assert [receipt.view() for receipt in departed.all()] == [pod.departed(1).view() for pod in pods]
