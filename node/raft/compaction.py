@@ -25,6 +25,11 @@ By default the log may grow by another 192 MiB, which leaves time to transfer 1 
 """
 MAX_LOG_BYTES = 768 << 20
 """The log size at which a snapshot no longer waits for a member. The log shares memory with up to 1 GiB of state."""
+QUIET_SECONDS = 600.0
+QUIET_DIVISOR = 16
+"""After QUIET_SECONDS without a snapshot, a log that is this many times smaller triggers one. Otherwise a store with
+few writes would hold months of them in memory.
+"""
 
 
 class Compaction:
@@ -38,6 +43,8 @@ class Compaction:
         """Whether a snapshot was requested, and has neither been saved nor failed."""
         self._due = False
         """Whether the driver has yet to collect that request. Invariant: it implies `running`."""
+        self._quiet_at = state.clock.now() + QUIET_SECONDS
+        """From when the smaller log size applies, in monotonic seconds."""
 
     def tick(self) -> None:
         """Request a snapshot when the log has grown enough."""
@@ -45,8 +52,11 @@ class Compaction:
         if self.running or state.last_applied == (latest.index if latest is not None else 0):
             return
         # Wait for at least half a snapshot's size, or large secrets would keep the disk busy all the time.
-        log_bytes, limit = state.log.bytes, max(self.snapshot_bytes, latest.size // 2 if latest is not None else 0)
-        if log_bytes >= limit and (
+        log_bytes, half_snapshot = state.log.bytes, latest.size // 2 if latest is not None else 0
+        if log_bytes < max(self.snapshot_bytes // QUIET_DIVISOR, half_snapshot):
+            return
+        limit = max(self.snapshot_bytes, half_snapshot)
+        if (log_bytes >= limit or state.clock.now() >= self._quiet_at) and (
             log_bytes >= min(limit * CATCH_UP_FACTOR, MAX_LOG_BYTES) or not self._member_is_catching_up()
         ):
             self.request()
@@ -64,6 +74,7 @@ class Compaction:
         """Request a snapshot in the next step, unless one is already in progress."""
         if not self.running:
             self.running = self._due = True
+            self._quiet_at = self._state.clock.now() + QUIET_SECONDS
 
     def take_request(self) -> SnapshotMeta | None:
         """Return the metadata for the snapshot to take now, or None if none is requested.

@@ -119,3 +119,24 @@ def test_snapshot_metadata_matches_the_captured_state(rig: Rig) -> None:
     capture = rig.core.take_ready(disk_free=False).capture
     assert rig.machine.applied == [b"x"]
     assert capture is not None and (capture.index, capture.term) == (3, 1)
+
+
+@pytest.mark.parametrize(("size", "is_taken"), [(900, False), (1100, True)])
+def test_quiet_store_takes_a_snapshot_of_a_smaller_log(rig: Rig, size: int, is_taken: bool) -> None:
+    rig.lead()
+    core = rig.core
+    core.compaction.snapshot_bytes = 16_000
+    core.propose(bytes(size), None)
+    rig.step(flush=True)
+    for member in ("b.1", "c.1"):
+        rig.receive(
+            member, type="append_response", term=1, seq=core.replication.seq, ok=True, index=core.log.last_index
+        )
+    rig.step(flush=True)
+    assert not core.compaction.running
+    rig.clock.seconds += 600
+    core.compaction.tick()
+    assert core.compaction.running is is_taken
+    core.compaction.failed()
+    core.compaction.tick()
+    assert not core.compaction.running, "the next one is due ten minutes later"
