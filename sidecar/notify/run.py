@@ -28,8 +28,18 @@ WAITING_CHECK_SECONDS: Final = 1.0
 """The first interval between checks while the application is not running, or a signal would not reach it."""
 MAX_WAITING_CHECK_SECONDS: Final = 15.0
 """That interval grows to this, as a third of the time waited. Each check reads all of the pod's processes."""
+MAX_CHECK_CPU_SHARE: Final = 0.0002
+"""Among hundreds of processes, a check takes milliseconds. The interval then doubles until checks use this share."""
+MAX_COSTLY_CHECK_SECONDS: Final = 60.0
 ROUTINE_CHECK_SECONDS: Final = 30.0
 """Interval between checks while a signal would reach the application, which may still change its name or user."""
+
+
+def seconds_until_check(waited_seconds: float, cpu_seconds: float) -> float:
+    """Return the pause after a check that took `cpu_seconds`, and found a problem that has lasted `waited_seconds`."""
+    usual = min(waited_seconds / 3, MAX_WAITING_CHECK_SECONDS)
+    affordable = min(waited_seconds, cpu_seconds / MAX_CHECK_CPU_SHARE, MAX_COSTLY_CHECK_SECONDS)
+    return max(WAITING_CHECK_SECONDS, usual, affordable)
 
 
 class Notifier:
@@ -94,7 +104,9 @@ class Notifier:
         rule, follow_up = self._notify, self.follow_up
         if rule is None or not (rule.kind == "signal" or follow_up.awaits_application):
             return
+        began = time.thread_time()
         is_running, problem = check(rule)
+        cpu_seconds = time.thread_time() - began
         # Log each new problem once. A missing process is normal while the pod starts, so it is only reported, and not
         # logged.
         if problem not in ("", follow_up.check_problem) and NotifyWords.NOT_RUNNING not in problem:
@@ -104,7 +116,7 @@ class Notifier:
         if is_running and not problem:
             seconds, self._waited_seconds = ROUTINE_CHECK_SECONDS, 0.0
         else:
-            seconds = min(MAX_WAITING_CHECK_SECONDS, max(WAITING_CHECK_SECONDS, self._waited_seconds / 3))
+            seconds = seconds_until_check(self._waited_seconds, cpu_seconds)
             self._waited_seconds += seconds
         self._next_check = asyncio.get_running_loop().call_later(seconds, self._check_application)
 

@@ -1,6 +1,6 @@
 """What one real sidecar costs beside three real nodes: an hour of updates in minutes, then nothing at all.
 
-    python tests/bench/one_sidecar.py [--updates 2000] [--idle 60] [--secrets 50] [--plain]
+    python tests/bench/one_sidecar.py [--updates 2000] [--idle 60] [--steady 120] [--secrets 50] [--plain]
 
 Growth is judged by a ratio in one run: resident memory after the last fifth of the updates to that after the first
 fifth, each once it has settled. Unless --plain, the sidecar also renders an env file of all secrets and looks for a
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import base64
+import ctypes
 import os
 import signal
 import subprocess
@@ -38,6 +39,14 @@ def cpu_seconds(pid: int) -> float:
     return sum(map(int, fields[11:15])) / TICKS
 
 
+def own_cpu_seconds(pid: int) -> float:
+    """The process's own CPU time, without the steps of 10 ms in which /proc counts. See clock_getcpuclockid(3)."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
+
+
 def start(cluster: DevCluster, plain: bool, optimize: bool) -> subprocess.Popen[bytes]:
     """The sidecar of the workload `web`, in the place of the harness's own."""
     web = cluster.workloads["web"]
@@ -63,6 +72,7 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--updates", type=int, default=2000)
     parser.add_argument("--idle", type=float, default=60.0)
+    parser.add_argument("--steady", type=float, default=120.0)
     parser.add_argument("--secrets", type=int, default=50)
     parser.add_argument("--plain", action="store_true")
     parser.add_argument("--optimize", action="store_true", help="run the sidecar with python -OO")
@@ -87,10 +97,11 @@ def main() -> None:
             spent = cpu_seconds(process.pid) - used
             print(f"{args.updates} updates in {took:.0f} s, {1000 * spent / args.updates:.2f} ms of CPU each")
             print(f"growth, last to first fifth: {sizes[-1] / sizes[0]:.3f}")
-            used = cpu_seconds(process.pid)
-            time.sleep(args.idle)
-            spent = cpu_seconds(process.pid) - used
-            print(f"idle for {args.idle:g} s: {spent:.2f} s of CPU, {100 * spent / args.idle:.3f} % of a core")
+            for period, seconds in (("idle for", args.idle), ("idle for another", args.steady)):
+                used = own_cpu_seconds(process.pid)
+                time.sleep(seconds)
+                spent = own_cpu_seconds(process.pid) - used
+                print(f"{period} {seconds:g} s: {spent:.3f} s of CPU, {100 * spent / seconds:.3f} % of a core")
         finally:
             process.terminate()
             process.wait()

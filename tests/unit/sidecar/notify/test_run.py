@@ -6,6 +6,8 @@ import asyncio
 import socket
 import subprocess
 
+import pytest
+
 from sidecar.notify import run as module
 from sidecar.notify.run import Notifier
 from sidecar.notify.send import Check
@@ -165,3 +167,11 @@ async def test_a_process_that_stays_missing_is_looked_for_less_and_less_often(mo
         pauses.append(round(notifier._next_check.when() - asyncio.get_running_loop().time()))
         notifier.cancel()
     assert pauses[0] <= 1 and pauses[-1] > 10
+
+
+@pytest.mark.parametrize(
+    ("waited", "cpu_seconds", "pause"),
+    [(0, 0.01, 1), (9, 0.0003, 3), (9, 0.01, 9), (600, 0.0003, 15), (600, 0.01, 50), (600, 1, 60)],
+)
+def test_a_costly_search_for_a_process_is_repeated_less_often(waited, cpu_seconds, pause):
+    assert module.seconds_until_check(waited, cpu_seconds) == pytest.approx(pause)
