@@ -25,7 +25,7 @@ Client = TypeVar("Client", bound=Hashable)
 
 
 @dataclasses.dataclass(slots=True)
-class ClientWindow:
+class ClientWindow(Generic[Client]):
     """One client's activity in one window."""
 
     since: float
@@ -35,24 +35,27 @@ class ClientWindow:
     """How many repeated facts got no line."""
     facts: set[Hashable] | None = None
     """The facts logged since the client began to loop, or None if it has not."""
+    client: Client | None = None
+    """Kept only once it loops. Most clients open one stream, and are gone long before their window ends."""
 
 
 class Repeats(Generic[Client]):
     """Detects looping clients, and the audit lines about them that only repeat earlier ones."""
 
     def __init__(self) -> None:
-        self._windows: OrderedDict[Client, ClientWindow] = OrderedDict()  # the oldest first
-        self._looping: dict[Client, ClientWindow] = {}
+        self._windows: OrderedDict[int, ClientWindow[Client]] = OrderedDict()
+        """By the client's 64-bit hash, oldest first."""
+        self._looping: dict[Client, ClientWindow[Client]] = {}
         """The windows of the clients that are looping."""
         self._facts = 0
         """How many facts all windows remember together."""
 
     def count_stream(self, now: float, client: Client) -> bool:
         """Count a new stream of a client, and return whether it gets an audit line."""
-        window = self._windows.setdefault(client, ClientWindow(now))
+        window = self._windows.setdefault(hash(client), ClientWindow(now))
         window.streams += 1
         if window.streams == MAX_LOGGED_STREAMS:
-            window.facts = set()
+            window.facts, window.client = set(), client
             self._looping[client] = window
         return window.streams <= MAX_LOGGED_STREAMS
 
@@ -73,14 +76,16 @@ class Repeats(Generic[Client]):
             self._facts += 1
         return False
 
-    def pop_ended(self, now: float) -> Iterator[tuple[Client, ClientWindow]]:
+    def pop_ended(self, now: float) -> Iterator[tuple[Client, ClientWindow[Client]]]:
         """Remove the windows that have ended, and yield those in which something got no line."""
         while self._windows:
-            client, window = next(iter(self._windows.items()))
+            key, window = next(iter(self._windows.items()))
             if now - window.since < WINDOW_SECONDS and len(self._windows) <= MAX_CLIENTS:
                 return
-            del self._windows[client]
-            self._looping.pop(client, None)
+            del self._windows[key]
+            if window.client is None:
+                continue
+            del self._looping[window.client]
             self._facts -= len(window.facts or ())
             if window.counted or window.streams > MAX_LOGGED_STREAMS:
-                yield client, window
+                yield window.client, window

@@ -27,7 +27,18 @@ INIT_RETENTION_MS: Final = 86_400_000
 MAX_INIT_RECEIPTS: Final = 2000
 MAX_WORKLOADS: Final = 1024
 """For how many service accounts the newest receipt is at hand, so that the next one can share its parts."""
-SHARED_FIELDS: Final = ("placed", "report", "want", "optional", "excluded", "pinned", "denied", "agent", "mode")
+SHARED_FIELDS: Final = (
+    "index",
+    "placed",
+    "report",
+    "want",
+    "optional",
+    "excluded",
+    "pinned",
+    "denied",
+    "agent",
+    "mode",
+)
 """The fields that take most of a receipt's memory, and that are usually equal in the pods of a workload."""
 REPORT_FIELDS: Final = tuple(name for name in Sidecar.__struct_fields__ if name in m.Report.__annotations__)
 """The fields of a report that the admin API shows."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import weakref
 from collections import Counter
 
 from node.audit import repeats
@@ -28,3 +29,12 @@ def test_a_fact_is_logged_or_counted_and_counted_only_after_it_was_logged(monkey
     for ended, window in under_test.pop_ended(float("inf")):
         counted[ended] += window.counted
     assert +counted == left_out and left_out["a"] > 100 and under_test._facts == 0
+
+
+def test_a_client_that_does_not_loop_is_not_kept_in_memory():
+    under_test, client = Repeats(), frozenset({"web-1"})
+    reference = weakref.ref(client)
+    assert under_test.count_stream(0.0, client)
+    del client
+    assert reference() is None
+    assert [under_test.count_stream(1.0, frozenset({"web-1"})) for _ in range(4)] == [True, True, True, False]
