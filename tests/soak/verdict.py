@@ -29,7 +29,8 @@ class Tolerance:
 
 
 TOLERANCES: Final = {
-    "memory, MiB": Tolerance(0.5, 0.03),
+    # A node remembers requests for 20,000 log entries, which an hour does not reach. That adds about 3 %.
+    "memory, MiB": Tolerance(0.5, 0.05),
     "descriptors": Tolerance(6),  # a node has that many more while it leads, or serves most pods
     "tasks": Tolerance(6),
     "threads": Tolerance(2),

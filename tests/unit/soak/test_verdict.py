@@ -31,7 +31,7 @@ def test_a_curve_that_does_not_rise_in_the_second_half_passes(shape):
 
 @pytest.mark.parametrize(
     ("quantity", "per_hour"),
-    [("memory, MiB", 6), ("descriptors", 24), ("tasks", 24), ("threads", 9), ("disk, KiB", 240)],
+    [("memory, MiB", 9), ("descriptors", 24), ("tasks", 24), ("threads", 9), ("disk, KiB", 240)],
 )
 def test_a_slow_leak_fails(quantity, per_hour):
     (failure,) = judged(curves(quantity, lambda at: 50 + per_hour * at / HOUR))
