@@ -93,6 +93,7 @@ class ConnectionOwner(Protocol):
     def now(self) -> float: ...
     def opened(self, connection: Connection) -> None: ...
     def allowed(self, connection: Connection, size: int) -> bool: ...
+    def postpone_receipt(self, connection: Connection) -> bool: ...
     def received(self, connection: Connection, message: m.ClientMessage) -> None: ...
     def broken(self, connection: Connection, rule: str) -> None: ...
     def drained(self, connection: Connection) -> None: ...
@@ -103,9 +104,11 @@ class Connection(asyncio.Protocol):
     """One sidecar's TLS connection. It parses and queues frames, and leaves every decision to its owner."""
 
     __slots__ = (
+        "_expected_pong",
         "_outbox",
         "_owner",
         "_paused",
+        "_postponed",
         "_transport",
         "closing_since",
         "effort",
@@ -131,6 +134,10 @@ class Connection(asyncio.Protocol):
         """The frames that the transport has not taken, or None. A memoryview is the rest of a partly written frame."""
         self._paused = False
         """Whether the transport's buffer is full, so that frames must wait in `_outbox`."""
+        self._expected_pong = b""
+        """The frame that answers the last PING, until it has arrived. It needs no parsing."""
+        self._postponed = b""
+        """A receipt that has not been parsed yet."""
         self.protocol = ServerProtocol()
         """Parses and encodes the messages, and checks that they come in a valid order."""
         self.number = 0
@@ -192,8 +199,19 @@ class Connection(asyncio.Protocol):
         self._owner.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        """Parse the received bytes if the owner's limits allow it, and pass each complete message to the owner."""
+        """Handle the received bytes. Only a lone receipt may be postponed, and nothing overtakes it."""
         self.last_active_at = self._owner.now
+        if self._postponed:
+            self.parse_postponed()
+        if data == self._expected_pong and self.protocol.is_between_frames:
+            self._expected_pong = b""
+        elif self.protocol.is_one_frame(data, m.Receipt.TYPE) and self._owner.postpone_receipt(self):
+            self._postponed = data
+        else:
+            self._parse(data)
+
+    def _parse(self, data: bytes) -> None:
+        """Parse bytes if the owner's limits allow it, and pass each complete message to the owner."""
         try:
             if not self._owner.allowed(self, len(data)):
                 return
@@ -208,6 +226,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._outbox = None
+        self.parse_postponed()
         self.protocol.close()
         self._owner.lost(self)
 
@@ -223,6 +242,19 @@ class Connection(asyncio.Protocol):
             self._owner.drained(self)
 
     # -- called by the owner ---------------------------------------------------------------------------------------
+
+    def parse_postponed(self) -> None:
+        """Handle the postponed receipt, if there still is one."""
+        data, self._postponed = self._postponed, b""
+        if data:
+            self._parse(data)
+
+    def ping(self, ping: bytes, pong: bytes) -> None:
+        """Send an encoded PING, unless other frames are waiting. `pong` is its encoded answer."""
+        if not self._outbox:
+            self._expected_pong = pong
+            self.queue(ping)
+            self.flush()
 
     def queue(self, frame: bytes) -> None:
         """Append an encoded frame, which other streams may share, for `flush` to send. Do nothing if the stream has
@@ -254,17 +286,7 @@ class Connection(asyncio.Protocol):
     def flush(self) -> None:
         """Write queued frames until the transport pauses. Close a closing connection once all are written."""
         while self._outbox and not self._paused and self._transport is not None:
-            chunk: list[bytes | memoryview] = []
-            free_bytes = WRITE_CHUNK_BYTES
-            while self._outbox and free_bytes > 0:
-                frame = self._outbox.popleft()
-                if len(frame) > free_bytes:
-                    view = memoryview(frame)
-                    self._outbox.appendleft(view[free_bytes:])
-                    frame = view[:free_bytes]
-                chunk.append(frame)
-                free_bytes -= len(frame)
-            self._transport.writelines(chunk)
+            self._transport.write(_take_chunk(self._outbox))
         if not self._outbox:
             self._outbox = None
             if self.closing_since:
@@ -299,3 +321,18 @@ class Connection(asyncio.Protocol):
         self.protocol.close()
         if self._transport is not None:
             self._transport.abort()
+
+
+def _take_chunk(outbox: deque[bytes | memoryview]) -> bytes:
+    """Remove up to WRITE_CHUNK_BYTES from the front of a queue, and join them: each piece would be a TLS record."""
+    pieces: list[bytes | memoryview] = []
+    free_bytes = WRITE_CHUNK_BYTES
+    while outbox and free_bytes > 0:
+        frame = outbox.popleft()
+        if len(frame) > free_bytes:
+            view = memoryview(frame)
+            outbox.appendleft(view[free_bytes:])
+            frame = view[:free_bytes]
+        pieces.append(frame)
+        free_bytes -= len(frame)
+    return b"".join(pieces)

@@ -35,6 +35,11 @@ few milliseconds, because few visits of a large store send a PING, and waking up
 """
 MAX_CATCH_UP_BEATS: Final = BEATS_PER_HUB_TICK
 """The most overdue beats to handle in one iteration of the event loop, which Raft's heartbeats share."""
+_EXPIRED: Final = "the token of this stream has expired", "the sidecar rereads its token file before it reconnects"
+_REVOKED: Final = (
+    "the cluster no longer accepts this token",
+    "its pod or service account was deleted; a new pod has a new token",
+)
 
 
 class Heartbeat:
@@ -56,6 +61,9 @@ class Heartbeat:
         """Takes a token, namespace and service account, and returns whether the stream must end. It must not block."""
         self._clock = clock
         self._limits = limits
+        timeout = limits.heartbeat * limits.silent
+        self._timeouts = {limits.slow_heartbeats: min(timeout * limits.slow_heartbeats, limits.stuck), 1: timeout}
+        """For how many seconds a sidecar may be silent, by the `heartbeats_per_ping` of its stream."""
         self._timer: asyncio.Task[None] | None = None
         self._beats = 0
         """How many beats have been handled. It selects the next bucket, and is the number in each PING."""
@@ -120,54 +128,37 @@ class Heartbeat:
             if not self._beats % BEATS_PER_HUB_TICK:
                 self._tick_hub(wall_ms)
             if bucket := self._roster.due_at_beat(self._beats):
-                ping = m.pack(m.Ping(self._beats))
-                for connection in bucket:
-                    self._visit(connection, wall_ms, ping)
+                self._visit(bucket, wall_ms)
 
-    def _visit(self, connection: Connection, wall_ms: int, ping: bytes) -> None:
-        """Do one connection's periodic work: reset its rate limit, end it if it has timed out or its token is invalid,
-        or else ping it.
+    def _visit(self, bucket: list[Connection], wall_ms: int) -> None:
+        """Reset the rate limit of each connection, and end it if it has timed out or its token is invalid, or else ping
+        it. The slow streams of a bucket take turns, which evens out the work.
         """
-        connection.effort = 0
-        if connection.closing_since:
-            # The sidecar gets two heartbeats to read its last frame.
-            if self.now - connection.closing_since > self._limits.heartbeat * 2:
-                connection.abort()
-        elif connection.subscriber:
-            if self._is_silent(connection):
+        ping, pong, turn = m.pack(m.Ping(self._beats)), m.pack(m.Pong(self._beats)), self._beats // BUCKETS
+        expired_at = wall_ms / 1000 - self._limits.leeway
+        for connection in bucket:
+            connection.effort = 0
+            if connection.closing_since:
+                # The sidecar gets two heartbeats to read its last frame.
+                if self.now - connection.closing_since > self._limits.heartbeat * 2:
+                    connection.abort()
+            elif not connection.subscriber:
+                continue
+            elif self._is_silent(connection):
                 self.silent += 1
                 log.info("pod %s sent nothing for %.1f s", connection.pod, self.now - connection.last_active_at)
                 connection.abort()
-            elif not self._refuse_if_token_invalid(connection, wall_ms) and self._is_ping_due(connection):
-                connection.queue(ping)
-                connection.flush()
+            elif connection.expires <= expired_at:
+                self._refusals.refuse(connection, reasons.TOKEN_EXPIRED, *_EXPIRED)
+            elif self._revoked(connection.token, connection.namespace, connection.serviceaccount):
+                self._refusals.refuse(connection, reasons.TOKEN_REVOKED, *_REVOKED)
+            elif (turn + connection.number // BUCKETS) % connection.heartbeats_per_ping == 0:
+                connection.ping(ping, pong)
 
     def _is_silent(self, connection: Connection) -> bool:
         """Return whether a sidecar has neither sent nor read anything for too long."""
-        limits, silent_seconds = self._limits, self.now - connection.last_active_at
-        timeout = limits.heartbeat * limits.silent
-        if silent_seconds <= timeout:
-            return False  # the shortest timeout, which settles nearly every visit
-        if connection.is_slow:
-            timeout = min(timeout * connection.heartbeats_per_ping, limits.stuck)
-        if self.now - self._resumed_at < timeout:
+        silent_seconds = self.now - connection.last_active_at
+        timeout = self._timeouts[connection.heartbeats_per_ping]
+        if silent_seconds <= timeout or self.now - self._resumed_at < timeout:
             return False
-        return silent_seconds > (limits.stuck if connection.queued_bytes else timeout)
-
-    def _is_ping_due(self, connection: Connection) -> bool:
-        """Return whether this visit sends a PING. The slow streams of a bucket take turns, which evens out the work."""
-        turn = self._beats // BUCKETS + connection.number // BUCKETS
-        return turn % connection.heartbeats_per_ping == 0 and not connection.queued_bytes
-
-    def _refuse_if_token_invalid(self, connection: Connection, wall_ms: int) -> bool:
-        """Refuse the stream if its token has expired or was revoked, and return whether it was refused."""
-        if wall_ms >= (connection.expires + self._limits.leeway) * 1000:
-            code, message = reasons.TOKEN_EXPIRED, "the token of this stream has expired"
-            hint = "the sidecar rereads its token file before it reconnects"
-        elif self._revoked(connection.token, connection.namespace, connection.serviceaccount):
-            code, message = reasons.TOKEN_REVOKED, "the cluster no longer accepts this token"
-            hint = "its pod or service account was deleted; a new pod has a new token"
-        else:
-            return False
-        self._refusals.refuse(connection, code, message, hint)
-        return True
+        return silent_seconds > self._limits.stuck or not connection.queued_bytes

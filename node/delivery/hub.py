@@ -124,6 +124,11 @@ class Hub:
         return bool(self._ready or self._changed or self._round)
 
     @property
+    def waiting(self) -> int:
+        """How many subscribers wait for a turn."""
+        return len(self._ready)
+
+    @property
     def index(self) -> int:
         """The log index that this node has applied. WELCOME and the next SYNC carry it."""
         self._index = max(self._index, self._source.index)
@@ -396,10 +401,11 @@ class Hub:
         subscriber = self._subscribers.get(subscriber_id)
         if subscriber is not None:
             held, placed_before = subscriber.held, subscriber.placed
-            placed = {
-                name: version for name, version in receipt.placed.items() if name in held or name in placed_before
-            }
-            subscriber.placed = self._with_shared_names(placed)
+            if receipt.placed == held:  # the usual case, which needs no lookups
+                subscriber.placed = held.copy()
+            else:
+                known = {name: at for name, at in receipt.placed.items() if name in held or name in placed_before}
+                subscriber.placed = self._with_shared_names(known)
             subscriber.index, subscriber.error = receipt.index, receipt.error
             subscriber.report, subscriber.at_ms = receipt.report, wall_ms
             if receipt.report is not None and receipt.report.omitted:
@@ -503,15 +509,21 @@ class Hub:
         new_grants = record.grants if record is not None else ()
         self._grants.put(name, new_grants)
         self.shares.update(name, record, self._wall_ms)
-        is_timed = differs_by_pod or (record is not None and record.attributes.window != (None, None))
+        attributes = NONE if record is None else record.attributes
+        is_timed = differs_by_pod or (attributes is not NONE and attributes.window != (None, None))
         self._timers.put(name, policy.next_change_ms(record, self._wall_ms) if is_timed else None, is_timed)
 
         same_grants = old_grants == new_grants
-        affected = self._by_grant.members_of(new_grants if same_grants else {*old_grants, *new_grants})
-        affected |= self._by_want.members_of((name,))
-        is_only_new_value = same_grants and not is_timed and record is not None and not record.deleted
-        can_wait = is_only_new_value and name.partition("/")[0] in self._flooding
-        for subscriber_id in affected:
+        affected = self._by_grant.members_of(new_grants if same_grants else old_grants + new_grants)
+        affected.update(self._by_want.members(name))
+        if affected:
+            is_only_new_value = same_grants and not is_timed and record is not None and not record.deleted
+            self._mark_pending(affected, name, can_wait=is_only_new_value and name.partition("/")[0] in self._flooding)
+        return len(affected) + (self._queue_keepers(name) if self._kept_at_start else 0)
+
+    def _mark_pending(self, subscriber_ids: set[int], name: str, *, can_wait: bool) -> None:
+        """Include a secret in the next pass of these subscribers, which they get now or with the next tick."""
+        for subscriber_id in subscriber_ids:
             subscriber = self._subscribers[subscriber_id]
             if not subscriber.lag_start_ms:
                 subscriber.lag_start_ms = self._round_ms
@@ -520,7 +532,6 @@ class Hub:
                 self._deferred.add(subscriber_id)
             else:
                 self._enqueue(subscriber)
-        return len(affected) + self._queue_keepers(name)
 
     def _invalidate_frames(self, name: str, record: Record | None, differs_by_pod: bool) -> None:
         """Drop the cached frames of a changed secret, including that of the older version that some pods get."""

@@ -12,7 +12,7 @@ import asyncio
 import itertools
 import logging
 import math
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final
 
@@ -32,6 +32,11 @@ FLOOD_CHANGES_PER_SECOND: Final = 200
 """From this rate on, a namespace's changes are delivered in one batch per tick. Otherwise its pods would write files,
 and this node would read their receipts, in every loop iteration.
 """
+POSTPONE_FROM_SUBSCRIBERS: Final = 200
+"""While this many subscribers wait for their turn, receipts are postponed. One costs about as much as a delivery."""
+MAX_POSTPONED_SECONDS: Final = 1.0
+RECEIPTS_PER_SLICE: Final = 64
+"""How many postponed receipts are handled in one iteration of the event loop."""
 
 
 class HubRunner:
@@ -63,6 +68,8 @@ class HubRunner:
         """Whether a call of `_work` is already waiting in the event loop."""
         self._changes: Counter[str] = Counter()  # by namespace, since the last tick
         self._last_tick_at = clock.now()
+        self._postponed: deque[tuple[float, Connection]] = deque()
+        """The connections with a postponed receipt, and when it arrived, oldest first."""
 
     async def load(self) -> None:
         """Tell the hub about every secret in the store. Call it once, before the first subscriber."""
@@ -141,6 +148,20 @@ class HubRunner:
             self._hub.drained(connection.subscriber, connection.queued_bytes)
             self.schedule()
 
+    def postpone_receipt(self, connection: Connection) -> bool:
+        """Return whether a receipt waits until other sidecars have their changes, and if so, schedule it.
+
+        One that answers no SYNC is news about the application, and never waits.
+        """
+        if self._hub.waiting < POSTPONE_FROM_SUBSCRIBERS:
+            return False
+        subscriber = self._hub.subscriber(connection.subscriber)
+        if subscriber is None or not subscriber.unanswered_syncs:
+            return False
+        self._postponed.append((self._clock.now(), connection))
+        self.schedule()
+        return True
+
     # -- the work --------------------------------------------------------------------------------------------------
 
     def changed(self) -> list[Change]:
@@ -154,7 +175,7 @@ class HubRunner:
 
     def schedule(self) -> None:
         """Run a slice of the hub's work in the next loop iteration, if it has any."""
-        if self._hub.busy and not self._scheduled:
+        if not self._scheduled and (self._hub.busy or self._postponed):
             self._scheduled = True
             asyncio.get_running_loop().call_soon(self._work)
 
@@ -162,7 +183,17 @@ class HubRunner:
         """Run one slice of the hub's work, and schedule the next if any is left."""
         self._scheduled = False
         self._perform(self._hub.work(self._clock.wall_ms(), self._applied_index()))
+        self._handle_postponed()
         self.schedule()
+
+    def _handle_postponed(self) -> None:
+        """Handle some postponed receipts. While the hub still has much to send, take only overdue ones."""
+        is_sending = self._hub.waiting >= POSTPONE_FROM_SUBSCRIBERS
+        arrived_by = self._clock.now() - MAX_POSTPONED_SECONDS if is_sending else math.inf
+        for _ in range(RECEIPTS_PER_SLICE):
+            if not self._postponed or self._postponed[0][0] > arrived_by:
+                return
+            self._postponed.popleft()[1].parse_postponed()
 
     def _perform(self, actions: list[Action]) -> None:
         """Carry out the hub's actions, and then flush each affected connection once. A value is audited before it is

@@ -39,6 +39,10 @@ class MultiMap(Generic[Member]):
             if not members:
                 del self._sets[key]
 
+    def members(self, key: str) -> Iterable[Member]:
+        """Return the members of one key, without copying them."""
+        return self._sets.get(key, ())
+
     def members_of(self, keys: Iterable[str]) -> set[Member]:
         """Return a new set with the members of all these keys."""
         members: set[Member] = set()

@@ -14,6 +14,7 @@ are then restarted to try the version at startup. A secret is pinned in a pod th
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Collection, Container, Iterable
 from dataclasses import dataclass
 from typing import Final, NoReturn, final
@@ -212,6 +213,7 @@ def cross_namespace_grants(namespace: str, grants: Iterable[str]) -> set[str]:
     return {grant for grant in grants if not grant.startswith(own)}
 
 
+@functools.lru_cache(maxsize=1024)  # every delivery needs them twice
 def matching_grants(namespace: str, serviceaccount: str) -> tuple[str, str, str, str]:
     """Return the four grants that match this workload.
 

@@ -57,6 +57,8 @@ class SecretFrames:
     def invalidate(self, name: str, record: Record | None) -> None:
         """Drop the cached frame of a secret that may have changed, and allow another attempt if it has failed."""
         self._cache.drop(name)
+        if not self._failed:
+            return
         if record is None or record.deleted:
             self._clear_failure(name)
         elif name in self._failed:

@@ -344,6 +344,10 @@ class DeliveryServer:
         self._refusals.unavailable(connection, f"{self._node} is handling too many new connections")
         return False
 
+    def postpone_receipt(self, connection: Connection) -> bool:
+        """Return whether a connection's receipt waits. If so, its `parse_postponed` is called later."""
+        return self._runner.postpone_receipt(connection)
+
     def received(self, connection: Connection, message: m.ClientMessage) -> None:
         """Handle one message from a sidecar, or refuse the sidecar if it has exceeded its rate limit."""
         connection.effort += 1

@@ -298,19 +298,19 @@ class Shares:
         if shape is not None and not has_demands and self._shapes.get(name) == shape:
             return False  # only its value is new, as with most writes
         old = self._shared.get(name)
-        is_shared = record is not None and bool(policy.cross_namespace_grants(namespace, record.grants))
-        if old is None and not is_shared and not has_demands:
+        sharing_grants = () if record is None else policy.cross_namespace_grants(namespace, record.grants)
+        if old is None and not sharing_grants and not has_demands:
             return False
         footprint = footprint_of(record, wall_ms)
         self._update_own(namespace, name, footprint)
-        new = footprint if is_shared else None
+        new = footprint if sharing_grants else None
         self._remember_shape(name, None if new is None else shape)
         if old == new:
             return False
         if old is not None:
             self._remove_shared(namespace, old)
         if new is not None:
-            self._add_shared(namespace, new)
+            self._add_shared(namespace, new, sharing_grants)
         return True
 
     def _update_own(self, namespace: str, name: str, footprint: Footprint | None) -> None:
@@ -330,12 +330,12 @@ class Shares:
         else:
             self._shapes[name] = shape
 
-    def _add_shared(self, namespace: str, new: Footprint) -> None:
+    def _add_shared(self, namespace: str, new: Footprint, sharing_grants: Iterable[str]) -> None:
         """Add a shared secret of this namespace to every index."""
         self._shared[new.name] = new
         if new.before_canary is not None:
             self._growing.setdefault(namespace, {})[new.name] = None
-        for grant in policy.cross_namespace_grants(namespace, new.grants):
+        for grant in sharing_grants:
             bisect.insort(self._by_grant.setdefault(grant, {}).setdefault(namespace, []), new)
         self._drop_rankings(new.grants)
 
@@ -382,10 +382,10 @@ class Shares:
 
         The secrets in `outside_canaries` count at their size from before the canary.
         """
-        if not self._by_grant:
+        matching = policy.matching_grants(namespace, serviceaccount)
+        if self._by_grant.keys().isdisjoint(matching):
             return None
-        matching = dict.fromkeys(policy.matching_grants(namespace, serviceaccount))
-        grants = [grant for grant in matching if grant in self._by_grant]
+        grants = [grant for grant in dict.fromkeys(matching) if grant in self._by_grant]
         # Namespaces that own none of these secrets have nothing to skip, so they can share one cached ranking.
         skipped = namespace if any(namespace in self._by_grant[grant] for grant in grants) else ""
         key = (outside_canaries, skipped, *grants)

@@ -32,7 +32,7 @@ from node.delivery.indexes import GrantIndex, WideGrants
 from node.delivery.secret_frames import FrameFailure, SecretFrames
 from node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withheld
 from node.delivery.volume_budget import VolumeBudget
-from node.delivery.volume_planner import VolumePlanner, version_bytes
+from node.delivery.volume_planner import NO_PLAN, VolumePlanner, version_bytes
 from node.store.records import Record
 from node.store.store import Store
 from sidecar.wire import messages as m
@@ -210,6 +210,8 @@ class SubscriberSync:
     def _make_space(self, subscriber: Subscriber, volume: VolumeBudget, own_names: set[str]) -> list[str]:
         """Remove the foreign secrets that must leave the pod, and return those to offer after its own."""
         plan = self._context.planner.plan(subscriber, own_names, self._now.wall_ms, self._now.index)
+        if plan is NO_PLAN:
+            return []
         self._context.planner.add_effort(SEND_COST * len(plan.to_remove))
         for name in plan.to_remove:
             access = self._check_current_access(subscriber, name)
@@ -449,6 +451,8 @@ def _stack_by_priority(subscriber: Subscriber, own_names: set[str]) -> list[str]
     Secrets that the pod holds come first, so that removals free space. Named secrets come before unnamed ones. The
     rest is alphabetical, unless there are far more names than a pod can hold.
     """
+    if len(own_names) <= 1:
+        return list(own_names)
     held, volume = subscriber.held, subscriber.volume
     stack = sorted(own_names, reverse=True) if len(own_names) <= 2 * names.MAX_SECRETS else list(own_names)
     if volume is not None and volume.named:

@@ -44,6 +44,10 @@ class VolumePlan(NamedTuple):
     """Offered after the pod's own secrets, in this order."""
 
 
+NO_PLAN: Final = VolumePlan([], False, [])
+"""The plan for a pod that neither has foreign secrets nor is granted any."""
+
+
 class VolumePlanner:
     """Plans the foreign secrets of all subscribers, and updates their budgets from their receipts."""
 
@@ -96,9 +100,10 @@ class VolumePlanner:
         changed = volume.begin_plan(wall_ms, index)
         if subscriber.is_full_pass:  # it does not rely on recorded changes, and checks every foreign secret of the pod
             changed = set(filter(volume.is_foreign, subscriber.held))
-        self._refresh_sizes(changed, wall_ms)
-        if not changed and previous_share is NO_SHARE and not self._is_granted_foreign_secrets(subscriber):
-            return VolumePlan([], False, [])
+        if changed:
+            self._refresh_sizes(changed, wall_ms)
+        elif previous_share is NO_SHARE and not self._is_granted_foreign_secrets(subscriber):
+            return NO_PLAN
 
         old_foreign_bytes = self._outgoing_sizes(subscriber, changed, wall_ms)
         swap_bytes = self._begin_swap(subscriber, volume, own_names, old_foreign_bytes, wall_ms)

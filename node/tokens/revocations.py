@@ -218,8 +218,9 @@ class Revocations:
         """Return whether a stream that uses this token must end. It never waits: a review that is due runs in the
         background.
         """
-        entry = self._state_of(token, namespace, serviceaccount)
-        if self._clock.now() >= entry.next_check_at:
+        entry = self._tokens.get(token)
+        if entry is None or self._clock.now() >= entry.next_check_at:
+            entry = self._state_of(token, namespace, serviceaccount)
             self._start_backlog()
             self._update(token, entry)
         return entry.valid is False

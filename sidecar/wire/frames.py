@@ -92,7 +92,7 @@ def decode(payload: bytes | bytearray | memoryview) -> tuple[int, dict[str, Any]
     kind, body = frame
     if type(kind) is not int or not 0 <= kind <= MAX_TYPE:
         raise ProtocolError("a frame's type is not an integer from 0 to 255")
-    if not isinstance(body, dict) or not all(type(key) is str for key in body):
+    if not isinstance(body, dict) or not set(map(type, body)) <= {str}:
         raise ProtocolError("a frame's body is not a map with string keys")
     return kind, body
 

@@ -22,7 +22,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from sidecar.wire import messages as m
 from sidecar.wire import names
-from sidecar.wire.frames import KIND, FrameReader, ProtocolError
+from sidecar.wire.frames import HEADER, KIND, FrameReader, ProtocolError
 
 VERSIONS: Final = (1, 2, 3)
 """The supported protocol versions. 2 adds Report to RECEIPT and `cluster` to WELCOME. 3 allows more field names."""
@@ -73,6 +73,15 @@ class _Endpoint(Generic[Heard]):
     def close(self) -> None:
         """Mark the connection as closed, so that nothing more is sent or received."""
         self.state = State.CLOSED
+
+    @property
+    def is_between_frames(self) -> bool:
+        return not self._reader.buffered
+
+    def is_one_frame(self, data: bytes, kind: int) -> bool:
+        """Return whether these next bytes are exactly one frame of this type. Its body may still be invalid."""
+        is_of_kind = len(data) > KIND and data[KIND] == kind
+        return is_of_kind and self.is_between_frames and int.from_bytes(data[:HEADER], "big") == len(data) - HEADER
 
     def receive_data(self, data: bytes | bytearray | memoryview) -> list[Heard]:
         """Return the messages that `data` completes, in order. On ProtocolError, close the connection.

@@ -82,10 +82,10 @@ class Transport(asyncio.Transport):
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         pass
 
-    def writelines(self, list_of_data: Any) -> None:
+    def write(self, data: Any) -> None:
         if self.ended:
             return  # as a real one does until it has told that the connection is lost
-        self.written += b"".join(bytes(part) for part in list_of_data)
+        self.written += data
         if self.rng.random() < 0.05:
             self.paused = True
             self.connection.pause_writing()

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from node.delivery.connection import HIGH_WATER_BYTES, WRITE_CHUNK_BYTES, Connection
+from sidecar.wire import frames
 from sidecar.wire import messages as m
 
 HELLO = m.Hello((1, 2), "t", "p", "i", "a")
@@ -30,8 +31,7 @@ class Transport(asyncio.Transport):
     def set_write_buffer_limits(self, high=None, low=None):
         assert high == HIGH_WATER_BYTES
 
-    def writelines(self, list_of_data):
-        data = b"".join(bytes(part) for part in list_of_data)
+    def write(self, data):
         self.written += data
         self.writes.append(len(data))
         self.room -= len(data)
@@ -83,13 +83,33 @@ def transport(connection):
 
 
 def test_frames_go_out_in_order_and_in_slices(connection, transport):
-    frames = [frame("a"), frame("b", 3 * WRITE_CHUNK_BYTES), frame("c")]
-    for each in frames:
+    queued = [frame("a"), frame("b", 3 * WRITE_CHUNK_BYTES), frame("c")]
+    for each in queued:
         connection.queue(each)
     assert transport.written == b""
     connection.flush()
-    assert transport.written == b"".join(frames) and max(transport.writes) <= WRITE_CHUNK_BYTES
+    assert transport.written == b"".join(queued) and max(transport.writes) <= WRITE_CHUNK_BYTES
     assert connection.queued_bytes == 0 and connection._outbox is None
+
+
+def test_only_the_first_exact_answer_to_a_ping_is_not_parsed(connection, transport):
+    pong = m.pack(m.Pong(7))
+    connection.ping(m.pack(m.Ping(7)), pong)
+    connection._owner.now = 6.0
+    connection.data_received(pong)
+    assert (connection.last_active_at, connection._owner.events) == (6.0, ["opened"])
+    connection.data_received(pong)
+    assert connection._owner.events == ["opened", "allowed", "received"]
+
+
+@pytest.mark.parametrize("lookalike", [m.Pong(7), m.Receipt(1, {}, "", 1)])
+def test_bytes_inside_a_frame_are_not_taken_for_a_frame(connection, transport, lookalike):
+    connection.ping(m.pack(m.Ping(7)), m.pack(m.Pong(7)))
+    inner = m.pack(lookalike)
+    outer = frames.encode(m.Ping.TYPE, {"n": 1, "unknown": inner})
+    connection.data_received(outer.removesuffix(inner))
+    connection.data_received(inner)
+    assert connection._owner.events[-1] == "received"
 
 
 def test_unsent_frames_are_queued_without_copying(connection, transport):
