@@ -34,8 +34,8 @@ async def check(
     `before` has the fields of the version that it replaces. No pod gets the new one until `not_before_ms`.
     """
     before = before or {}
-    parts, old_parts = await contents.read(fields), await contents.read(before)
-    found = list(comparison.broken_json(before, fields))
+    parts, old_parts = await contents.read(fields), await contents.read(before) if before else []
+    found = list(comparison.broken_json(before, fields)) if before else []
     if not parts and not old_parts:
         return found
     new, old = Inventory(fields, parts), Inventory(before, old_parts)

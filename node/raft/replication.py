@@ -237,6 +237,8 @@ class Replication:
 
     def next_heartbeat(self) -> float | None:
         """Return when the next heartbeat is due, or None unless peers are connected and all of them are idle."""
+        if self._log.last_index != self._state.commit_index:
+            return None
         oldest_sent_at = None
         for member, progress in self.progress.items():
             if member in self._state.connected:

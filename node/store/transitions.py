@@ -117,6 +117,8 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     if old is record:
         return Outcome(encode_success(record.name, record.version, record.index))
     _check_weight(state, old, record, limits)
+    if not state.quotas and _is_plain_put(old, record, command):  # the common case, which has nothing to report
+        return Outcome(encode_success(record.name, record.version, index), (record,))
     notes: dict[str, Any] = {}
     # The undo of a canary is accepted even if it exceeds a quota.
     if state.quotas and not canaries.is_undo(old, record):
@@ -135,6 +137,13 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     return Outcome(
         encode_success(record.name, defects.written_version(record, command), index, **notes), records=(record,)
     )
+
+
+def _is_plain_put(old: Record | None, record: Record, command: c.Single) -> bool:
+    """Return whether a put involves no attribute and no canary, so also no rotation and no applier."""
+    if type(command) is not c.Put or command.canary or record.attributes is not NONE:
+        return False
+    return old is None or (old.attributes is NONE and old.canary is None and old.rotation is None)
 
 
 def _replaces_leaked(old: Record | None, record: Record, changes: Iterable[c.Single]) -> bool:
