@@ -12,11 +12,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from node.canaries.health import Listing
-from node.canaries.workloads import read_workloads
+from node.canaries.workloads import WorkloadLists
 from node.clock import Clock
 from node.delivery import policy
-from node.rotations.census import Census, Pod, scopes
-from node.rotations.object_list import WATCH_SECONDS
+from node.rotations.census import Census, Pod
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -60,6 +59,7 @@ class PodObserver:
         self._api, self._namespace, self._clock = api, namespace or DEFAULT_NAMESPACE, clock
         self._census = Census(api, namespace, clock, with_finished=True)
         """Lists the pods that use a secret."""
+        self._workloads = WorkloadLists(api, clock, self._census.turns)
         self._watches: dict[str, _Watch] = {}
         """The pod lists of each observed canary, by secret name."""
 
@@ -92,6 +92,7 @@ class PodObserver:
         """
         began, may_restart = self._clock.now(), dict(watch.listing.may_restart)
         wall_ms, pods_before = self._clock.wall_ms(), watch.listing.pods
+        listing_seconds_before = self._census.turns.listing_seconds
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 listed = await self._census.of(record, with_unscheduled=True)
@@ -100,7 +101,7 @@ class PodObserver:
                 for namespace in sorted(namespaces - may_restart.keys()):
                     may_restart[namespace] = await self._api.may_restart(self._namespace, CONTROL_ACCOUNT, namespace)
                 may_start = (pod for pod in pods if pod.restarts or pod.created_ms > record.written_ms)
-                workloads = await read_workloads(self._api, (pod for pod in may_start if pod.workload))
+                workloads = await self._workloads.of([pod for pod in may_start if pod.workload])
             watch.listing = Listing(
                 pods,
                 began,
@@ -118,7 +119,6 @@ class PodObserver:
         now = self._clock.now()
         if watch.listing.pods != pods_before or watch.listing.error:
             watch.changed_at = now
-        # Waiting for a watch to end costs nothing.
-        busy_seconds = max(0.0, now - began - WATCH_SECONDS * len(scopes(record.grants)))
+        busy_seconds = self._census.turns.listing_seconds - listing_seconds_before
         pause = max(PAUSE_FACTOR * busy_seconds, (now - watch.changed_at - QUIET_SECONDS) / 10)
         watch.due = began + PAUSE_SECONDS + min(MAX_PAUSE_SECONDS, pause)

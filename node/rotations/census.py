@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
 from node.clock import Clock
@@ -16,14 +12,13 @@ from node.model import pods
 from node.model.evidence import JOB_KINDS
 from node.model.workloads import restarted_at
 from node.rotations import object_list, pod_status
-from node.rotations.object_list import ObjectList, Turns
+from node.rotations.object_list import ObjectList, Turns, path_of
+from node.rotations.shared_lists import SharedLists
 from node.store.records import Record
 from node.tokens.kube_api import KubeApi
 
 PODS_PER_PAGE: Final = 100
 MAX_PAGE_BYTES: Final = object_list.MAX_PAGE_BYTES
-KEEP_LIST_SECONDS: Final = 180.0
-"""How long an unused list is kept. It exceeds the longest pause of a canary or a rotation."""
 MAX_LISTED_NAMESPACES: Final = 8
 """For a secret that is granted to more namespaces, all pods of the cluster are listed at once."""
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
@@ -122,13 +117,9 @@ async def list_objects(
     selector: str = "",
 ) -> list[Item]:
     """List a resource page by page, in all namespaces for *, and keep what `parse` returns. Raises ApiUnavailable."""
-    objects = ObjectList(api, _path(group, plural, namespace), parse, selector, PODS_PER_PAGE)
+    objects = ObjectList(api, path_of(group, plural, namespace), parse, selector, PODS_PER_PAGE)
     await objects.read()
     return objects.items
-
-
-def _path(group: str, plural: str, namespace: str) -> str:
-    return f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
 
 
 def _group(pod: Mapping[str, Any]) -> str:
@@ -142,70 +133,29 @@ def _group(pod: Mapping[str, Any]) -> str:
     return f"{metadata['namespace']}/{owner}"
 
 
-@dataclass
-class _SharedList:
-    """The pods of one scope, for all callers."""
-
-    pods: ObjectList[Pod]
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Allows one refresh at a time, so that the callers who wait for it can share the next."""
-    began: float = -math.inf
-    """When the last successful refresh began."""
-    callers: int = 0
-    expiry: asyncio.TimerHandle | None = None
-
-
 class Census:
     """Lists the pods that use a secret. `store` is the store's own namespace, or "" outside Kubernetes.
 
-    With `keeps_lists`, a later call reads only the changes to a long list.
+    With `keeps_lists`, a later call may read only the changes.
     """
 
     def __init__(
         self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False, keeps_lists: bool = True
     ) -> None:
         self._phases = [] if with_finished else [LIVE_PODS_SELECTOR]
-        self._api, self._store, self._clock, self._keeps_lists = api, store, clock, keeps_lists
-        self._turns = Turns()
-        self._lists: dict[Scope, _SharedList] = {}
+        self._api, self._store = api, store
+        self.turns = Turns()
+        self._lists = SharedLists(self._new_list, clock, self.turns, keeps_lists=keeps_lists)
 
     async def of(self, record: Record, *, with_unscheduled: bool = False) -> list[Pod]:
-        """Return the pods that use the secret, as of a time after this call. Raises ApiUnavailable.
+        """Return the pods that use the secret, as of a time after this call. Raises ApiUnavailable."""
+        listed = await self._lists.items(scopes(record.grants))
+        return pods_using(record, (pod for pod in listed if pod.scheduled or with_unscheduled))
 
-        Callers that wait at the same time share their requests.
-        """
-        called_at = self._clock.now()
-        lists = [await self._pods_in(scope, called_at) for scope in scopes(record.grants)]
-        return pods_using(record, (pod for listed in lists for pod in listed if pod.scheduled or with_unscheduled))
-
-    async def _pods_in(self, scope: Scope, called_at: float) -> list[Pod]:
-        with self._using(scope) as shared:
-            async with shared.lock:
-                if shared.began <= called_at:
-                    began = self._clock.now()
-                    await shared.pods.refresh(self._clock, self._turns)
-                    shared.began = began
-                return shared.pods.items
-
-    @contextlib.contextmanager
-    def _using(self, scope: Scope) -> Iterator[_SharedList]:
-        """Yield the list of a scope. After its last caller, a long one is kept for a while."""
-        shared = self._lists[scope] = self._lists.get(scope) or _SharedList(self._new_list(*scope))
-        if shared.expiry is not None:
-            shared.expiry.cancel()
-        shared.callers += 1
-        try:
-            yield shared
-        finally:
-            shared.callers -= 1
-            if not shared.callers and self._keeps_lists and shared.pods.is_long:
-                shared.expiry = asyncio.get_running_loop().call_later(KEEP_LIST_SECONDS, self._lists.pop, scope)
-            elif not shared.callers:
-                del self._lists[scope]
-
-    def _new_list(self, namespace: str, account: str) -> ObjectList[Pod]:
+    def _new_list(self, scope: Scope) -> ObjectList[Pod]:
+        namespace, account = scope
         selector = ",".join(self._phases + ([] if account == "*" else [f"spec.serviceAccountName={account}"]))
-        return ObjectList(self._api, _path("/api/v1", "pods", namespace), self._parse_pod, selector, PODS_PER_PAGE)
+        return ObjectList(self._api, path_of("/api/v1", "pods", namespace), self._parse_pod, selector, PODS_PER_PAGE)
 
     def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
         """Convert a Pod object of the API server. Return None if it has no sidecar of this store."""

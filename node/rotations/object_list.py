@@ -1,6 +1,6 @@
-"""Lists objects from the API server, and keeps a long list current without reading it again.
+"""Lists objects from the API server, and keeps the list current without reading it again.
 
-Such a list *catches up* with a short watch. A watch without events proves nothing by itself, so it counts only if the
+A list *catches up* with a short watch. A watch without events proves nothing by itself, so it counts only if the
 API server has just answered a consistent read, and then ends the watch on time. Otherwise everything is listed again.
 
 https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlencode
 
@@ -24,7 +24,9 @@ from node.tokens.resource_watch import EARLY_SECONDS
 MAX_PAGE_BYTES: Final = 32 << 20
 """A pod usually has 10 to 20 KiB."""
 MAX_RELISTED_OBJECTS: Final = 20
-"""A list of at most this many objects is read again, which is quicker than a watch."""
+"""A list is read again, which is quicker than a watch, until more than this many objects have been read in total."""
+MAX_WATCHES: Final = 32
+"""As many as there are active canaries, so that none waits for the watch of another."""
 WATCH_SECONDS: Final = 1
 BOOKMARK_WATCH_SECONDS: Final = 3
 """The API server sends a bookmark two seconds before a watch ends, so a shorter one gets none."""
@@ -39,8 +41,20 @@ class Turns:
     """Limits the requests of all lists, which share their connections with token reviews."""
 
     def __init__(self) -> None:
-        self.listing = asyncio.Lock()
-        self.watching = asyncio.Semaphore(4)
+        self._listing = asyncio.Lock()
+        self.watching = asyncio.Semaphore(MAX_WATCHES)
+        self.listing_seconds = 0.0
+        """How long all lists have taken so far. Waiting for a watch to end costs nothing, and does not count."""
+
+    @contextlib.asynccontextmanager
+    async def listing(self, clock: Clock) -> AsyncIterator[None]:
+        """Wait until no other list is being read."""
+        async with self._listing:
+            began = clock.now()
+            try:
+                yield
+            finally:
+                self.listing_seconds += clock.now() - began
 
 
 class ObjectList(Generic[Item]):
@@ -56,6 +70,7 @@ class ObjectList(Generic[Item]):
         """The resourceVersion from which a watch can continue, or "" if there is none."""
         self._advanced_at = 0.0
         """When that last changed, in monotonic seconds."""
+        self._objects_read = 0
 
     @property
     def items(self) -> list[Item]:
@@ -63,17 +78,16 @@ class ObjectList(Generic[Item]):
         return [item for _, item in sorted(self._items.items(), key=lambda pair: pair[0]) if item is not None]
 
     @property
-    def is_long(self) -> bool:
-        """Whether it is worth keeping, so that it can catch up."""
-        return bool(self._version) and len(self._items) > MAX_RELISTED_OBJECTS
+    def can_catch_up(self) -> bool:
+        return bool(self._version)
 
     async def refresh(self, clock: Clock, turns: Turns) -> None:
         """Include every change from before this call. Raises ApiUnavailable."""
-        if self.is_long:
+        if self.can_catch_up and self._objects_read > MAX_RELISTED_OBJECTS:
             async with turns.watching:
                 if await self._catch_up(clock):
                     return
-        async with turns.listing:
+        async with turns.listing(clock):
             await self.read()
             self._advanced_at = clock.now()
 
@@ -84,17 +98,18 @@ class ObjectList(Generic[Item]):
         items: dict[tuple[str, str], Item | None] = {}
         while True:
             with self._expecting("list"):
-                page = await self._get_page(query)
+                page = await self._get(self._url(query))
                 items.update((_key(each), self._parse(each)) for each in page["items"] or ())
                 query["continue"] = page["metadata"].get("continue")
             if not query["continue"]:
                 self._items, self._version = items, page["metadata"].get("resourceVersion") or ""
+                self._objects_read += len(items)
                 return
 
     async def _catch_up(self, clock: Clock) -> bool:
         """Apply the changes since the last call, and return whether none can be missing. Raises ApiUnavailable."""
         with self._expecting("list"):
-            newest = (await self._get_page({"limit": 1}))["metadata"]["resourceVersion"]
+            newest = (await self._get(self._empty_list_url))["metadata"]["resourceVersion"]
             if newest == self._version:
                 return True
             if (len(newest), newest) < (len(self._version), self._version):
@@ -133,8 +148,8 @@ class ObjectList(Generic[Item]):
             self._items[_key(changed)] = self._parse(changed)
         self._version = changed["metadata"]["resourceVersion"]
 
-    async def _get_page(self, query: Mapping[str, object]) -> Any:
-        status, _, body = await self._api.request("GET", self._url(query), most=MAX_PAGE_BYTES)
+    async def _get(self, url: str) -> Any:
+        status, _, body = await self._api.request("GET", url, most=MAX_PAGE_BYTES)
         if status != 200:
             hint = f"; apply the manifests of this release, which let store nodes list {self._plural}"
             raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")
@@ -142,6 +157,13 @@ class ObjectList(Generic[Item]):
 
     def _url(self, query: Mapping[str, object]) -> str:
         return f"{self._path}?{urlencode({**query, 'fieldSelector': self._selector})}"
+
+    @property
+    def _empty_list_url(self) -> str:
+        """The cheapest consistent read: the API server looks up one name that no object can have."""
+        group = self._path.rpartition("/")[0].partition("/namespaces/")[0]
+        query = urlencode({"limit": 1, "fieldSelector": "metadata.name=-"})
+        return f"{group}/namespaces/default/{self._plural}?{query}"
 
     @property
     def _plural(self) -> str:
@@ -155,6 +177,11 @@ class ObjectList(Generic[Item]):
         except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
             self._version = ""
             raise ApiUnavailable(f"its response is not a {kind} of {self._plural}") from None
+
+
+def path_of(group: str, plural: str, namespace: str) -> str:
+    """Return the path of a list, in all namespaces for *."""
+    return f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
 
 
 def _key(listed: Object) -> tuple[str, str]:

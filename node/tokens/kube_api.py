@@ -24,8 +24,9 @@ Answer = TypeVar("Answer")
 
 REQUEST_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of one request. The API server answers a review from memory in a few milliseconds."""
-MAX_CONNECTIONS: Final = 16
-"""The size of the connection pool. It covers the concurrency of the review queues (see ApiQueue)."""
+MAX_CONNECTIONS: Final = 96
+"""The size of the connection pool. It covers the concurrency of the review queues (see ApiQueue), and the watches of
+canaries and rotations (see node/rotations/object_list.py)."""
 MAX_RESPONSE_BYTES: Final = 1 << 20
 """The default size limit of a response. A review repeats the request, and may list thousands of groups."""
 

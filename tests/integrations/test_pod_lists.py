@@ -1,9 +1,11 @@
-"""A node's list of pods follows a real API server, without reading all pods again."""
+"""A node's lists of pods and workloads follow a real API server, without reading all objects again."""
 
 from __future__ import annotations
 
+from node.canaries.workloads import WorkloadLists
 from node.clock import SystemClock
 from node.rotations import object_list
+from node.rotations.census import Pod
 from node.rotations.object_list import ObjectList, Turns
 from node.tokens.kube_api import KubeApi
 
@@ -48,5 +50,32 @@ async def test_a_long_list_reads_only_changes(tmp_path, monkeypatch):
             create("another-of-that-account", "other")
             monkeypatch.setattr(object_list, "BOOKMARK_AFTER_SECONDS", 0)
             assert (await refresh(), parsed) == (found, [])
+        finally:
+            await api.close()
+
+
+async def test_a_change_to_a_workload_shows_at_once(tmp_path):
+    with control_plane(tmp_path) as plane:
+        plane.install()
+        (token := tmp_path / "node.token").write_text(plane.token("raftsafe", "safe-node"))
+        plane.token("shop", "web")
+        pods = []
+        for name in (f"web-{number}" for number in range(30)):
+            template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+            spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+            plane.create("/apis/apps/v1/namespaces/shop/deployments", metadata={"name": name}, spec=spec)
+            pods.append(Pod("shop", "web", name, 0, [], uid=name, workload=f"Deployment/{name}", group=name))
+        api, turns = KubeApi(plane.url, plane.ca_file, token), Turns()
+        workloads = WorkloadLists(api, SystemClock(), turns)
+        try:
+            assert (await workloads.of(pods))[:2] == ({}, set())
+            seconds_of_first_list = turns.listing_seconds
+
+            plane.shell("""kubectl -n shop rollout pause deployment/web-1
+                kubectl -n shop rollout restart deployment/web-2
+                kubectl -n shop patch deployment/web-3 -p '{"spec": {"minReadySeconds": 200}}'""")
+            found = await workloads.of(pods)
+            assert (set(found.kept), found.outdated, found.min_ready_seconds["web-3"]) == ({"web-1"}, {"web-2"}, 200)
+            assert turns.listing_seconds == seconds_of_first_list
         finally:
             await api.close()

@@ -67,7 +67,7 @@ def test_no_two_documents_are_one_object(documents):
 
 def test_store_nodes_may_only_read_workloads(documents):
     rows = [row for row in rights.table(documents) if row[0] == "raftsafe/safe-node" and ".apps" in row[3]]
-    assert [(verbs, what.count(".apps")) for _, _, verbs, what, _ in rows] == [("get,list", 3)]
+    assert [(verbs, what.count(".apps")) for _, _, verbs, what, _ in rows] == [("get,list,watch", 3)]
 
 
 def test_store_nodes_may_delete_only_the_stores_pods(documents):

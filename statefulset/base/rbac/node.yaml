@@ -84,7 +84,7 @@ rules:
     resources: [pods]
     verbs: [list]
   # A node with many streams watches for deletions, instead of reviewing each token again and again. It requests only
-  # metadata for that, and keeps only UIDs and deletion times. The leader also keeps long lists of pods current.
+  # metadata for that, and keeps only UIDs and deletion times. The leader also keeps its lists of pods current.
   - apiGroups: [""]
     resources: [pods]
     verbs: [watch]
@@ -95,7 +95,7 @@ rules:
   # A put names the workloads that will not try its value because they are scaled to zero.
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]

@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 import itertools
 import json
+import re
 from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
@@ -124,7 +125,7 @@ class Cluster(World):
         self.api_is_up, self.restarts_allowed = True, True
         self.workloads: dict[str, Any] = {}
         """The spec of each workload in the namespace shop, by plural/name."""
-        self.workload_status = 200
+        self.workload_status, self.may_list_workloads = 200, True
         super().__init__(level)
         self.put(b"one")
         self.step(FIRST_REPORT_DELAY_SECONDS)
@@ -184,12 +185,23 @@ class Cluster(World):
     async def _list(self, method: str, path: str, most: int) -> tuple[int, dict[str, str], bytes]:
         if not self.api_is_up:
             raise ApiUnavailable("it cannot be reached")
+        if listed := re.match(r"/apis/apps/v1/namespaces/shop/(\w+)\?", path):
+            return self._list_workloads(listed[1])
         if (workload := path.removeprefix("/apis/apps/v1/namespaces/shop/")) != path:
             if workload not in self.workloads:
                 return 404, {}, b"{}"
             return self.workload_status, {}, json.dumps({"spec": self.workloads[workload]}).encode()
         items = [pod.object for pod in self.listed if f"%21%3D{pod.object['status'].get('phase')}" not in path]
         return 200, {}, json.dumps({"metadata": {}, "items": items}).encode()
+
+    def _list_workloads(self, plural: str) -> tuple[int, dict[str, str], bytes]:
+        items = [
+            {"metadata": {"namespace": "shop", "name": path.partition("/")[2]}, "spec": spec or {}}
+            for path, spec in self.workloads.items()
+            if path.startswith(f"{plural}/")
+        ]
+        status = self.workload_status if self.may_list_workloads else 403
+        return status, {}, json.dumps({"metadata": {}, "items": items}).encode()
 
     async def _may_restart(self, account_namespace: str, account: str, namespace: str) -> bool:
         return self.restarts_allowed and (account_namespace, account) == ("raftsafe", "safe-control")

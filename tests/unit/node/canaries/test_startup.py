@@ -289,8 +289,10 @@ def test_service_account_is_admitted_if_its_workload_cannot_be_read(status: int)
     cluster.until(lambda: restarting(cluster) == "shop/web", 15)
 
 
-def test_paused_workload_excludes_only_a_service_account_that_has_no_other() -> None:
+@pytest.mark.parametrize("may_list", [True, False])
+def test_paused_workload_excludes_only_a_service_account_that_has_no_other(may_list: bool) -> None:
     cluster = Cluster()
+    cluster.may_list_workloads = may_list
     cluster.workloads = {"deployments/api": PAUSED, "deployments/web": PAUSED, "deployments/worker": {}}
     for name, account in (("api-0", "api"), ("web-0", "web"), ("worker-0", "web")):
         cluster.create(name, account).start()

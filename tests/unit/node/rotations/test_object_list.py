@@ -1,4 +1,4 @@
-"""A long list catches up with a watch, and is read again whenever that could have missed a change."""
+"""A list catches up with a watch, and is read again whenever that could have missed a change."""
 
 from __future__ import annotations
 
@@ -46,6 +46,8 @@ class Server:
         start = int(query.get("continue", 0))
         end = start + int(query["limit"])
         items = [self.pods[number] for number in sorted(self.pods)][start:end]
+        if query.get("fieldSelector", "").startswith("metadata.name="):
+            items = []
         self.objects_sent += len(items)
         metadata = {"resourceVersion": str(self.version), "continue": str(end) if end < len(self.pods) else ""}
         return 200, {}, json.dumps({"metadata": metadata, "items": items}).encode()
@@ -87,16 +89,18 @@ async def test_a_refresh_always_gives_the_servers_objects(steps):
 async def test_only_the_changes_of_a_long_list_are_sent():
     server = Server(LONG)
     assert await server.refresh() == LONG
+    assert await server.refresh() == 0
+    server.put(3)
     assert await server.refresh() == 1
-    server.put(3)
-    assert await server.refresh() == 2
 
 
-async def test_a_short_list_needs_no_watch():
-    server = Server(MAX_RELISTED_OBJECTS)
-    await server.refresh()
-    server.put(3)
-    assert (await server.refresh(), server.watch_seconds) == (MAX_RELISTED_OBJECTS, [])
+async def test_a_short_list_needs_no_watch_until_it_has_been_read_often():
+    short = MAX_RELISTED_OBJECTS // 2
+    server, sent = Server(short), []
+    for _ in range(5):
+        server.put(3)
+        sent.append(await server.refresh())
+    assert (sent, server.watch_seconds) == ([short, short, short, 1, 1], [1, 1])
 
 
 async def test_a_list_without_changes_gets_a_watch_that_is_long_enough_for_a_bookmark():
@@ -117,4 +121,4 @@ async def test_a_throttled_watch_causes_no_list():
     with pytest.raises(ApiUnavailable):
         await server.refresh()
     server.fault = ""
-    assert await server.refresh() == 2
+    assert await server.refresh() == 1
