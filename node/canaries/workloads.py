@@ -74,18 +74,19 @@ class WorkloadLists:
         self._lists = SharedLists(self._new_list, clock, turns)
 
     async def of(self, pods: Sequence[Pod]) -> Workloads:
-        """Return what the workloads of these pods say, as of a time after this call."""
+        """Return what the workloads of these pods say, as of a time after this call. Unreadable ones are left out."""
         by_workload = _by_workload(pods)
         selections = [
             _Key(namespace, kind, name)
             for kind in RESTARTABLE_KINDS
             for namespace, name in scopes(f"{key.namespace}/{key.name}" for key in by_workload if key.kind == kind)
         ]
-        try:
+        with contextlib.suppress(ApiUnavailable):
             return _compare(by_workload, dict(await self._lists.items(selections)))
-        except ApiUnavailable:  # the ClusterRole of 0.4.0 allows only `get`
+        with contextlib.suppress(ApiUnavailable):  # the ClusterRole of 0.4.0 allows only `get`
             async with self._turns.listing(self._clock):
                 return await read_workloads(self._api, pods)
+        return Workloads({}, set(), {})
 
     def _new_list(self, selection: _Key) -> ObjectList[tuple[_Key, Spec]]:
         """Create the list of one kind. The namespace and the name may be *."""

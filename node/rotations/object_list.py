@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlencode
@@ -18,7 +19,7 @@ import msgspec
 
 from node.clock import Clock
 from node.tokens import metadata
-from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi
+from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
 from node.tokens.resource_watch import EARLY_SECONDS
 
 MAX_PAGE_BYTES: Final = 32 << 20
@@ -45,14 +46,28 @@ class Turns:
         self.watching = asyncio.Semaphore(MAX_WATCHES)
         self.listing_seconds = 0.0
         """How long all lists have taken so far. Waiting for a watch to end costs nothing, and does not count."""
+        self._throttled_until, self._throttled_reason = -math.inf, ""
+
+    @contextlib.contextmanager
+    def unless_throttled(self, clock: Clock) -> Iterator[None]:
+        """Raise ApiUnavailable until the Retry-After of an earlier request has passed."""
+        if clock.now() < self._throttled_until:
+            raise ApiUnavailable(self._throttled_reason)
+        try:
+            yield
+        except Throttled as error:
+            self._throttled_until = max(self._throttled_until, clock.now() + error.after)
+            self._throttled_reason = error.reason
+            raise
 
     @contextlib.asynccontextmanager
     async def listing(self, clock: Clock) -> AsyncIterator[None]:
-        """Wait until no other list is being read."""
+        """Wait until no other list is being read. Raises ApiUnavailable while throttled."""
         async with self._listing:
             began = clock.now()
             try:
-                yield
+                with self.unless_throttled(clock):
+                    yield
             finally:
                 self.listing_seconds += clock.now() - began
 
@@ -85,8 +100,9 @@ class ObjectList(Generic[Item]):
         """Include every change from before this call. Raises ApiUnavailable."""
         if self.can_catch_up and self._objects_read > MAX_RELISTED_OBJECTS:
             async with turns.watching:
-                if await self._catch_up(clock):
-                    return
+                with turns.unless_throttled(clock):
+                    if await self._catch_up(clock):
+                        return
         async with turns.listing(clock):
             await self.read()
             self._advanced_at = clock.now()
@@ -139,6 +155,8 @@ class ObjectList(Generic[Item]):
 
     def _apply(self, event: Object) -> None:
         kind, changed = event["type"], event["object"]
+        if kind == "ERROR" and changed.get("code") == 429:
+            raise Throttled("it returned 429")
         if kind == "ERROR" or not self._version:  # usually, the API server no longer has the events
             self._version = ""
             return
@@ -149,7 +167,8 @@ class ObjectList(Generic[Item]):
         self._version = changed["metadata"]["resourceVersion"]
 
     async def _get(self, url: str) -> Any:
-        status, _, body = await self._api.request("GET", url, most=MAX_PAGE_BYTES)
+        status, headers, body = await self._api.request("GET", url, most=MAX_PAGE_BYTES)
+        raise_if_throttled(status, headers)
         if status != 200:
             hint = f"; apply the manifests of this release, which let store nodes list {self._plural}"
             raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")

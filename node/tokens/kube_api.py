@@ -146,8 +146,7 @@ class KubeApi:
             if response.status == 200:
                 async for chunk in response.content.iter_any():
                     receive(chunk)
-            elif "Retry-After" in response.headers and (response.status == 429 or response.status >= 500):
-                raise Throttled(*_describe_error_status(response.status, response.headers))
+            raise_if_throttled(response.status, response.headers)
             return response.status
 
     async def _send(
@@ -196,6 +195,12 @@ def api_context(ca_file: str | Path | None) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
+
+
+def raise_if_throttled(status: int, headers: Mapping[str, str]) -> None:
+    """Raise Throttled for a temporary error that has a Retry-After header."""
+    if "Retry-After" in headers and (status == 429 or status >= 500):
+        raise Throttled(*_describe_error_status(status, headers))
 
 
 def _decompress(body: bytes | bytearray, max_bytes: int) -> bytes:

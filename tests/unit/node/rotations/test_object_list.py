@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.rotations.object_list import MAX_RELISTED_OBJECTS, ObjectList, Turns
-from node.tokens.kube_api import ApiUnavailable
+from node.tokens.kube_api import ApiUnavailable, Throttled
 
 from ....fakes.manual_clock import ManualClock
 
@@ -24,6 +24,7 @@ class Server:
     def __init__(self, count):
         self.clock, self.pods, self.events, self.version = ManualClock(), {}, [], 1000
         self.fault, self.objects_sent, self.watch_seconds = "", 0, []
+        self.turns, self.requests = Turns(), 0
         for number in range(count):
             self.put(number)
         self.list = ObjectList(self, "/api/v1/pods", lambda pod: pod["metadata"], "", 7)
@@ -42,6 +43,9 @@ class Server:
         self.version, self.events = self.version - 500, []
 
     async def request(self, method, path, most):
+        self.requests += 1
+        if self.fault == "list must wait":
+            return 429, {"Retry-After": "8"}, b""
         query = dict(parse_qsl(urlsplit(path).query))
         start = int(query.get("continue", 0))
         end = start + int(query["limit"])
@@ -55,11 +59,13 @@ class Server:
     async def stream(self, path, media_type, receive, timeout):
         query = dict(parse_qsl(urlsplit(path).query))
         self.watch_seconds.append(int(query["timeoutSeconds"]))
+        if self.fault == "watch must wait":
+            raise Throttled("it returned 429", 8.0)
         if self.fault in ("forbidden", "throttled"):
             return 403 if self.fault == "forbidden" else 429
         events = [event for version, event in self.events if version > int(query["resourceVersion"])]
-        if self.fault == "expired":
-            events = [{"type": "ERROR", "object": {"code": 410}}]
+        if self.fault in ("expired", "throttled in an event"):
+            events = [{"type": "ERROR", "object": {"code": 410 if self.fault == "expired" else 429}}]
         self.objects_sent += len(events)
         body = "".join(f"{json.dumps(event)}\n" for event in events).encode()
         receive(b"" if self.fault == "ends early" else body[:-9] if self.fault == "cut in an event" else body)
@@ -68,7 +74,7 @@ class Server:
 
     async def refresh(self):
         self.objects_sent = 0
-        await self.list.refresh(self.clock, Turns())
+        await self.list.refresh(self.clock, self.turns)
         assert self.list.items == [self.pods[number]["metadata"] for number in sorted(self.pods)]
         return self.objects_sent
 
@@ -113,12 +119,30 @@ async def test_a_list_without_changes_gets_a_watch_that_is_long_enough_for_a_boo
     assert server.watch_seconds == [1, 3]
 
 
-async def test_a_throttled_watch_causes_no_list():
+@pytest.mark.parametrize("fault", ["throttled", "throttled in an event"])
+async def test_a_throttled_watch_causes_no_list(fault):
     server = Server(LONG)
     await server.refresh()
     server.put(3)
-    server.fault = "throttled"
+    server.fault = fault
     with pytest.raises(ApiUnavailable):
         await server.refresh()
     server.fault = ""
+    assert await server.refresh() == 1
+
+
+@pytest.mark.parametrize("fault", ["list must wait", "watch must wait"])
+async def test_nothing_is_requested_until_retry_after_has_passed(fault):
+    server = Server(LONG)
+    await server.refresh()
+    server.put(3)
+    server.fault = fault
+    with pytest.raises(ApiUnavailable):
+        await server.refresh()
+    server.fault, server.requests = "", 0
+    server.clock.seconds += 7
+    with pytest.raises(ApiUnavailable, match="429"):
+        await server.refresh()
+    assert server.requests == 0
+    server.clock.seconds += 1
     assert await server.refresh() == 1
