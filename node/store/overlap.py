@@ -98,11 +98,15 @@ def is_outside_window(record: Record, now_ms: int) -> bool:
 def replaced_at_once(record: Record) -> Record:
     """Return the version whose generated values `rotate --now` replaces if `is_outside_window`: the released one.
 
-    If that has none, it takes over the generated fields of the version that waits, which may have the same values.
+    If that has none, those of its fields count that the waiting version generates, because that may have kept their
+    values. It gets no other setting or field, so that an apply of the waiting version writes that again.
     """
-    released = record.released()
-    source = next(version for version in (released, record.settled(), record) if version.rotation is not None)
-    return replace(released, attributes=source.recipe.over(released.attributes), rotation=source.rotation)
+    released, settled = record.released(), record.settled()
+    if released.rotation is not None:
+        return released
+    patterns = {**record.attributes.patterns, **settled.attributes.patterns}
+    shared = {field: patterns[field] for field, _ in released.fields if field in patterns}
+    return replace(released, attributes=replace(released.attributes, generate=shared or None))
 
 
 def confirmed_version(record: Record, version: Record, unused_ms: int) -> int:

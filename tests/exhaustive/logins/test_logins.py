@@ -309,6 +309,20 @@ def test_restore_leaves_pods_their_file_if_the_backup_has_no_released_version(pa
         assert not world.pods[WEB].files
 
 
+@pytest.mark.parametrize(("generated", "overlap"), [("password", {"overlap": "1h"}), ("token", {})])
+def test_git_schedules_its_change_again_after_now(generated, overlap):
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        declare(world, user="shop", password="first-and-long-enough")
+        fields = {"user": "shop", "password": "first-and-long-enough", generated: {"generate": "[a-z]{20}"}}
+        declared = {"fields": fields, "not-before": events.in_seconds(world, 3000), **overlap}
+        for line in ("apply -f -", f"rotate {NAME} --now", "apply -f -"):
+            events.change(world, line, json.dumps({"secrets": {NAME: declared}}).encode())
+            world.settle()
+            assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+        assert (world.pods[WEB].loaded.password == b"first-and-long-enough") == (generated == "token")
+
+
 def test_declared_schedule_without_overlap_gets_a_warning():
     declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "rotate-every": "30d"}
     with new_worlds() as loop:
