@@ -22,7 +22,7 @@ from node.clock import Clock
 from node.crypto.decryptor import Decryptor
 from node.crypto.encryptor import Encryptor
 from node.crypto.primitives import NotAuthentic
-from node.errors import Rejected
+from node.errors import Rejected, Retry
 from node.model.attributes import KEPT, Attributes
 from node.put_builder import PutBuilder
 from node.store import canary_transitions, commands, overlap
@@ -144,7 +144,10 @@ class Editor:
 
         def again(version: Record, beside: Fields) -> Edited:
             stored = Edited(self.decrypt(version), version.attributes, version.rotation)
-            return self._with_logins_in_use(record, stored, version, beside)
+            try:
+                return self._with_logins_in_use(record, stored, version, beside)
+            except (Rejected, Retry):  # a pod has turned up with an older login since the version was accepted
+                return stored
 
         if settled.version != released.version:
             puts.append(self._put(again(settled, {}), canary=False, purpose="step"))

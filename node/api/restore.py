@@ -165,7 +165,14 @@ class Restorer:
         self._dry = dry
         self._comparison = comparison = Comparison(api, reader)
         self._plan = RestorePlan(
-            part, replace, as_of, comparison.has_same_values, comparison.is_recreated, comparison.has_open_grants
+            part,
+            replace,
+            as_of,
+            comparison.has_same_values,
+            comparison.is_recreated,
+            comparison.has_open_grants,
+            comparison.is_standby,
+            comparison.has_in_history,
         )
         self._commands, self._writer = RestoreCommands(api, reader), RestoreWriter(api, dry=dry)
         self._in_backup: set[str] = set()

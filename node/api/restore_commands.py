@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from node.api import context
 from node.api.admin_api import AdminApi
+from node.api.restore_comparison import Comparison
 from node.api.values import decrypt_version
 from node.backup import rotation
 from node.backup.entry import BackupEntry, settled_version
@@ -38,6 +39,10 @@ Change = commands.Batch | commands.Delete
 NOT_RESCHEDULED: Final = (
     "the version that waited for the applier is only in the history and does not wait again; write it again if you "
     "need it"
+)
+RELEASED_IS_NOT_APPLIED: Final = (
+    "the applier gets only the version that waits: if the other system no longer has the released one, logins fail "
+    "until it confirms; if it rejects that version, run `safe rollback`"
 )
 
 
@@ -62,6 +67,7 @@ class RestoreCommands:
 
     def __init__(self, api: AdminApi, reader: BackupReader) -> None:
         self._api, self._reader, self._store = api, reader, api.services.store
+        self._comparison = Comparison(api, reader)
         self.decrypted: Decrypted = {}
         """The values that the verification of the current records has decrypted, and that no command has used yet."""
 
@@ -114,12 +120,14 @@ class RestoreCommands:
         if saved.released is None:
             return _SettledPuts((), (), (put,), notes)
         # If applications have no version from this store, they get one at once. Anything else waits for the applier.
-        at_once, recreated = _has_released_nothing(existing), existing if step.generated_only else None
+        at_once, recreated = self._releases_at_once(existing), existing if step.generated_only else None
         had, access = self._what_applications_had(saved, recreated, content, put)
         notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
         if saved.released is saved.settled and (is_same or not at_once):
             return _SettledPuts((), (), (replace(put, released=at_once),), notes)
+        if not at_once and self._has_values(existing, content.fields):  # applications keep their login
+            return _SettledPuts((), (), (put,), notes)
         first, _ = self._build_settled_put(origin, saved.name, had, access)
         replaces_leaked = saved.saved.kept is not None and saved.saved.kept.withdrawn
         if not at_once and not (replaces_leaked and self._is_within_window(put)):
@@ -127,7 +135,19 @@ class RestoreCommands:
             held_back = self._build_held_back_put(origin, saved.settled, ())
             return _SettledPuts((), (held_back,), (first,), (NOT_RESCHEDULED,))
         withdraws = at_once and self._withdraws(saved, recreated, had, content, put)
+        notes += (RELEASED_IS_NOT_APPLIED,) if at_once and not withdraws and not is_same else ()
         return _SettledPuts((replace(first, released=at_once),), (), (replace(put, withdraws=withdraws),), notes)
+
+    def _releases_at_once(self, existing: Record | None) -> bool:
+        """Return whether applications can have a working version only from the backup's store."""
+        return existing is None or _has_released_nothing(existing) or self._comparison.is_standby(existing)
+
+    def _has_values(self, existing: Record | None, fields: Mapping[str, bytes]) -> bool:
+        """Return whether the store's settled version has these values, apart from `.previous` and `.next`."""
+        if existing is None or (settled := settled_version(existing)) is None:
+            return False
+        stored = decrypt_version(self._api, settled.name, settled.content())
+        return all(stored.get(name) == fields.get(name) for name in {*stored, *fields} - settled.attributes.reserved)
 
     def _what_applications_had(
         self, saved: BackupEntry, recreated: Record | None, content: generated.Content, put: commands.Put
@@ -307,7 +327,9 @@ def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, 
     if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
         notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
     elif step.action != "regranted":
-        notes.append("if running pods use other values, their logins fail until they have loaded the restored ones")
+        notes.append(
+            "if running pods use other values, their logins fail until the restored ones are applied and loaded"
+        )
     return tuple(notes)
 
 

@@ -38,6 +38,19 @@ class Comparison:
         keys, store = self._api.services.key_metadata, self._reader.header.store
         return store != keys.store and not keys.inherits(store)
 
+    def is_standby(self, existing: Record) -> bool:
+        """Return whether the backup is from another store, and no applier has confirmed the secret in this one.
+
+        Then the other system has the values of that store, whatever this one has released.
+        """
+        assert self._reader.header is not None, "the header precedes the first record"
+        is_unconfirmed = existing.applying is not None and not existing.applying.confirmed and not existing.deleted
+        return is_unconfirmed and self._reader.header.store != self._api.services.key_metadata.store
+
+    def has_in_history(self, saved: Record, existing: Record) -> bool:
+        """Return whether an older version in the store has the values of `saved`."""
+        return any(self._is_same_version(saved.name, saved.content(), version) for version in existing.history)
+
     def has_open_grants(self, existing: Record) -> bool:
         """Return whether nobody has set or revoked the secret's grants, so that a restore may add to them.
 

@@ -135,6 +135,10 @@ class RestorePlan:
     """Returns whether the store's record was created as a replacement for the backup's secret."""
     has_open_grants: Callable[[Record], bool]
     """Whether nobody has decided yet who gets the store's secret."""
+    is_standby: Callable[[Record], bool] = lambda _: False
+    """Whether the store's secret waits for its applier's first confirmation, and the backup is from another store."""
+    has_in_history: Equal = lambda *_: False
+    """Whether a record of the backup has the same values as an older version in the store."""
 
     def step(self, name: str, entry: BackupEntry | None, stored: Record | None) -> RestoreStep | None:
         """Decide what to do with one secret. Return None if there is nothing to do or report.
@@ -177,11 +181,13 @@ class RestorePlan:
     def _lacks_released(self, entry: BackupEntry, stored: Record) -> bool:
         """Return whether a recreated secret waits for its applier, while applications have only the lost store's file.
 
-        They drop that file when the restore ends, so the restore must release a version.
+        The restore must then release a version. So must one that replaces the released version of a standby.
         """
-        if not stored.is_held or stored.released().version or settled_version(stored) is None:
+        if not stored.is_held or entry.released is None or settled_version(stored) is None:
             return False
-        return entry.released is not None and self.is_recreated(entry, stored)
+        if stored.released().version:
+            return self.replace and self.is_standby(stored) and not self.equal(entry.released, stored.released())
+        return self.is_recreated(entry, stored)
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.
@@ -232,9 +238,16 @@ class RestorePlan:
         if stored.deleted:
             # A restored trial version without a settled one leaves the secret deleted, with that version held back.
             return entry.settled is None and stored.mark == SUPERSEDED and self.equal(entry.saved, stored)
-        return self._settled_matches(entry, stored) or (
-            entry.trial is not None and self._version_matches(entry.trial, stored)
-        )
+        if self._settled_matches(entry, stored) or self._has_withheld_waiting_version(entry, stored):
+            return True
+        return entry.trial is not None and self._version_matches(entry.trial, stored)
+
+    def _has_withheld_waiting_version(self, entry: BackupEntry, stored: Record) -> bool:
+        """Return whether the store has the backup's released version, and the one that waited only in its history."""
+        released, waiting = entry.released, entry.settled
+        if released is None or waiting is None or released is waiting:
+            return False
+        return self._version_matches(released, stored) and self.has_in_history(waiting, stored)
 
     def _settled_matches(self, entry: BackupEntry, stored: Record | None) -> bool:
         """Return whether the store's settled version has the value and the access of the backup's, or both have

@@ -385,7 +385,8 @@ class Subscriber:
         for record in filter(None, map(source, subscription.removed)):
             self._remember_trial(record, subscription.removed[record.name])
         for record in filter(None, map(source, subscription.inherited)):
-            if not self.version_due(record, wall_ms).version:  # the applier has not confirmed any version yet
+            # The applier has not confirmed any version yet, or may not get one.
+            if not self.version_due(record, wall_ms).version or record.needs_clearance:
                 self.kept |= {record.name}
 
     def receipt(self, node: str) -> Receipt:

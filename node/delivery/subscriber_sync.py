@@ -90,6 +90,15 @@ def _sync_frame(index: int, stale: bool, full: bool) -> bytes:
     return m.pack(m.Sync(index, stale, full))
 
 
+def _awaits_restore(due: Record, newest: Record) -> bool:
+    """Return whether a pod keeps a lost store's value instead of `due`, because a restore will bring it back.
+
+    A provisional value was generated when the secret was recreated. It must not replace the one in use, unless the
+    applier has ended that one.
+    """
+    return (due.provisional or newest.provisional) and not newest.is_applied
+
+
 class SubscriberSync:
     """Runs passes as of one moment, and collects what the hub must do in `actions`.
 
@@ -283,11 +292,8 @@ class SubscriberSync:
             if held_version > newest.version:
                 context.counters["ahead"] += 1
             return CHECK_COST
-        # A provisional value was generated when the secret was recreated, and must not replace the one in use, unless
-        # the applier has ended that one.
-        is_kept = not held_version and name in subscriber.kept
-        if is_kept and (due.provisional or newest.provisional) and not newest.is_applied:
-            return CHECK_COST  # the pod keeps the lost store's value, which a restore will bring back
+        if not held_version and name in subscriber.kept and _awaits_restore(due, newest):
+            return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST
         if self._is_unsafe_to_apply(subscriber, newest):
             return self._deny(subscriber, name, reasons.NOT_CURRENT)
         # An older sidecar would close the stream on a field name that it does not allow.

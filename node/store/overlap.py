@@ -142,7 +142,8 @@ def logins_in_use(record: Record, versions: Sequence[tuple[Record, Fields]], now
     uses: list[Use] = []
     for version, fields in sorted(versions, key=lambda entry: entry[0].version):
         names, own = version.attributes.patterns, uses_of(version, fields, now_ms)
-        if version.attributes.overlap:  # when the applier confirmed it, the older logins that it lacks have ended
+        # When the applier confirmed a version, the older logins that it lacks have ended.
+        if version.attributes.overlap and record.is_applied:
             uses = [use for use in uses if not use.slot or _has_login(fields, use, names)]
         if not version.is_valid(now_ms) and not record.is_applied:  # neither the applier nor any pod has had it
             own = [use for use in own if login_in(fields, use.slot, names) != login_in(fields, "", names)]

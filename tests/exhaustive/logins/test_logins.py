@@ -91,6 +91,8 @@ SEQUENCES = [
     "two logins in use | put --not-before | rotate --force | rollback",
     "refused value | apply from Git for later | add or remove the applier | restore",
     "three logins in use | put --not-before without overlap | revoke or grant | apply from Git for later",
+    "two logins in use | add or remove the applier | put --canary | add or remove the applier",
+    "three logins in use | revoke or grant | patch a refused password | apply from Git for later",
     "three logins in use | revoke or grant | put --canary | revoke or grant",
     "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
 ]
@@ -252,6 +254,17 @@ def test_restore_says_that_now_had_replaced_the_released_login():
     assert "`rotate --now` had replaced the value of version 1" in transcript
 
 
+def test_restore_leaves_the_applier_its_file_if_the_backup_lacks_the_secret():
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        happen(world, events.take_backup)
+        for event in (events.apply, events.lose_everything, events.apply):
+            happen(world, event)
+        events.change(world, "backup restore -", world.outside.backup.file)
+        world.settle()
+        assert world.pods[APPLIER].files == world.pods[WEB].files != {}
+
+
 def test_restore_names_a_recreated_secret_that_the_backup_lacks():
     declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "for": ["shop/*"]}
     with new_worlds() as loop:
@@ -307,6 +320,57 @@ def test_restore_leaves_pods_their_file_if_the_backup_has_no_released_version(pa
         events.change(world, f"delete {NAME}")
         world.settle()
         assert not world.pods[WEB].files
+
+
+@pytest.mark.parametrize("git_fills_it", [False, True])
+def test_standby_releases_the_login_of_its_latest_backup(git_fills_it):
+    with new_worlds() as loop:
+        world, backups = start(loop, WEB), []
+        for password in ("first-and-long-enough", "second-and-long-enough"):
+            declare(world, user="shop", password=password)
+            happen(world, events.take_backup)
+            backups.append(world.outside.backup.file)
+        for event in (events.delete_applier, events.toggle_web, events.lose_everything):
+            happen(world, event)
+        events.change(world, "backup restore -", backups[0])
+        if git_fills_it:
+            declare(world, user="shop", password="second-and-long-enough")
+        events.change(world, "backup restore - --replace --yes", backups[1])
+        happen(world, events.toggle_web)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+def test_restore_of_grants_keeps_a_login_that_was_released_since_the_backup():
+    with new_worlds() as loop:
+        world = reach(loop, "waiting for an absent applier")
+        for event in (events.replace_applier, events.restart_worker, events.wait):
+            happen(world, event)
+        in_use = world.pods[WEB].loaded
+        events.change(world, f"grant {NAME} other/*")
+        events.change(world, "backup restore - --replace --yes", world.outside.backup.file)
+        world.settle()
+        assert world.pods[WEB].loaded == in_use and in_use in world.outside.accepted
+
+
+def test_repeated_restore_of_a_waiting_version_changes_nothing():
+    with new_worlds() as loop:
+        world = reach(loop, "refused value")
+        for event in (events.rotate_now, events.restore):
+            happen(world, event)
+        version = world.member.record.version
+        happen(world, events.restore)
+        assert world.member.record.version == version
+
+
+def test_restore_says_how_to_apply_the_released_login_behind_a_refused_one():
+    with new_worlds() as loop:
+        world = reach(loop, "refused value")
+        for event in (events.rotate_now, events.lose_everything):
+            happen(world, event)
+        assert "safe rollback" in events.change(world, "backup restore -", world.outside.backup.file)
+        events.change(world, f"rollback {NAME}")
+        world.settle()
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
 
 
 @pytest.mark.parametrize(("generated", "overlap"), [("password", {"overlap": "1h"}), ("token", {})])
