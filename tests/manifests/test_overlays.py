@@ -147,6 +147,6 @@ def test_the_component_for_restarts_is_what_the_option_adds(kubectl, tmp_path):
     built = list(yaml.safe_load_all(done.stdout))
     assert built == manifests.install(manifests.load(), manifests.Options(restart_workloads=True))
     given = {row for row in rights.table(built) if "deployments.apps" in row[3]}
-    assert {(who, where) for who, where, verbs, *_ in given if verbs != "get,list"} == {
+    assert {(who, where) for who, where, verbs, *_ in given if verbs != "get,list,watch"} == {
         ("raftsafe/safe-control", "everywhere")
     }
