@@ -234,7 +234,7 @@ class Client:
             if self._exit_code.done():
                 return
             self._perform(action)
-        self._writer.allow_health_checks(self._session.has_had_current_files)
+        self._writer.allow_health_checks(self._session.has_current_files)
         self._write_status()
 
     def _perform(self, action: Action) -> None:

@@ -91,7 +91,7 @@ class Session:
         self._heartbeat = Heartbeat()
         self._staleness = Staleness(settings.max_staleness)
         self._current_index: int | None = None
-        """An index that a node has delivered while it was not stale, or None."""
+        """An index that the current stream's node has delivered since it was last stale, or None."""
         self._search = CandidateSearch()
         self._candidate: tuple[Route, m.Hello, float] | None = None
         """The candidate's route, the HELLO sent to it, and when to read its token again. None once that is outdated."""
@@ -127,8 +127,8 @@ class Session:
         return self._inventory.index
 
     @property
-    def has_had_current_files(self) -> bool:
-        """Whether the files are known to have been up to date since this session began."""
+    def has_current_files(self) -> bool:
+        """Whether the files have caught up with the current stream, whose node has had a quorum since."""
         return self._current_index is not None and self._inventory.written_index >= self._current_index
 
     def status(self, now: float) -> dict[str, Any]:
@@ -340,7 +340,7 @@ class Session:
         """Forget all state that belongs to the stream, and become idle."""
         self._staleness.record_disconnection(now)
         self._search.reset()
-        self._candidate = None
+        self._candidate = self._current_index = None
         self._inventory.end_stream()
         self._enter_phase(Phase.IDLE, now)
 
@@ -495,8 +495,11 @@ class Session:
         return [*actions, *map(Log, self._inventory.commit(sync)), *self._writes.on_committed(now)]
 
     def _note_current_index(self, message: m.NodeMessage) -> None:
-        is_current = isinstance(message, m.Sync | m.Stale) and not message.stale and self._phase is Phase.LIVE
-        if is_current and not self.has_had_current_files:
+        if not isinstance(message, m.Sync | m.Stale) or self._phase is not Phase.LIVE:
+            return
+        if message.stale:
+            self._current_index = None
+        elif not self.has_current_files:
             self._current_index = self._inventory.index
 
     def _update_staleness(self, now: float, jitter: float, stale: bool) -> list[Action]:

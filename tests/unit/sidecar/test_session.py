@@ -39,6 +39,18 @@ def test_receipt_lists_all_secrets_in_the_files():
     assert receipt == m.Receipt(10, {"a/z": 9, "a/b": 1}, "", 1000, m.Report(told=10))
 
 
+def test_files_are_current_only_on_a_stream_from_a_node_with_a_quorum():
+    """Health checks wait meanwhile, because each makes an applier put its files into effect for all pods."""
+    session = live(made())
+    deliver(session, secret(), sync())
+    states = [session.has_current_files]
+    for stale in (True, False):
+        deliver(session, m.Stale(stale))
+        states.append(session.has_current_files)
+    session.on_stream_lost(5, CHANCE, "gone")
+    assert [*states, session.has_current_files] == [True, False, True, False]
+
+
 def test_staged_changes_are_discarded_when_the_stream_ends():
     session = live(made())
     deliver(session, secret())
