@@ -173,6 +173,7 @@ class Restorer:
             comparison.has_open_grants,
             comparison.is_standby,
             comparison.has_in_history,
+            api.services.clock.wall_ms(),
         )
         self._commands, self._writer = RestoreCommands(api, reader), RestoreWriter(api, dry=dry)
         self._in_backup: set[str] = set()

@@ -126,11 +126,10 @@ class RestoreCommands:
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
         if saved.released is saved.settled and (is_same or not at_once):
             return _SettledPuts((), (), (replace(put, released=at_once),), notes)
-        if not at_once and self._has_values(existing, content.fields):  # applications keep their login
+        if not at_once and self._is_within_window(put) and self._has_values(existing, content.fields):
             return _SettledPuts((), (), (put,), notes)
         first, _ = self._build_settled_put(origin, saved.name, had, access)
-        replaces_leaked = saved.saved.kept is not None and saved.saved.kept.withdrawn
-        if not at_once and not (replaces_leaked and self._is_within_window(put)):
+        if not at_once and not (saved.is_released_withdrawn and self._is_within_window(put)):
             # Only one version can wait, and the applier may reject this one.
             held_back = self._build_held_back_put(origin, saved.settled, ())
             return _SettledPuts((), (held_back,), (first,), (NOT_RESCHEDULED,))
@@ -182,7 +181,7 @@ class RestoreCommands:
         """Return whether a user has replaced the login of `had` without overlap, in the lost store or in this one."""
         kept, released = saved.saved.kept, saved.released
         assert released is not None
-        if kept is not None and kept.withdrawn:
+        if saved.is_released_withdrawn:
             return True
         # Neither a wait that began below level EVIDENCE nor a store that has released nothing has recorded it.
         is_replaced_here = recreated is not None and _has_own_values(recreated) and self._is_within_window(put)

@@ -37,6 +37,11 @@ class BackupEntry:
         return None if not released.version or _ends_before_it_starts(released) else released
 
     @property
+    def is_released_withdrawn(self) -> bool:
+        """Whether `rotate --now` had replaced the values of the released version."""
+        return self.saved.kept is not None and self.saved.kept.withdrawn
+
+    @property
     def trial(self) -> Record | None:
         """The version that was in a canary, if any. It is restored to the history, and no pod gets it."""
         return None if self.saved.trying is None else self.saved

@@ -136,9 +136,10 @@ class RestorePlan:
     has_open_grants: Callable[[Record], bool]
     """Whether nobody has decided yet who gets the store's secret."""
     is_standby: Callable[[Record], bool] = lambda _: False
-    """Whether the store's secret waits for its applier's first confirmation, and the backup is from another store."""
+    """Whether no applier has confirmed the store's secret, and the backup is from another store."""
     has_in_history: Equal = lambda *_: False
     """Whether a record of the backup has the same values as an older version in the store."""
+    now_ms: int = 0
 
     def step(self, name: str, entry: BackupEntry | None, stored: Record | None) -> RestoreStep | None:
         """Decide what to do with one secret. Return None if there is nothing to do or report.
@@ -181,13 +182,17 @@ class RestorePlan:
     def _lacks_released(self, entry: BackupEntry, stored: Record) -> bool:
         """Return whether a recreated secret waits for its applier, while applications have only the lost store's file.
 
-        The restore must then release a version. So must one that replaces the released version of a standby.
+        The restore must then release a version. So must `replace` if the store has released a version that is not
+        valid, or is a standby that has released another one.
         """
-        if not stored.is_held or entry.released is None or settled_version(stored) is None:
+        if entry.released is None or settled_version(stored) is None:
             return False
-        if stored.released().version:
-            return self.replace and self.is_standby(stored) and not self.equal(entry.released, stored.released())
-        return self.is_recreated(entry, stored)
+        released = stored.released()
+        if not released.version:
+            return self.is_recreated(entry, stored)
+        is_withheld = entry.released.is_valid(self.now_ms) and not released.is_valid(self.now_ms)
+        is_outdated = stored.is_held and self.is_standby(stored) and not self.equal(entry.released, released)
+        return self.replace and (is_withheld or is_outdated)
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.
@@ -245,7 +250,7 @@ class RestorePlan:
     def _has_withheld_waiting_version(self, entry: BackupEntry, stored: Record) -> bool:
         """Return whether the store has the backup's released version, and the one that waited only in its history."""
         released, waiting = entry.released, entry.settled
-        if released is None or waiting is None or released is waiting:
+        if released is None or waiting is None or released is waiting or entry.is_released_withdrawn:
             return False
         return self._version_matches(released, stored) and self.has_in_history(waiting, stored)
 

@@ -71,7 +71,8 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
 
 def _replaces_unreleased(old: Record, put: c.Put) -> bool:
     """Return whether `put` is valid at once, and the applier has never released a version of the secret."""
-    return old.canary is None and not old.released().version and (put.attributes.window[0] or 0) <= put.t
+    has_fallback = old.canary is not None and (old.trying is None or old.former().deleted or old.kept_trial is not None)
+    return not has_fallback and not old.released().version and (put.attributes.window[0] or 0) <= put.t
 
 
 def _without_evidence(running: Canary) -> Canary:

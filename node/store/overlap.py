@@ -141,14 +141,23 @@ def logins_in_use(record: Record, versions: Sequence[tuple[Record, Fields]], now
     """Return the logins of `versions_in_use`, given with their fields, that the other system may accept."""
     uses: list[Use] = []
     for version, fields in sorted(versions, key=lambda entry: entry[0].version):
-        names, own = version.attributes.patterns, uses_of(version, fields, now_ms)
+        names = version.attributes.patterns
         # When the applier confirmed a version, the older logins that it lacks have ended.
         if version.attributes.overlap and record.is_applied:
             uses = [use for use in uses if not use.slot or _has_login(fields, use, names)]
-        if not version.is_valid(now_ms) and not record.is_applied:  # neither the applier nor any pod has had it
-            own = [use for use in own if login_in(fields, use.slot, names) != login_in(fields, "", names)]
-        uses += own
+        uses += uses_of(version, fields, now_ms)
+    # No pod has the login of a version that was released before its time. Keep it only if that costs nothing.
+    for version, fields in versions:
+        if not version.is_valid(now_ms) and (len(versions) > 1 or not record.is_applied):
+            names = version.attributes.patterns
+            unused = login_in(fields, "", names)
+            uses = [use for use in uses if _is_current(use, fields) or login_in(use.fields, use.slot, names) != unused]
     return uses
+
+
+def _is_current(use: Use, beside: Fields) -> bool:
+    """Return whether `use` is the current login of another version than the one with the fields `beside`."""
+    return not use.slot and use.fields is not beside
 
 
 def _has_login(fields: Fields, use: Use, names: Iterable[str]) -> bool:

@@ -93,6 +93,9 @@ SEQUENCES = [
     "three logins in use | put --not-before without overlap | revoke or grant | apply from Git for later",
     "two logins in use | add or remove the applier | put --canary | add or remove the applier",
     "three logins in use | revoke or grant | patch a refused password | apply from Git for later",
+    "scheduled without overlap | put --canary | rotate --force | rollback",
+    "scheduled without overlap | add or remove the applier | add or remove the applier | restore",
+    "recreated from Git | put --not-before without overlap | put --canary --not-before | put --canary",
     "three logins in use | revoke or grant | put --canary | revoke or grant",
     "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
 ]
@@ -338,6 +341,44 @@ def test_standby_releases_the_login_of_its_latest_backup(git_fills_it):
         events.change(world, "backup restore - --replace --yes", backups[1])
         happen(world, events.toggle_web)
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+def test_standby_releases_the_login_of_a_backup_that_adds_the_applier():
+    with new_worlds() as loop:
+        world = reach(loop, "set by hand")
+        first = world.outside.backup.file
+        for event in (events.put_with_applier, events.rotate_now, events.take_backup, events.delete_applier):
+            happen(world, event)
+        for event in (events.toggle_web, events.lose_everything):
+            happen(world, event)
+        events.change(world, "backup restore -", first)
+        events.change(world, "backup restore - --replace --yes", world.outside.backup.file)
+        happen(world, events.toggle_web)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+def test_restore_replaces_a_leaked_login_that_a_rollback_has_brought_back():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        (leaked,) = world.outside.accepted
+        for name in ("the applier is deleted", "rotate --now", "backup", "a healthy applier starts", "rollback --to 1"):
+            happen(world, events.EVENTS[name])
+        for event in (events.restart_worker, events.wait, events.restore):
+            happen(world, event)
+        assert leaked not in world.outside.accepted
+
+
+def test_git_schedules_a_discarded_version_again_although_only_its_window_differs():
+    with new_worlds() as loop:
+        world, later = start(loop, WEB), {"not-before": events.in_seconds(World(loop), 3000)}
+        declare(world, user="shop", password="first-and-long-enough")
+        generated = {"generate": "[a-z]{20}"}
+        steps = [("apply -f -", "second-and-long-enough"), ("apply -f -", generated), (f"rotate {NAME} --now", "")]
+        for line, password in (*steps, ("apply -f -", generated)):
+            declared = {"fields": {"user": "shop", "password": password}, **later}
+            events.change(world, line, json.dumps({"secrets": {NAME: declared}}).encode())
+            world.settle()
+            assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
 
 
 def test_restore_of_grants_keeps_a_login_that_was_released_since_the_backup():
