@@ -190,9 +190,10 @@ class RestorePlan:
         released = stored.released()
         if not released.version:
             return self.is_recreated(entry, stored)
+        if not self.replace or not entry.released.attributes.applier:
+            return False
         is_withheld = entry.released.is_valid(self.now_ms) and not released.is_valid(self.now_ms)
-        is_outdated = stored.is_held and self.is_standby(stored) and not self.equal(entry.released, released)
-        return self.replace and (is_withheld or is_outdated)
+        return is_withheld or (self.is_standby(stored) and not self.equal(entry.released, released))
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.

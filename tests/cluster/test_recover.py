@@ -71,6 +71,7 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     shown = cluster.safe("recover", "--dry-run")
     assert shown.code == 0 and "safe-2, with 2 secrets" in shown.out and "safe-0, safe-1 (new disks)" in shown.out
     assert until(lambda: "of the pods have seen changes that safe-2 lacks" in cluster.safe("recover", "--dry-run").err)
+    assert "With an applier, logins then fail" in cluster.safe("recover", "--dry-run").err
     assert cluster.safe("recover").code == 2, "nobody was asked"
     pid = cluster.node("safe-2").pid
     done = cluster.safe("recover", "--yes")

@@ -91,7 +91,8 @@ def _describe_pods_ahead(best: Survivor) -> str:
     reverts = "may revert" if best.unsure else "reverts"
     return (
         f"warning: at least {best.pods_ahead} of the pods have seen changes that {best.node} {lacks}. Recovery "
-        f"{reverts} their files to the older values, which removes newer secrets. Copy what you need from them first"
+        f"{reverts} their files to the older values, which removes newer secrets. Copy what you need from them first. "
+        "With an applier, logins then fail until it has applied the older values; repeat any `safe rotate --now`"
     )
 
 

@@ -325,15 +325,20 @@ def test_restore_leaves_pods_their_file_if_the_backup_has_no_released_version(pa
         assert not world.pods[WEB].files
 
 
-@pytest.mark.parametrize("git_fills_it", [False, True])
-def test_standby_releases_the_login_of_its_latest_backup(git_fills_it):
+@pytest.mark.parametrize(("git_fills_it", "revert_waits"), [(False, False), (True, False), (False, True)])
+def test_standby_releases_the_login_of_its_latest_backup(git_fills_it, revert_waits):
     with new_worlds() as loop:
         world, backups = start(loop, WEB), []
         for password in ("first-and-long-enough", "second-and-long-enough"):
             declare(world, user="shop", password=password)
             happen(world, events.take_backup)
             backups.append(world.outside.backup.file)
-        for event in (events.delete_applier, events.toggle_web, events.lose_everything):
+        happen(world, events.delete_applier)
+        if revert_waits:
+            declare(world, user="shop", password="first-and-long-enough")
+            happen(world, events.take_backup)
+            backups[1] = world.outside.backup.file
+        for event in (events.toggle_web, events.lose_everything):
             happen(world, event)
         events.change(world, "backup restore -", backups[0])
         if git_fills_it:
