@@ -134,7 +134,7 @@ def _pod(number: int) -> dict[str, Any]:
     }
 
 
-def _injected(pod: dict[str, Any]) -> dict[str, Any]:
+def injected(pod: dict[str, Any]) -> dict[str, Any]:
     """Return the pod as the webhook changes it."""
     namespace = pod["metadata"]["namespace"]
     request = {"uid": "1", "kind": {"kind": "Pod"}, "operation": "CREATE", "namespace": namespace, "object": pod}
@@ -153,7 +153,7 @@ def _create_pods(plane: ControlPlane, numbers: range) -> None:
             plane.create(f"/api/v1/namespaces/{namespace}/serviceaccounts", metadata={"name": workload})
 
     def create(number: int) -> None:
-        plane.create(f"/api/v1/namespaces/{_place(number)[0]}/pods", **_injected(_pod(number)))
+        plane.create(f"/api/v1/namespaces/{_place(number)[0]}/pods", **injected(_pod(number)))
 
     with ThreadPoolExecutor(CLIENTS) as pool:
         list(pool.map(create, numbers))

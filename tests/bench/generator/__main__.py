@@ -79,7 +79,8 @@ class Generator:
     def _conversation(self, options: dict[str, Any], number: int) -> Conversation:
         if "key" in options:
             return EtcdProtocol(self._totals, options["key"])
-        return SidecarProtocol(self._totals, pod_name(number), options["tokens"][str(number)])
+        token = options["tokens"][str(number)]
+        return SidecarProtocol(self._totals, pod_name(number), token, options.get("is_notified", True))
 
     def _connect(self, pod: Pod, route: Route) -> Link:
         link = Link(self._poller, self._context, self._addresses[pod], route)

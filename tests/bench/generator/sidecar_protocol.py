@@ -39,7 +39,9 @@ def _pong(number: int) -> bytes:
 class SidecarProtocol:
     """The Conversation of one sidecar."""
 
-    def __init__(self, totals: Totals, pod: str, token: str) -> None:
+    def __init__(self, totals: Totals, pod: str, token: str, is_notified: bool = True) -> None:
+        self._is_notified = is_notified
+        """Whether its application hears of changes. If not, a canary waits for it."""
         self.is_accepted = False
         self.is_synced = False
         self.heartbeat_seconds = 0.0
@@ -133,4 +135,4 @@ class SidecarProtocol:
         self._pending.clear()
         self._index, self.is_synced = index, True
         receipt = {"index": index, "placed": self._versions, "error": "", "at_ms": int(time.time() * 1000)}
-        return frames.encode(m.Receipt.TYPE, {**receipt, **HEALTHY_REPORT, "told": index})
+        return frames.encode(m.Receipt.TYPE, {**receipt, **HEALTHY_REPORT, "told": index if self._is_notified else 0})

@@ -26,7 +26,7 @@ from runner import LeftOut, said
 
 from statefulset import installation
 from statefulset.dev import programs, reviews
-from statefulset.dev.harness import DevCluster
+from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 from statefulset.injector.patch import TOKEN_SECONDS
 
@@ -146,11 +146,11 @@ def _machine(number: int) -> str:
     return f"worker-{number // PODS_PER_MACHINE}"
 
 
-class _ReleaseCluster(DevCluster):
+class ReleaseCluster(DevCluster):
     """A development cluster whose nodes are those of an earlier release, with an identity that it has created."""
 
-    def __init__(self, build: builds.Build, folder: Path) -> None:
-        super().__init__(dataclasses.replace(cluster.OPTIONS, keep=folder))
+    def __init__(self, build: builds.Build, folder: Path, options: Options = cluster.OPTIONS) -> None:
+        super().__init__(dataclasses.replace(options, keep=folder))
         self._node_command = build.commands["safe-node"]
         folder.mkdir()
         (folder / "dev.json").write_text(json.dumps({"nodes": self.options.nodes}), "utf-8")
@@ -206,7 +206,7 @@ def start_release(revision: str, folder: Path) -> Iterator[System]:
         build = builds.of_revision(revision, folder / "build")
     except builds.Missing as error:
         raise LeftOut(str(error)) from None
-    with _running(_ReleaseCluster(build, folder / "store")) as system:
+    with _running(ReleaseCluster(build, folder / "store")) as system:
         yield system
 
 

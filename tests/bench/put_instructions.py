@@ -1,0 +1,153 @@
+"""Counts the instructions that three nodes execute for a put, beside release 0.3.0.
+
+    python tests/bench/put_instructions.py [--quick] [--json FILE] [--puts N]
+
+The nodes run under Valgrind's Callgrind, so work in the kernel is not counted. Raft's timers are slowed down to match.
+The puts go to the leader. Run it on an idle host, or the nodes stall and refuse them. Exit code 0 whatever the figures
+are, 1 if they could not be measured.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import uvloop
+from children import BenchError, disk
+from large.results import RELEASE
+from large.systems import ReleaseCluster, builds
+from load.api import OK, Safe
+from load.wire import Wire
+from rows import cluster
+from runner import positive, run_rows, said
+from table import Line, Sample
+from tools import need
+
+from statefulset.dev import programs
+from statefulset.dev.processes import Program
+
+VALUE_BYTES: Final = 64
+ROWS: Final = (
+    ("new secrets, 1 client", "a", 1),
+    ("new secrets, 8 clients", "b", 8),
+    ("changes, 8 clients", "b", 8),
+)
+"""The label, the prefix of the secrets' names, and the number of concurrent clients."""
+WARM_UP_PUTS: Final = 5
+STALL_SECONDS: Final = 1.0
+"""A node refuses puts for a moment after Callgrind has stopped it, as it does to write its counts."""
+IDLE_SECONDS: Final = 6.0
+TIMEOUT_SECONDS: Final = 600.0
+SETTINGS: Final = {"SAFE_HEARTBEAT": "1", "SAFE_ELECTION": "10:15", "SAFE_DISK_STALL": "60", "PYTHONHASHSEED": "0"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Plan:
+    puts: int = 400
+
+
+class CountedCluster(ReleaseCluster):
+    """Three nodes under Callgrind, which writes its counts to `folder`."""
+
+    def __init__(self, build: builds.Build, folder: Path) -> None:
+        super().__init__(build, folder, dataclasses.replace(cluster.OPTIONS, settings=SETTINGS))
+        self._valgrind, self._counts = need("valgrind", "valgrind", said), folder.parent
+
+    def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
+        program = super()._program(name, argv, env, cwd)
+        callgrind = (
+            self._valgrind,
+            "--tool=callgrind",
+            "--instr-atstart=no",
+            f"--callgrind-out-file={self._counts}/%p",
+        )
+        return dataclasses.replace(program, argv=(*callgrind, *program.argv))
+
+    def wait_ready(self, names: Sequence[str], timeout: float = TIMEOUT_SECONDS) -> None:
+        super().wait_ready(names, timeout)
+
+    def tell_callgrind(self, *command: str) -> None:
+        for name in self.names:
+            subprocess.run(["vgdb", f"--pid={self.node(name).pid}", *command], check=True, capture_output=True)
+
+    def take_count(self) -> int:
+        """Return the instructions of all nodes since the last call."""
+        self.tell_callgrind("dump")
+        total = 0
+        for dump in self._counts.glob("[0-9]*.[0-9]*"):
+            total += sum(map(int, re.findall(r"^totals: (\d+)", dump.read_text("utf-8"), re.MULTILINE)))
+            dump.unlink()
+        return total
+
+
+async def _put(api: Safe, wire: Wire, keys: Iterator[str]) -> None:
+    for key in keys:
+        status, body = await wire.ask(api.put(key, VALUE_BYTES))
+        if status != OK:
+            raise BenchError(f"a put was answered with {status}: {body.decode()}")
+
+
+async def _warm_connection(api: Safe, member: str) -> Wire:
+    """Return a connection on which puts have succeeded. A node refuses them while Callgrind translates their code."""
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        while True:
+            wire = await Wire.dial(api.ports[member], api.context)
+            await asyncio.sleep(STALL_SECONDS)
+            try:
+                await _put(api, wire, iter(["warm-up"] * WARM_UP_PUTS))
+            except BenchError:
+                wire.close()
+            else:
+                return wire
+
+
+async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[float]:
+    """Return the instructions of a put for each of ROWS, without those that idle nodes execute in the same time."""
+    api, counts = cluster.api(store), []
+    for _, prefix, clients in ROWS:
+        wires = await asyncio.gather(*(_warm_connection(api, leader) for _ in range(clients)))
+        keys = (f"{prefix}-{number}" for number in range(plan.puts))
+        store.take_count()
+        began = time.monotonic()
+        await asyncio.sleep(STALL_SECONDS)
+        await asyncio.gather(*(_put(api, wire, keys) for wire in wires))
+        await asyncio.sleep(1)  # for the work that follows a put, such as its audit line
+        busy, ended = store.take_count(), time.monotonic()
+        await asyncio.sleep(IDLE_SECONDS)
+        idle_per_second = store.take_count() / (time.monotonic() - ended)
+        for wire in wires:
+            wire.close()
+        counts.append((busy - idle_per_second * (ended - began)) / plan.puts)
+    return counts
+
+
+def _measure(build: builds.Build, folder: Path, plan: Plan) -> list[float]:
+    with CountedCluster(build, folder / "store") as store:
+        leader = store.leader(TIMEOUT_SECONDS)
+        store.tell_callgrind("instrumentation", "on")
+        return uvloop.run(_count_rows(store, leader, plan))
+
+
+def run(plan: Plan, progress: Callable[[str], None]) -> list[Line]:
+    with disk() as folder:
+        progress("this checkout")
+        checkout = builds.Build("checkout", {"safe-node": programs.command("safe-node")})
+        ours = _measure(checkout, folder, plan)
+    with disk() as folder:
+        progress(RELEASE)
+        theirs = _measure(builds.of_revision(RELEASE, folder / "build"), folder, plan)
+    return [
+        Line("put", label, "1000 instructions", Sample.of([own / 1000]), Sample.of([old / 1000]), "0.3.0")
+        for (label, _, _), own, old in zip(ROWS, ours, theirs, strict=True)
+    ]
+
+
+if __name__ == "__main__":
+    sys.exit(run_rows(__doc__.partition("\n")[0], {"put": run}, Plan(), Plan(100), {"puts": positive}))
