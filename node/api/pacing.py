@@ -20,7 +20,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from node.clock import Clock
 from node.store.changes import Change, per_namespace
@@ -58,6 +58,7 @@ FLOOD_BYTES: Final = 32 << 20
 MAX_QUEUES: Final = 10_000
 """The number of namespaces and queues that are tracked. The one that has been idle longest is dropped first."""
 
+Entry = TypeVar("Entry")
 QueueKey = tuple[str, bool]
 """Identifies a queue: (namespace, is_change). Reads have their own queue, so that polling delays no write."""
 REJECTIONS_QUEUE: Final[QueueKey] = ("", False)
@@ -118,10 +119,10 @@ class Pacer:
         The backlog is how long the namespace's recent changes would still take at the quiet rate. The namespace is
         quiet while that is less than half of BURST_SECONDS.
         """
+        if namespace not in self._calm_at:
+            _make_room(self._calm_at, lambda calm_at: now - calm_at > PAUSE_SECONDS)
         backlog_seconds = max(0.0, self._calm_at.pop(namespace, now) - now) + count / QUIET_CHANGES_PER_SECOND
         self._calm_at[namespace] = now + min(backlog_seconds, BURST_SECONDS)
-        if len(self._calm_at) > MAX_QUEUES:
-            del self._calm_at[next(iter(self._calm_at))]
         if backlog_seconds < BURST_SECONDS / 2:
             self._favor(namespace, now + FAVOR_SECONDS)
         else:
@@ -233,8 +234,18 @@ class Pacer:
 
     def _queue(self, key: QueueKey) -> PacingQueue:
         """Return the queue for `key`, creating it if needed, and mark it as the most recently used."""
-        queue = self._queues.pop(key, None) or PacingQueue(self._clock.now() - BURST_SECONDS)
+        queue = self._queues.pop(key, None)
+        if queue is None:
+            queue = new = PacingQueue(self._clock.now() - BURST_SECONDS)
+            _make_room(self._queues, lambda old: not old.waiting and old.free_at <= new.free_at)
         self._queues[key] = queue
-        if len(self._queues) > MAX_QUEUES:
-            del self._queues[next(iter(self._queues))]
         return queue
+
+
+def _make_room(entries: dict[Any, Entry], is_idle: Callable[[Entry], bool]) -> None:
+    """Drop the oldest entries while they are idle, and so no different from new ones, or while no other would fit."""
+    while entries:
+        key, oldest = next(iter(entries.items()))
+        if len(entries) < MAX_QUEUES and not is_idle(oldest):
+            return
+        del entries[key]

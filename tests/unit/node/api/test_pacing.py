@@ -192,3 +192,13 @@ async def test_full_window_of_one_namespace_does_not_block_another(api, monkeypa
     assert len(flying) <= most and (await api.put("shop/db")).status == 200
     go.set()
     assert {each.status for each in await flood} == {200} and not limits._windows._windows
+
+
+def test_idle_namespaces_are_forgotten_when_a_new_one_appears():
+    clock = ManualClock(100.0)
+    found = Pacer(clock, 100, lambda name: 0)
+    for namespace, seconds_later in (("old", 0), ("recent", 60), ("new", 1)):
+        clock.seconds += seconds_later
+        found.record_changes([Change(f"{namespace}/db", 1)])
+        found.charge((namespace, True), 1000)
+    assert [namespace for namespace, _ in found._queues] == list(found._calm_at) == ["recent", "new"]
