@@ -38,7 +38,7 @@ from node.model.requests import Apply, Declared
 from node.store import commands
 from node.store.commands import Origin
 from node.store.quotas import NO_USAGE, limit_of
-from node.store.records import SUPERSEDED, Record
+from node.store.records import Record
 from node.store.rules import Action, Fate, Phase, state_of
 from node.store.store import Rehearsal, Store
 from sidecar.wire import names
@@ -291,7 +291,6 @@ def _commands_for(
     if (
         record is not None
         and _has_same_sizes(secret, record)
-        and not _schedules_again(secret, record, origin["t"])
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
         if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
@@ -304,15 +303,6 @@ def _commands_for(
     context.current().changes[secret.name] = {"fields_set": sorted(_supplied_values(secret))}
     # The generated values of a new secret are provisional: a restore may still replace them.
     return [_mark_provisional(put) if record is None else put for put in puts]
-
-
-def _schedules_again(secret: Declared, record: Record, now_ms: int) -> bool:
-    """Return whether the declaration is for later, and the last write has discarded a version that waited.
-
-    It then needs a version of its own again, because a window on the current one would withdraw the secret.
-    """
-    has_discarded = bool(record.attributes.applier and record.history) and record.history[-1].mark == SUPERSEDED
-    return has_discarded and record.is_valid(now_ms) and (secret.window[0] or 0) > now_ms
 
 
 def _mark_provisional(put: commands.Put) -> commands.Put:

@@ -44,8 +44,7 @@ class Comparison:
         Then the other system has the values of that store, whatever this one has released.
         """
         assert self._reader.header is not None, "the header precedes the first record"
-        is_unconfirmed = not existing.is_applied and not existing.deleted
-        return is_unconfirmed and self._reader.header.store != self._api.services.key_metadata.store
+        return not existing.is_applied and self._reader.header.store != self._api.services.key_metadata.store
 
     def has_in_history(self, saved: Record, existing: Record) -> bool:
         """Return whether an older version in the store has the values of `saved`."""

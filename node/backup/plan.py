@@ -188,12 +188,14 @@ class RestorePlan:
         if entry.released is None or settled_version(stored) is None:
             return False
         released = stored.released()
-        if not released.version:
-            return self.is_recreated(entry, stored)
         if not self.replace or not entry.released.attributes.applier:
-            return False
-        is_withheld = entry.released.is_valid(self.now_ms) and not released.is_valid(self.now_ms)
-        return is_withheld or (self.is_standby(stored) and not self.equal(entry.released, released))
+            return not released.version and self.is_recreated(entry, stored)
+        if not released.version:
+            return self.is_standby(stored)
+        if not released.is_valid(self.now_ms):
+            return entry.released.is_valid(self.now_ms)
+        was_forced = stored.unconfirmed and entry.settled is not None and self.equal(entry.settled, released)
+        return self.is_standby(stored) and not was_forced and not self.equal(entry.released, released)
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.

@@ -201,8 +201,9 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
 
 
 def _withdraws_released(old: Record, new: Record, command: Change) -> bool:
-    """Return whether a patch of the window takes away the version that applications keep during the wait."""
-    had_file = old.is_held and old.released().is_valid(command.t)
+    """Return whether a patch of the window takes the file from applications, during a wait or until a later time."""
+    starts_later = (new.attributes.window[0] or 0) > command.t
+    had_file = (old.is_held or starts_later) and old.released().is_valid(command.t)
     return isinstance(command, c.PatchMeta) and had_file and not new.released().is_valid(command.t)
 
 

@@ -373,17 +373,44 @@ def test_restore_replaces_a_leaked_login_that_a_rollback_has_brought_back():
         assert leaked not in world.outside.accepted
 
 
-def test_git_schedules_a_discarded_version_again_although_only_its_window_differs():
+@pytest.mark.parametrize("earlier", ["first-and-long-enough", "refused"])
+def test_apply_of_a_later_window_alone_withdraws_the_secret_and_says_so(earlier):
     with new_worlds() as loop:
-        world, later = start(loop, WEB), {"not-before": events.in_seconds(World(loop), 3000)}
+        world = start(loop, WEB)
+        for password in ("first-and-long-enough", earlier, "second-and-long-enough"):
+            declare(world, user="shop", password=password)
+        declared = {"fields": {"user": "shop", "password": password}, "not-before": events.in_seconds(world, 3000)}
+        text = events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+        world.settle()
+        assert "so pods lose it" in text and not world.pods[WEB].files
+
+
+def test_repeated_restore_keeps_a_login_that_was_forced_since():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        for name in ("the applier is deleted", "rotate --now", "backup", "a healthy applier starts"):
+            happen(world, events.EVENTS[name])
+        for name in ("the applier is deleted", "total loss", "restore", "rotate --force", "restore"):
+            happen(world, events.EVENTS[name])
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+@pytest.mark.parametrize("was_deleted", [False, True])
+def test_standby_releases_a_login_that_its_first_backup_lacked(was_deleted):
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        happen(world, events.take_backup)
+        first = world.outside.backup.file
         declare(world, user="shop", password="first-and-long-enough")
-        generated = {"generate": "[a-z]{20}"}
-        steps = [("apply -f -", "second-and-long-enough"), ("apply -f -", generated), (f"rotate {NAME} --now", "")]
-        for line, password in (*steps, ("apply -f -", generated)):
-            declared = {"fields": {"user": "shop", "password": password}, **later}
-            events.change(world, line, json.dumps({"secrets": {NAME: declared}}).encode())
-            world.settle()
-            assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+        for event in (events.take_backup, events.delete_applier, events.lose_everything):
+            happen(world, event)
+        events.change(world, "backup restore -", first)
+        declare(world, user="shop", password="first-and-long-enough")
+        if was_deleted:
+            events.change(world, f"delete {NAME}")
+        events.change(world, "backup restore - --replace --yes", world.outside.backup.file)
+        world.settle()
+        assert {login_of(world.outside.job.files)} == world.outside.accepted
 
 
 def test_restore_of_grants_keeps_a_login_that_was_released_since_the_backup():
