@@ -24,7 +24,7 @@ from children import BenchError, disk
 from large.results import RELEASE
 from large.systems import ReleaseCluster, builds
 from load.api import OK, Safe
-from load.wire import Wire
+from load.wire import Broken, NotSent, Wire
 from rows import cluster
 from runner import positive, run_rows, said
 from table import Line, Sample
@@ -102,7 +102,7 @@ async def _warm_connection(api: Safe, member: str) -> Wire:
             await asyncio.sleep(STALL_SECONDS)
             try:
                 await _put(api, wire, iter(["warm-up"] * WARM_UP_PUTS))
-            except BenchError:
+            except (BenchError, Broken, NotSent):
                 wire.close()
             else:
                 return wire
