@@ -175,7 +175,8 @@ class Restorer:
             comparison.has_in_history,
             api.services.clock.wall_ms(),
         )
-        self._commands, self._writer = RestoreCommands(api, reader), RestoreWriter(api, dry=dry)
+        self._commands = RestoreCommands(api, reader, comparison.is_standby)
+        self._writer = RestoreWriter(api, dry=dry)
         self._in_backup: set[str] = set()
         """The names of the selected secrets that the backup has, as far as it has been read."""
         self._complete = True

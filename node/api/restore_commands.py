@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from node.api import context
 from node.api.admin_api import AdminApi
-from node.api.restore_comparison import Comparison
 from node.api.values import decrypt_version
 from node.backup import rotation
 from node.backup.entry import BackupEntry, settled_version
@@ -65,9 +64,12 @@ def new_origin(api: AdminApi) -> Origin:
 class RestoreCommands:
     """Builds the commands of one restore."""
 
-    def __init__(self, api: AdminApi, reader: BackupReader) -> None:
+    def __init__(
+        self, api: AdminApi, reader: BackupReader, is_standby: Callable[[Record], bool] = lambda _: False
+    ) -> None:
         self._api, self._reader, self._store = api, reader, api.services.store
-        self._comparison = Comparison(api, reader)
+        self._is_standby = is_standby
+        """Returns whether the backup is from another store, and no applier has confirmed the secret in this one."""
         self.decrypted: Decrypted = {}
         """The values that the verification of the current records has decrypted, and that no command has used yet."""
 
@@ -120,7 +122,7 @@ class RestoreCommands:
         if saved.released is None:
             return _SettledPuts((), (), (put,), notes)
         # If applications have no version from this store, they get one at once. Anything else waits for the applier.
-        at_once, recreated = self._releases_at_once(existing), existing if step.generated_only else None
+        at_once, recreated = self._releases_at_once(saved, existing), existing if step.generated_only else None
         had, access = self._what_applications_had(saved, recreated, content, put)
         notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
@@ -137,9 +139,14 @@ class RestoreCommands:
         notes += (RELEASED_IS_NOT_APPLIED,) if at_once and not withdraws and not is_same else ()
         return _SettledPuts((replace(first, released=at_once),), (), (replace(put, withdraws=withdraws),), notes)
 
-    def _releases_at_once(self, existing: Record | None) -> bool:
-        """Return whether applications can have a working version only from the backup's store."""
-        return existing is None or _has_released_nothing(existing) or self._comparison.is_standby(existing)
+    def _releases_at_once(self, saved: BackupEntry, existing: Record | None) -> bool:
+        """Return whether applications can have a working version only from the backup's store.
+
+        A version that `rotate --now` had replaced there never takes the place of one that this store has released.
+        """
+        if existing is None or _has_released_nothing(existing):
+            return True
+        return self._is_standby(existing) and not saved.is_released_withdrawn
 
     def _has_values(self, existing: Record | None, fields: Mapping[str, bytes]) -> bool:
         """Return whether the store's settled version has these values, apart from `.previous` and `.next`."""

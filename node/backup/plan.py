@@ -194,8 +194,8 @@ class RestorePlan:
             return self.is_standby(stored)
         if not released.is_valid(self.now_ms):
             return entry.released.is_valid(self.now_ms)
-        was_forced = stored.unconfirmed and entry.settled is not None and self.equal(entry.settled, released)
-        return self.is_standby(stored) and not was_forced and not self.equal(entry.released, released)
+        is_outdated = self.is_standby(stored) and not self.equal(entry.released, released)
+        return is_outdated and not entry.is_released_withdrawn
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.

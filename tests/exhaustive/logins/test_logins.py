@@ -348,6 +348,23 @@ def test_standby_releases_the_login_of_its_latest_backup(git_fills_it, revert_wa
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
 
 
+def test_standby_with_a_new_applier_releases_what_applications_had():
+    with new_worlds() as loop:
+        world = reach(loop, "set by hand")
+        first, old = world.outside.backup.file, world.pods[WEB].loaded.password.decode()
+        happen(world, events.toggle_applier)
+        declare(world, user="shop", password="second-and-long-enough")
+        happen(world, events.delete_applier)
+        declare(world, user="shop", password=old)
+        for event in (events.take_backup, events.toggle_web, events.lose_everything):
+            happen(world, event)
+        events.change(world, "backup restore -", first)
+        declare(world, user="shop", password=old)
+        events.change(world, "backup restore - --replace --yes", world.outside.backup.file)
+        happen(world, events.toggle_web)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
 def test_standby_releases_the_login_of_a_backup_that_adds_the_applier():
     with new_worlds() as loop:
         world = reach(loop, "set by hand")
@@ -385,12 +402,13 @@ def test_apply_of_a_later_window_alone_withdraws_the_secret_and_says_so(earlier)
         assert "so pods lose it" in text and not world.pods[WEB].files
 
 
-def test_repeated_restore_keeps_a_login_that_was_forced_since():
+@pytest.mark.parametrize("meanwhile", [(), ("revoke or grant",)])
+def test_repeated_restore_keeps_the_replacement_of_a_leaked_login(meanwhile):
     with new_worlds() as loop:
         world = reach(loop, "idle")
         for name in ("the applier is deleted", "rotate --now", "backup", "a healthy applier starts"):
             happen(world, events.EVENTS[name])
-        for name in ("the applier is deleted", "total loss", "restore", "rotate --force", "restore"):
+        for name in ("the applier is deleted", "total loss", "restore", "rotate --force", *meanwhile, "restore"):
             happen(world, events.EVENTS[name])
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
 
