@@ -57,6 +57,7 @@ def kept_versions_story() -> CommandRecorder:
     put(if_index=1)  # rejected
     put(canary=True, rotation=cleanup)
     log.apply(commands.NoteApplier, name="demo/db", index=log.store.index, version=4, outcome="confirmed")
+    log.apply(commands.Admit, name="demo/db", index=log.store.index, wave=1, pod="demo/web")
     put(canary=True, fallback=fallback)
     log.apply(commands.Undo, name="demo/db", if_index=1)  # rejected
     log.apply(commands.Undo, name="demo/db", if_index=log.store.get("demo/db").index, fallback=fallback)
