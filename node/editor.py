@@ -107,7 +107,7 @@ class Editor:
         def build(version: Record | None, beside: Fields) -> Edited:
             edited = edit(version)
             if action is Action.ROTATE_NOW:
-                return edited
+                return _beside_new_login(edited, version or record, beside, self._origin["t"])
             return self._with_logins_in_use(record, edited, version or record, beside)
 
         if state.trial is not None and fate is Fate.JOINED:
@@ -309,6 +309,16 @@ def build_undo(
 ) -> commands.Undo:
     """Do `Editor.undo`, for a caller that has no access to values."""
     return Editor(encryptor, decryptor, clock, origin, record.name).undo(record, why)
+
+
+def _beside_new_login(edited: Edited, base: Record, beside: Fields, now_ms: int) -> Edited:
+    """Return what `rotate --now` writes for a canary, with the new login of the pods outside it, if that is another."""
+    attributes = edited.change.over(base.attributes)
+    if not (beside and attributes.applier):
+        return edited
+    uses = [overlap.Use(beside)]
+    fields, rotation = overlap.with_logins_in_use(edited.fields, attributes, edited.rotation, uses, now_ms, is_new=True)
+    return Edited(fields, edited.change, rotation)
 
 
 def _complete(edited: Edited, version: Record) -> Edited:

@@ -122,7 +122,7 @@ class RestoreCommands:
         if saved.released is None:
             return _SettledPuts((), (), (put,), notes)
         # If applications have no version from this store, they get one at once. Anything else waits for the applier.
-        at_once, recreated = self._releases_at_once(saved, existing), existing if step.generated_only else None
+        at_once, recreated = self._releases_at_once(saved, existing, content), existing if step.generated_only else None
         had, access = self._what_applications_had(saved, recreated, content, put)
         notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
@@ -135,18 +135,19 @@ class RestoreCommands:
             # Only one version can wait, and the applier may reject this one.
             held_back = self._build_held_back_put(origin, saved.settled, ())
             return _SettledPuts((), (held_back,), (first,), (NOT_RESCHEDULED,))
-        withdraws = at_once and self._withdraws(saved, recreated, had, content, put)
+        withdraws = self._withdraws(saved, recreated, had, content, put)
         notes += (RELEASED_IS_NOT_APPLIED,) if at_once and not withdraws and not is_same else ()
         return _SettledPuts((replace(first, released=at_once),), (), (replace(put, withdraws=withdraws),), notes)
 
-    def _releases_at_once(self, saved: BackupEntry, existing: Record | None) -> bool:
+    def _releases_at_once(self, saved: BackupEntry, existing: Record | None, content: generated.Content) -> bool:
         """Return whether applications can have a working version only from the backup's store.
 
-        A version that `rotate --now` had replaced there never takes the place of one that this store has released.
+        A version that `rotate --now` had replaced there never takes the place of its replacement, `content`.
         """
         if existing is None or _has_released_nothing(existing):
             return True
-        return self._is_standby(existing) and not saved.is_released_withdrawn
+        has_replacement = saved.is_released_withdrawn and self._has_values(existing.released(), content.fields)
+        return self._is_standby(existing) and not has_replacement
 
     def _has_values(self, existing: Record | None, fields: Mapping[str, bytes]) -> bool:
         """Return whether the store's settled version has these values, apart from `.previous` and `.next`."""

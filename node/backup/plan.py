@@ -195,7 +195,8 @@ class RestorePlan:
         if not released.is_valid(self.now_ms):
             return entry.released.is_valid(self.now_ms)
         is_outdated = self.is_standby(stored) and not self.equal(entry.released, released)
-        return is_outdated and not entry.is_released_withdrawn
+        has_replacement = entry.is_released_withdrawn and self._settled_matches(entry, released)
+        return is_outdated and not has_replacement
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.

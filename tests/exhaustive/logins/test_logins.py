@@ -348,6 +348,34 @@ def test_standby_releases_the_login_of_its_latest_backup(git_fills_it, revert_wa
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
 
 
+def test_now_in_a_canary_of_another_pattern_keeps_both_new_logins():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        happen(world, lambda world: events.put(world, events.OVERLAP.replace("{20}", "{24}") + " --canary"))
+        happen(world, events.rotate_now)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+        assert len(world.outside.accepted) == 2
+
+
+@pytest.mark.parametrize("rotated", [False, True])
+def test_standby_follows_a_backup_in_which_now_waits(rotated):
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        first = world.outside.backup.file
+        for event in (events.rotate_now,) * rotated + (events.delete_applier, events.rotate_now, events.take_backup):
+            happen(world, event)
+        (leaked,) = world.outside.accepted
+        for event in (events.toggle_web, events.lose_everything):
+            happen(world, event)
+        events.change(world, "backup restore -", first)
+        events.change(world, "backup restore - --replace --yes", world.outside.backup.file)
+        happen(world, events.toggle_web)
+        assert login_of(world.outside.job.files) == leaked
+        for event in (events.apply, events.replace_applier):
+            happen(world, event)
+        assert leaked not in world.outside.accepted
+
+
 def test_standby_with_a_new_applier_releases_what_applications_had():
     with new_worlds() as loop:
         world = reach(loop, "set by hand")
