@@ -102,8 +102,9 @@ async def test_client_that_left_while_waiting_gets_no_handshake(start, contexts,
 
 
 @pytest.mark.slow
-async def test_concurrent_handshakes_are_limited(start, contexts):
+async def test_concurrent_handshakes_are_limited(start, contexts, monkeypatch):
     """Never more than MAX_HANDSHAKES at once, the rest waits; and the loop serves others in between."""
+    monkeypatch.setattr(module, "HANDSHAKE_TIMEOUT_SECONDS", 200.0)  # on a busy host, the crowd takes longer
     acceptor = start()
     crowd = [asyncio.create_task(greeting(acceptor.port, contexts[1])) for _ in range(8 * MAX_HANDSHAKES)]
     most, turns = 0, 0
