@@ -217,7 +217,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="safe-node",
         description="Runs one node of a raftsafe cluster. Settings come from SAFE_* variables; "
-        f"see {DOCS}/settings.md.",
+        f"see {DOCS}/reference/settings.md.",
     )
     parser.set_defaults(run=lambda _: run_event_loop(serve()))
     actions = parser.add_subparsers(dest="action")

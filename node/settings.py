@@ -1,7 +1,7 @@
 """Reads a node's settings from the environment, and validates them before anything starts.
 
-The defaults suit a pod with CPU limits. No other part of a node reads the environment. docs/settings.md describes each
-setting.
+The defaults suit a pod with CPU limits. No other part of a node reads the environment. docs/reference/settings.md
+describes each setting.
 """
 
 from __future__ import annotations
@@ -125,7 +125,8 @@ class Settings:
         if self.kms_socket and not self.namespace:
             raise Fatal("SAFE_KMS_SOCKET needs SAFE_NAMESPACE", hint="the KMS encrypts the Secret in that namespace")
         if self.admin_rate < 1:
-            raise Fatal("SAFE_ADMIN_RATE must be a positive integer", hint=f"cost units per second; see {DOCS}/api.md")
+            hint = f"cost units per second; see {DOCS}/reference/api.md"
+            raise Fatal("SAFE_ADMIN_RATE must be a positive integer", hint=hint)
         if self.snapshot_bytes < 1 << 16:
             raise Fatal("SAFE_SNAPSHOT_BYTES below 65536 would snapshot on every write")
         for key, seconds in {
@@ -265,7 +266,7 @@ def load(env: Mapping[str, str]) -> Settings:
     """Return the settings from the SAFE_* variables. Raises Fatal with a message that names the invalid variable."""
     for key in ("SAFE_NAME", "SAFE_PEERS", "SAFE_DATA_DIR", "SAFE_IDENTITY_DIR"):
         if not env.get(key):
-            raise Fatal(f"{key} is not set", hint=f"see {DOCS}/settings.md")
+            raise Fatal(f"{key} is not set", hint=f"see {DOCS}/reference/settings.md")
     low, _, high = env.get("SAFE_ELECTION", "0.25:0.5").partition(":")
     try:
         election = duration.seconds(low), duration.seconds(high)

@@ -24,7 +24,7 @@ MEMBERSHIP = b"\2"
 
 @dataclasses.dataclass(frozen=True)
 class Timing:
-    """Raft's intervals and timeouts, in seconds. node.settings validates them, and docs/raft.md explains them."""
+    """Raft's intervals and timeouts, in seconds. node.settings validates them; see docs/internals/raft.md."""
 
     heartbeat: float = 0.05
     """The interval between heartbeats to a member that is not idle."""

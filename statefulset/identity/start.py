@@ -122,7 +122,7 @@ def run(environ: Mapping[str, str], pause: Callable[[float], None] = time.sleep)
     """
     missing = [key for key in ("SAFE_NAMESPACE", "SAFE_DATA_DIR", "SAFE_IDENTITY_DIR") if not environ.get(key)]
     if missing:
-        log.error("%s is not set; see %s/settings.md", ", ".join(missing), DOCS)
+        log.error("%s is not set; see %s/reference/settings.md", ", ".join(missing), DOCS)
         return REFUSED
     namespace, identity = environ["SAFE_NAMESPACE"], Path(environ["SAFE_IDENTITY_DIR"])
     data, socket = Path(environ["SAFE_DATA_DIR"]), environ.get("SAFE_KMS_SOCKET", "")

@@ -31,7 +31,7 @@ SCALE: Final = {"cpu": 1000, "memory": 1}
 KINDS: Final = ("requests", "limits")
 BASE_MEMORY_BYTES: Final = 72 << 20
 """The memory that the sidecar may need besides values and files. It peaks below 30 MiB, and a child process that
-renders a template or sends an HTTP request needs about 25 MiB more (docs/measurements.md).
+renders a template or sends an HTTP request needs about 25 MiB more (docs/internals/measurements.md).
 """
 CPU_LIMIT_MILLICORES: Final = 250
 """The limit if all of the pod's containers have one. Otherwise there is none, because throttling delays files."""

@@ -1,6 +1,6 @@
 """What an end-to-end run needs: a cluster named by KUBECONFIG, and on a failure everything a person would ask for.
 
-Progress goes to standard output (`tox run -e e2e` shows it). Assumptions: docs/testing.md, "A real cluster".
+Progress goes to standard output (`tox run -e e2e` shows it). Assumptions: docs/internals/testing.md, "A real cluster".
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The life of an installation, which test_troubles.py and test_uninstall.py go on with. The tests go on from one another,
 in this order.
 
-`tox run -e e2e`, with KUBECONFIG and the variables that docs/testing.md lists ("A real cluster").
+`tox run -e e2e`, with KUBECONFIG and the variables that docs/internals/testing.md lists ("A real cluster").
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""A real Kubernetes cluster of several machines on one Linux host. docs/testing.md, "The lab", describes it."""
+"""A real Kubernetes cluster of several machines on one Linux host. docs/internals/testing.md, "The lab", describes it."""

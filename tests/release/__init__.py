@@ -1,1 +1,1 @@
-"""The rehearsal of a release. docs/testing.md, "The release", describes it."""
+"""The rehearsal of a release. docs/internals/testing.md, "The release", describes it."""

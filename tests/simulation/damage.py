@@ -119,7 +119,7 @@ def one_disk(campaign: Any) -> float:
         return 1.0
     _harm(node, end, truncate=truncate)
     # Writing on behind a cut leaves zeros. After a power loss within that second they cannot be told from writes that
-    # never arrived (docs/raft.md), so only the process may die until the node has looked.
+    # never arrived (docs/internals/raft.md), so only the process may die until the node has looked.
     node.vanished = truncate
     until = world.now + rng.uniform(0.0, 3.0)
 

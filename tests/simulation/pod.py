@@ -157,7 +157,7 @@ class SimNode:
         self.snapshots.crash()
         self.vanished = self._unnoticed = False
         if useless:
-            self.new_disk()  # as docs/raft.md says (known limits)
+            self.new_disk()  # as docs/internals/raft.md says (known limits)
         elif not any(name.endswith(SEGMENT_SUFFIX) for name in self.files.names()):
             self.generation += 1
             self.best_hard = (0, None)

@@ -1,11 +1,11 @@
-"""docs/auditing.md is complete. test_docs.py checks that every file, function and test that it names exists."""
+"""docs/internals/auditing.md is complete. test_docs.py checks that every file, function and test that it names exists."""
 
 import re
 import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/auditing.md").read_text("utf-8")
+PAGE = (ROOT / "docs/internals/auditing.md").read_text("utf-8")
 
 
 def section(title: str) -> str:

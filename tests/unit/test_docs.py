@@ -17,7 +17,9 @@ from node.store.levels import RELEASES
 from statefulset import VERSION
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
+POINTERS = (ROOT / "docs/api.md", ROOT / "docs/settings.md")
+"""Pages that moved, but that the messages of released versions name."""
 FOLDERS = "node|sidecar|statefulset|tests|docs"
 
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
@@ -141,7 +143,7 @@ def test_comments_name_files_that_exist() -> None:
 
 
 def test_the_page_about_testing_has_every_environment() -> None:
-    text = (ROOT / "docs" / "testing.md").read_text("utf-8")
+    text = (ROOT / "docs" / "internals" / "testing.md").read_text("utf-8")
     assert [name for name in sorted(environments()) if f"`{name}`" not in text] == []
 
 
@@ -149,7 +151,7 @@ def test_the_page_about_testing_has_every_environment() -> None:
 def test_the_architecture_page_has_the_enforced_layers(package: str) -> None:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
     (layers,) = (each["layers"] for each in contracts if each.get("containers") == [package])
-    assert f"\n{package}: {' > '.join(layers)}\n" in (ROOT / "docs" / "architecture.md").read_text("utf-8")
+    assert f"\n{package}: {' > '.join(layers)}\n" in (ROOT / "docs/internals/architecture.md").read_text("utf-8")
 
 
 def test_the_readme_has_the_command_that_ci_runs() -> None:
@@ -167,7 +169,7 @@ def test_every_command_that_saves_the_root_key_makes_a_private_file() -> None:
 
 def test_the_readme_links_to_every_page() -> None:
     linked = {ROOT / link.partition("#")[0] for link in LINK.findall((ROOT / "README.md").read_text("utf-8"))}
-    assert [page for page in PAGES[1:] if page not in linked] == []
+    assert [page for page in PAGES[1:] if page not in linked and page not in POINTERS] == []
 
 
 def test_what_does_not_exist_is_found() -> None:
@@ -183,8 +185,8 @@ def test_what_does_not_exist_is_found() -> None:
         "node/none.py",
         f"{here}:none",
     ]
-    assert wrong_links(page, "# One\n[a](none.md) [b](#two) [c](docs/promises.md#none)") == [
-        "none.md", "#two", "docs/promises.md#none",
+    assert wrong_links(page, "# One\n[a](none.md) [b](#two) [c](docs/reference/promises.md#none)") == [
+        "none.md", "#two", "docs/reference/promises.md#none",
     ]  # fmt: skip
     assert wrong_environments("tox run -e lint,none") == ["none"]
     assert HISTORY.findall("It used to be G3. Since then it is used to sign, and G11 stays.") == [

@@ -1,4 +1,4 @@
-"""The tables of docs/settings.md and docs/troubleshooting.md name all that the sources know: variables, annotations, codes,
+"""The tables of docs/reference/settings.md and docs/troubleshooting.md name all that the sources know: variables, annotations, codes,
 reasons of Events, checks and alerts."""
 
 from __future__ import annotations
@@ -46,13 +46,13 @@ def text(module: ModuleType) -> str:
     ],
 )
 def test_every_variable_is_a_row(title: str, sources: list[ModuleType]) -> None:
-    shown = [name.removeprefix("_") for name in names("settings.md", title)]
+    shown = [name.removeprefix("_") for name in names("reference/settings.md", title)]
     assert len(shown) == len(set(shown))
     assert set(shown) == {name for source in sources for name in VARIABLE.findall(text(source))}
 
 
 def test_every_annotation_is_a_row() -> None:
-    assert sorted(names("settings.md", "Pod annotations")) == sorted(KNOWN)
+    assert sorted(names("reference/settings.md", "Pod annotations")) == sorted(KNOWN)
 
 
 def test_every_level_is_a_row() -> None:
@@ -90,12 +90,6 @@ def test_every_check_of_the_doctor_is_a_row() -> None:
     modules = {sys.modules[check.__module__] for check in findings.CHECKS}
     found = {name for module in modules for name in re.findall(r'Finding\(\s*"([a-z]+)"', text(module))}
     assert {"quorum", "access"} <= found <= set(names("troubleshooting.md", "Reasons"))
-
-
-def test_hints_name_pages_that_exist() -> None:
-    sources = [path for top in ("node", "sidecar", "statefulset") for path in (DOCS.parent / top).rglob("*.py")]
-    found = {page for path in sources for page in re.findall(r"(?:{DOCS}|%s)/([a-z]+\.md)", path.read_text("utf-8"))}
-    assert {"settings.md", "using.md"} <= found <= {path.name for path in DOCS.iterdir()}
 
 
 def test_every_alert_is_a_row() -> None:

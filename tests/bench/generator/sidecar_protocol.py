@@ -1,4 +1,4 @@
-"""Speaks the wire protocol (docs/wire.md) as a 0.3.0 sidecar does that asks for all its secrets and notifies nobody.
+"""Speaks the wire protocol (docs/internals/wire.md) as a 0.3.0 sidecar does that asks for all its secrets and notifies nobody.
 
 It writes no files, and does not validate what the node sends, which is most of what a real sidecar spends its time on.
 """

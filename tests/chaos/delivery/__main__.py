@@ -2,7 +2,7 @@
 
 Three nodes and 200 sidecars are real processes with real TLS and files in memory. Writers rotate secrets all the time,
 readers look at every file every 20 ms. Exit code 1 if a file was ever missing, torn, mixed or older, if an acknowledged
-write did not arrive, if a stream was back later than docs/promises.md says, or if too little happened to tell.
+write did not arrive, if a stream was back later than docs/reference/promises.md says, or if too little happened to tell.
 Needs root, for a network namespace of its own and iptables.
 """
 

@@ -63,7 +63,7 @@ def env(tmp_path: Path) -> dict[str, str]:
 def test_missing_settings_are_one_clear_line() -> None:
     done = run()
     assert done.returncode == 70
-    assert done.stderr == "safe-node: SAFE_NAME is not set\nhint: see docs/settings.md\n"
+    assert done.stderr == "safe-node: SAFE_NAME is not set\nhint: see docs/reference/settings.md\n"
 
 
 def test_the_cause_is_also_the_termination_message_where_the_kubelet_has_mounted_one(

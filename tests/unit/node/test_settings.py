@@ -163,7 +163,7 @@ def test_invalid_peer_template_is_rejected(template: str) -> None:
 
 
 def test_the_table_in_the_document_has_every_setting_and_its_default() -> None:
-    source, page = Path(settings.__file__), Path(__file__).parents[3] / "docs" / "settings.md"
+    source, page = Path(settings.__file__), Path(__file__).parents[3] / "docs" / "reference" / "settings.md"
     section = page.read_text().partition("\n## Node\n")[2].partition("\n## ")[0]
     table = re.findall(r"^\| (`SAFE_.*?) \| (.*?) \| .* \|$", section, re.MULTILINE)
     variable = re.compile("SAFE_[A-Z_]*[A-Z]")

@@ -151,7 +151,7 @@ def test_missing_settings_are_reported_in_one_line(api, pods):
     del pods[0].env["SAFE_DATA_DIR"]
     code, text = pods[0].start()
     said = [line for line in text.splitlines() if "not available here: mlockall" not in line]  # depends on the limit
-    assert (code, said) == (start.REFUSED, ["safe-control: SAFE_DATA_DIR is not set; see docs/settings.md"])
+    assert (code, said) == (start.REFUSED, ["safe-control: SAFE_DATA_DIR is not set; see docs/reference/settings.md"])
 
 
 def test_a_damaged_encrypted_identity_is_refused_with_the_remedy(api, pods, caplog):
