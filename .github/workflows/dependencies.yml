@@ -27,4 +27,4 @@ jobs:
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
       - run: .venv/bin/tox run -e audit-deps
       - if: ${{ !cancelled() }}
-        run: PATH=$(tests/release/install):$PATH python3 tests/images/audit_base.py
+        run: PATH=$(tests/release/install):$PATH python3 -m tests.images.audit_base

@@ -1,4 +1,4 @@
-"""python tests/attacks [--only WORD]
+"""python -m tests.attacks [--only WORD]
 
 Attacks on three real nodes and their sidecars, as `safe dev` starts them, each with the refusal that it met, as a table.
 Exit code 1 if one met another refusal than the arranged one, if the value that was at stake was seen by an attacker or
@@ -12,20 +12,13 @@ import base64
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).parent))
-
-import calls
-import listeners
-import slow
-import tokens
-import volumes
-from table import Attack, Met, meet, printed
-from world import CANARY, PATIENCE, SECRET, World
 
 from statefulset.dev.check.plaintext import files_below, needles, search
 from statefulset.dev.harness import DevCluster, Options
+
+from . import calls, listeners, slow, tokens, volumes
+from .table import Attack, Met, meet, printed
+from .world import CANARY, PATIENCE, SECRET, World
 
 LEAST = 40
 

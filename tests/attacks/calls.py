@@ -5,10 +5,10 @@ from __future__ import annotations
 import base64
 import urllib.parse
 
-from table import Attack
-from world import CANARY, SECRET, World, said
-
 from statefulset.cli.sealing import public_key, seal
+
+from .table import Attack
+from .world import CANARY, SECRET, World, said
 
 VALUE = base64.b64encode(b"v").decode()
 

@@ -9,11 +9,12 @@ import ssl
 import time
 
 import msgpack
-from table import Attack
-from world import PATIENCE, SECRET, World
 
 from node.crypto import certs
 from sidecar.wire import messages as m
+
+from .table import Attack
+from .world import PATIENCE, SECRET, World
 
 WRONG = "tls alert: .*|closed"
 CROWD = 3000

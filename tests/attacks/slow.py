@@ -9,12 +9,12 @@ import contextlib
 import select
 import time
 
-from table import Attack
-from world import World
-
 from node.api.limits import MAX_TOTAL_BODY_BYTES, SUBJECT_LIMIT_DIVISOR
 from node.model.requests import MAX_BODY_BYTES
 from sidecar.wire import messages as m
+
+from .table import Attack
+from .world import World
 
 LONGEST = 60.0
 """Seconds within which each must have been hung up on."""

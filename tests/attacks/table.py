@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from world import World
+    from .world import World
 
 
 @dataclasses.dataclass(frozen=True)

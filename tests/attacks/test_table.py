@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from table import Attack, meet, printed
+
+from .table import Attack, meet, printed
 
 
 def judged(got: str | Exception, expected: str = "403 forbidden|closed") -> bool:

@@ -12,11 +12,12 @@ from typing import Any
 
 import jwt
 from cryptography.hazmat.primitives import serialization
-from table import Attack
-from world import SECRET, World
 
 from statefulset.dev.issuer import SigningKey
 from statefulset.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
+
+from .table import Attack
+from .world import SECRET, World
 
 
 def _b64(data: bytes) -> str:

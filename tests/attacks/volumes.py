@@ -10,10 +10,10 @@ import sys
 import time
 from pathlib import Path
 
-from table import Attack
-from world import CANARY, PATIENCE, SECRET, World
-
 from statefulset.dev import programs
+
+from .table import Attack
+from .world import CANARY, PATIENCE, SECRET, World
 
 
 def _init(world: World, name: str, target: Path, **env: str) -> str:

@@ -1,6 +1,6 @@
 """Measures what canaries ask of a real API server with thousands of pods, beside release 0.4.0.
 
-    python tests/bench/api_load.py [--quick] [--json FILE] [--pods N] [--seconds N]
+    python -m tests.bench.api_load [--quick] [--json FILE] [--pods N] [--seconds N]
 
 It needs the programs of `tests/integrations/install`. Everything runs on loopback. Each canary waits for an application
 that is never notified. All pods have `notify: restart`, and one of them changes every second. Bytes are counted on the
@@ -24,18 +24,19 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import httpx
-from children import BenchError, disk
-from generator import fleet
-from large.systems import ReleaseCluster, builds
-from load.api import HOST, client_context
-from many_pods import NO_ADMISSION, injected
-from rows import cluster
-from runner import positive, run_rows
-from table import Line, Sample
 
 from statefulset import installation
 from statefulset.dev import programs
-from tests.integrations.control_plane import ControlPlane, control_plane
+
+from ..integrations.control_plane import ControlPlane, control_plane
+from .children import BenchError, disk
+from .generator import fleet
+from .large.systems import ReleaseCluster, builds
+from .load.api import HOST, client_context
+from .many_pods import NO_ADMISSION, injected
+from .rows import cluster
+from .runner import positive, run_rows
+from .table import Line, Sample
 
 RELEASE: Final = "6b76f071"
 NAMESPACES: Final = tuple(f"team-{number}" for number in range(32))

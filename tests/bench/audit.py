@@ -1,6 +1,6 @@
 """Measures what the audit log of deliveries costs, and how fast `safe audit exposure` reads. Prints one table.
 
-    python tests/bench/audit.py [--quick] [--json FILE] [--only ROW]...
+    python -m tests.bench.audit [--quick] [--json FILE] [--only ROW]...
 
 Rows: rotation, exposure. Wants a machine that does nothing else. `--quick` only shows that it all works. Exit code 0
 whatever the figures are, 1 if a row could not be measured.
@@ -21,15 +21,17 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import uvloop
-from children import BenchError
-from load import files, pods
-from rows import cluster
-from runner import run_rows
-from table import Line, Sample
 
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 from statefulset.dev.processes import Program
+
+from ..checkout import IMPORT_FROM_ROOT
+from .children import BenchError
+from .load import files, pods
+from .rows import cluster
+from .runner import run_rows
+from .table import Line, Sample
 
 KEY = "audited"
 PAUSE = 0.4
@@ -46,8 +48,9 @@ class Plan:
 
 class Switchable(DevCluster):
     def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
-        main = Path(__file__).parent / "workers" / "switchable_node.py"
-        return super()._program(name, (sys.executable, str(main)) if name in self.names else argv, env, cwd)
+        if name in self.names:
+            argv, env = (sys.executable, "-m", "tests.bench.workers.switchable_node"), env | IMPORT_FROM_ROOT
+        return super()._program(name, argv, env, cwd)
 
     def take_lines(self) -> int:
         """Deliveries logged since the last call. It empties the logs, which the harness would trim at 2 MiB."""

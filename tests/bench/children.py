@@ -23,7 +23,8 @@ from typing import Any
 from sidecar.settings import mounts
 from statefulset.dev.processes import bound
 
-HERE = Path(__file__).parent
+from ..checkout import ROOT
+
 HOST = "127.0.0.1"
 PATIENCE = 120.0
 TAIL = 20
@@ -34,18 +35,18 @@ class BenchError(Exception):
 
 
 class Child:
-    """`python -m MODULE`, with `options` as its only argument. Its standard error goes to `log`."""
+    """`python -m tests.bench.MODULE`, with `options` as its only argument. Its standard error goes to `log`."""
 
     def __init__(self, module: str, options: Mapping[str, Any], log: Path) -> None:
         self.module, self.log = module, log
         self.started = time.monotonic()
         with log.open("ab") as errors:
             self.process = subprocess.Popen(
-                bound([sys.executable, "-m", module, json.dumps(options)]),
+                bound([sys.executable, "-m", f"tests.bench.{module}", json.dumps(options)]),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
-                cwd=HERE,
+                cwd=ROOT,
                 bufsize=0,
             )
 

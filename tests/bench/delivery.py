@@ -1,6 +1,6 @@
 """Measures delivery and prints one table.
 
-    python tests/bench/delivery.py [--quick] [--json FILE] [--only ROW]... [--repetitions N]
+    python -m tests.bench.delivery [--quick] [--json FILE] [--only ROW]... [--repetitions N]
 
 Rows: swap, thousand, cost. Debian's etcd is the peer of `swap`, in the same run; it is installed if it is
 missing and this is root. Wants a machine that does nothing else. `--quick` shows that it all works, its figures say
@@ -13,10 +13,10 @@ import resource
 import sys
 from collections.abc import Callable, Mapping
 
-from plan import DELIVERY, DELIVERY_QUICK, DeliveryPlan
-from rows import cost, swap, thousand
-from runner import positive, run_rows
-from table import Line
+from .plan import DELIVERY, DELIVERY_QUICK, DeliveryPlan
+from .rows import cost, swap, thousand
+from .runner import positive, run_rows
+from .table import Line
 
 Row = Callable[[DeliveryPlan, Callable[[str], None]], list[Line]]
 ROWS: Mapping[str, Row] = {"swap": swap.run, "thousand": thousand.run, "cost": cost.run}

@@ -1,6 +1,6 @@
 """Measures what a pod, a node, a command and a put cost, and prints one table.
 
-    python tests/bench/footprint.py [--quick] [--json FILE] [--only ROW]...
+    python -m tests.bench.footprint [--quick] [--json FILE] [--only ROW]...
 
 Rows: injected, sidecar, node, control, images, list, version, put. Each starts what it needs, or says why it is left
 out: `injected` and `list` want KUBECONFIG, a cluster with an installed store; `control` and the Kubernetes peer of `put`
@@ -14,10 +14,10 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping
 
-from plan import FOOTPRINT, FOOTPRINT_QUICK, FootprintPlan
-from rows import commands, control, idle, images, injected, puts
-from runner import run_rows
-from table import Line
+from .plan import FOOTPRINT, FOOTPRINT_QUICK, FootprintPlan
+from .rows import commands, control, idle, images, injected, puts
+from .runner import run_rows
+from .table import Line
 
 Row = Callable[[FootprintPlan, Callable[[str], None]], list[Line]]
 ROWS: Mapping[str, Row] = {

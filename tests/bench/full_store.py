@@ -1,6 +1,6 @@
 """Fills a store to both of its limits on volumes of the default size, and measures peak disk and memory.
 
-    unshare -m python tests/bench/full_store.py [--secrets 100000] [--mib 1024]
+    unshare -m python -m tests.bench.full_store [--secrets 100000] [--mib 1024]
 
 Each node gets an ext4 file system of four times --mib in a loop file. This needs root, and 13 GiB of disk and memory.
 Steps: fill; rotate the data key, which sends every value through the log again, while a member is stopped and then

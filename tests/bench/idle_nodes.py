@@ -1,6 +1,6 @@
 """What an idle node costs: memory, a processor's time, and how often it wakes up.
 
-    python tests/bench/idle_nodes.py [--seconds 20] [--settle 10] [--dev]
+    python -m tests.bench.idle_nodes [--seconds 20] [--settle 10] [--dev]
 
 Three nodes without workloads and callers, on one machine. What they share (libraries, mapped files) counts a third for
 each in Pss, and whole in Rss: what a node takes that has a machine to itself. Root alone can read it, since nodes are

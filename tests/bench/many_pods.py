@@ -1,6 +1,6 @@
 """Measures `safe-control` and `safe doctor` with thousands of injected pods on a real API server.
 
-    python tests/bench/many_pods.py [--quick] [--json FILE] [--sizes N,N,...]
+    python -m tests.bench.many_pods [--quick] [--json FILE] [--sizes N,N,...]
 
 It needs root, and the programs of `tests/integrations/install`. Everything runs on loopback. No kubelet runs, so every
 pod stays Pending, which is the most work for doctor. Nine in ten pods have a simulated sidecar at a store of one node.
@@ -27,15 +27,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import jsonpatch
-from children import HERE, BenchError
-from generator import fleet
-from idle_nodes import cpu_seconds
-from load.api import client_context
-from peers import apiserver
-from rows import cluster, control
-from runner import run_rows
-from table import Line, Sample
-from write import sizes
 
 from sidecar.wire import reasons
 from statefulset import installation
@@ -46,9 +37,17 @@ from statefulset.dev.issuer import ADMIN
 from statefulset.injector import admission
 from statefulset.injector.patch import InjectorSettings
 
-sys.path.append(str(HERE.parents[1]))
-from tests.integrations import kubelet
-from tests.integrations.control_plane import ControlPlane, control_plane
+from ..integrations import kubelet
+from ..integrations.control_plane import ControlPlane, control_plane
+from .children import BenchError
+from .generator import fleet
+from .idle_nodes import cpu_seconds
+from .load.api import client_context
+from .peers import apiserver
+from .rows import cluster, control
+from .runner import run_rows
+from .table import Line, Sample
+from .write import sizes
 
 PODS_PER_WORKLOAD = 20
 PODS_PER_NAMESPACE = 100

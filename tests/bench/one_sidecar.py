@@ -1,6 +1,6 @@
 """What one real sidecar costs beside three real nodes: an hour of updates in minutes, then nothing at all.
 
-    python tests/bench/one_sidecar.py [--updates 2000] [--idle 60] [--steady 120] [--secrets 50] [--plain]
+    python -m tests.bench.one_sidecar [--updates 2000] [--idle 60] [--steady 120] [--secrets 50] [--plain]
 
 Growth is judged by a ratio in one run: resident memory after the last fifth of the updates to that after the first
 fifth, each once it has settled. Unless --plain, the sidecar also renders an env file of all secrets and looks for a

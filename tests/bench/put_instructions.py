@@ -1,6 +1,6 @@
 """Counts the instructions that three nodes execute for a put, beside release 0.3.0.
 
-    python tests/bench/put_instructions.py [--quick] [--json FILE] [--puts N]
+    python -m tests.bench.put_instructions [--quick] [--json FILE] [--puts N]
 
 The nodes run under Valgrind's Callgrind, so work in the kernel is not counted. Raft's timers are slowed down to match.
 The puts go to the leader. Run it on an idle host, or the nodes stall and refuse them. Exit code 0 whatever the figures
@@ -20,18 +20,19 @@ from pathlib import Path
 from typing import Final
 
 import uvloop
-from children import BenchError, disk
-from large.results import RELEASE
-from large.systems import ReleaseCluster, builds
-from load.api import OK, Safe
-from load.wire import Broken, NotSent, Wire
-from rows import cluster
-from runner import positive, run_rows, said
-from table import Line, Sample
-from tools import need
 
 from statefulset.dev import programs
 from statefulset.dev.processes import Program
+
+from .children import BenchError, disk
+from .large.results import RELEASE
+from .large.systems import ReleaseCluster, builds
+from .load.api import OK, Safe
+from .load.wire import Broken, NotSent, Wire
+from .rows import cluster
+from .runner import positive, run_rows, said
+from .table import Line, Sample
+from .tools import need
 
 VALUE_BYTES: Final = 64
 ROWS: Final = (

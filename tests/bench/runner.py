@@ -15,8 +15,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-import table
-from table import Line
+from . import table
+from .table import Line
 
 Plan = TypeVar("Plan", bound=Any)
 

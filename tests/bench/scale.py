@@ -1,6 +1,6 @@
 """Measures a large cluster: this checkout, release 0.3.0 and etcd, one after another, each with three members.
 
-    python tests/bench/scale.py [--pods N] [--only SYSTEM]... [--operations] [--json FILE]
+    python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations] [--json FILE]
 
 The pods are simulated (generator/). Each result is printed as soon as it is known, and a table follows at the end. Run
 it on an idle host. The exit code is 0 whatever the figures are, 1 if something could not be measured, and 3 if no
@@ -22,15 +22,15 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Final
 
-from children import BenchError, disk
-from generator import fleet
-from large import results, systems, writes
-from large.operations import Operations
-from large.phases import Phases
-from large.results import CHECKOUT, ETCD, RELEASE, Figure
-from load.pods import resident_kib
-from runner import LeftOut, describe_machine, machine, positive, said
-from table import align
+from .children import BenchError, disk
+from .generator import fleet
+from .large import results, systems, writes
+from .large.operations import Operations
+from .large.phases import Phases
+from .large.results import CHECKOUT, ETCD, RELEASE, Figure
+from .load.pods import resident_kib
+from .runner import LeftOut, describe_machine, machine, positive, said
+from .table import align
 
 SYSTEMS: Final[dict[str, Callable[[Path], AbstractContextManager[systems.System]]]] = {
     CHECKOUT: systems.start_checkout,

@@ -1,6 +1,6 @@
 """Measures how much one team's flood of writes delays the deliveries of another, and prints one table.
 
-    python tests/bench/teams.py [--quick] [--json FILE] [--only ROW]... [--rotations N] [--pods N] [--singles N]
+    python -m tests.bench.teams [--quick] [--json FILE] [--only ROW]... [--rotations N] [--pods N] [--singles N]
 
 Rows: small, large, refused. The team `bench` writes from many service accounts, through all nodes, as fast as it gets
 answers, and ignores Retry-After; its own pods receive what it writes. In `refused` it has no rights. Meanwhile the team
@@ -25,16 +25,17 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
-from load import files, pods
-from load.api import OK, Safe, client_context, request
-from load.wire import Broken, NotSent, Wire
-from rows import cluster
-from runner import positive, run_rows
-from table import Line, Sample
 
 from node.api.pacing import FAVOR_SECONDS
 from statefulset import installation
 from statefulset.dev.harness import DevCluster
+
+from .load import files, pods
+from .load.api import OK, Safe, client_context, request
+from .load.wire import Broken, NotSent, Wire
+from .rows import cluster
+from .runner import positive, run_rows
+from .table import Line, Sample
 
 ACCOUNTS, KEYS = 8, 4
 PAUSE, RAMP = 0.15, 2.0

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Callable
 
-from children import BenchError
+from .children import BenchError
 
 PLACES = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
 INSTALL = 300.0

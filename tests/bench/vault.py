@@ -1,6 +1,6 @@
 """Measures raftsafe beside Vault and Vault Agent on loopback, and prints one table with the settings of both.
 
-    python tests/bench/vault.py [--quick] [--json FILE] [--only ROW]...
+    python -m tests.bench.vault [--quick] [--json FILE] [--only ROW]...
 
 Rows: put, memory, kill, change. They are skipped unless `vault` is on PATH or tests/kms/install has installed it.
 Run it on an idle host; `memory` needs root. The exit code is 0 whatever the figures are, 1 if a row failed,
@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import sys
 
-from peers import vault
-from plan import VAULT, VAULT_QUICK
-from rows import beside_vault
-from runner import run_rows
+from .peers import vault
+from .plan import VAULT, VAULT_QUICK
+from .rows import beside_vault
+from .runner import run_rows
 
 ROWS = {
     "put": beside_vault.puts,

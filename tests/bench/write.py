@@ -1,6 +1,6 @@
 """Measures the write path and prints one table.
 
-    python tests/bench/write.py [--quick] [--json FILE] [--only ROW]... [--sizes N,N,...] [--repetitions N]
+    python -m tests.bench.write [--quick] [--json FILE] [--only ROW]... [--sizes N,N,...] [--repetitions N]
 
 Rows: raft, put, kill, freeze, cut, term, big, growth, apply, restore. `--sizes` are the secrets in the stores of
 `growth`. Peers run in the same run: the released pysyncobj for `raft`, Debian's etcd for `put`, and release 0.2.0 from
@@ -14,10 +14,10 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping
 
-from plan import FULL, QUICK, Plan
-from rows import big, bulk, cut, growth, outages, put, raft, restore, term
-from runner import positive, run_rows
-from table import Line
+from .plan import FULL, QUICK, Plan
+from .rows import big, bulk, cut, growth, outages, put, raft, restore, term
+from .runner import positive, run_rows
+from .table import Line
 
 Row = Callable[[Plan, Callable[[str], None]], list[Line]]
 ROWS: Mapping[str, Row] = {

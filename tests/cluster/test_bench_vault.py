@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from ..checkout import ROOT
 from ..kms import vault as vaults
-from ..lab import host
 
 pytestmark = pytest.mark.slow
 
 
 def bench(folder: Path, *options: str, code: int = 0, **env: str):
-    command = [sys.executable, host.ROOT / "tests/bench/vault.py", "--quick", "--json", folder / "out.json", *options]
-    done = subprocess.run(command, env=os.environ | env, capture_output=True, text=True, check=False)
+    command = [sys.executable, "-m", "tests.bench.vault", "--quick", "--json", folder / "out.json", *options]
+    done = subprocess.run(command, cwd=ROOT, env=os.environ | env, capture_output=True, text=True, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     return json.loads((folder / "out.json").read_text())
 

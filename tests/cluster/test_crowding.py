@@ -17,6 +17,9 @@ import pytest
 
 from statefulset.dev.harness import DevCluster, Options
 
+from ..checkout import ROOT
+from ..fakes.namespaces import unshare
+
 pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
@@ -121,9 +124,9 @@ def scenario(store):
 
 
 def test_grants_of_other_namespaces_do_not_crowd_out_a_pods_own_secrets():
-    from ..fakes.namespaces import unshare
-
-    done = subprocess.run([*unshare("--mount"), sys.executable, __file__], capture_output=True, text=True, timeout=280)
+    done = subprocess.run(
+        [*unshare("--mount"), sys.executable, "-m", __name__], cwd=ROOT, capture_output=True, text=True, timeout=280
+    )
     assert done.returncode == 0, done.stderr[-3000:]
 
 

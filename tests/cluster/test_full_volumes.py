@@ -16,6 +16,9 @@ import pytest
 from statefulset.client.errors import ClientError
 from statefulset.dev.harness import DevCluster, Options
 
+from ..checkout import ROOT
+from ..fakes.namespaces import unshare
+
 pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
@@ -147,10 +150,8 @@ SCENARIOS = {"way-out": (way_out, "16m"), "left-behind": (left_behind, "64m")}
 
 
 def run(scenario):
-    from ..fakes.namespaces import unshare
-
-    command = [*unshare("--mount"), sys.executable, __file__, scenario]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=280)
+    command = [*unshare("--mount"), sys.executable, "-m", __name__, scenario]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=280)
     assert done.returncode == 0, done.stderr[-3000:]
 
 

@@ -24,18 +24,15 @@ from statefulset import installation
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
+from ..e2e import driver as hands
+from ..e2e import test_life as life
+from ..e2e import test_uninstall as uninstall
+from ..e2e.documents import APP, STORE, is_ready
+from ..e2e.driver import Driver
 from ..fakes.apiserver import ApiServer
 from ..fakes.cluster import Cluster, Document, Refusal
 from ..fakes.kubelet import Kubelet, admitted, process
 from .test_chaos_pods import Machine, Pod
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "e2e"))
-
-import driver as hands
-import test_life as life
-import test_uninstall as uninstall
-from documents import APP, STORE, is_ready
-from driver import Driver
 
 pytestmark = pytest.mark.slow
 

@@ -8,6 +8,9 @@ from pathlib import Path
 
 from node.raft.room import VolumeReserve
 
+from ..checkout import ROOT
+from ..fakes.namespaces import unshare
+
 MIB = 1 << 20
 
 
@@ -25,9 +28,9 @@ def scenario(folder: Path) -> None:
 
 
 def test_files_that_were_set_aside_do_not_make_the_volume_full(tmp_path):
-    from ..fakes.namespaces import unshare
-
-    done = subprocess.run([*unshare("--mount"), sys.executable, __file__, tmp_path], capture_output=True, text=True)
+    done = subprocess.run(
+        [*unshare("--mount"), sys.executable, "-m", __name__, tmp_path], cwd=ROOT, capture_output=True, text=True
+    )
     assert done.returncode == 0, done.stderr[-3000:]
 
 

@@ -1,4 +1,4 @@
-"""python tests/daytwo [--seed N] [--only NAME]: what a store needs for years, each thing broken off in the middle.
+"""python -m tests.daytwo [--seed N] [--only NAME]: what a store needs for years, each thing broken off in the middle.
 
 Three nodes and four sidecars are real processes; writers and readers go on all the time. In each phase a command is at
 work while a node, or the command itself, is killed. Exit code 1 if anything acknowledged is lost, if any pod ever saw a
@@ -16,22 +16,18 @@ import time
 from pathlib import Path
 from typing import Final
 
-HERE: Final = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "upgrade")]
+from statefulset.dev.errors import DevError
 
-import backups  # noqa: E402
-import keys  # noqa: E402
-from scene import Scene, Step, Store  # noqa: E402
-from trial import conclude, said, under_load  # noqa: E402
-
-from statefulset.dev.errors import DevError  # noqa: E402
+from ..upgrade.trial import conclude, said, under_load
+from . import backups, keys
+from .scene import Scene, Step, Store
 
 STEPS: Final[tuple[Step, ...]] = (*backups.STEPS, *keys.STEPS)
 """All of them, in their order. A module has its own as STEPS."""
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/daytwo", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.daytwo", description=__doc__)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--only", default="", metavar="NAME", help=", ".join(step.name for step in STEPS))
     options = parser.parse_args()

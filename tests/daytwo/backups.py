@@ -9,9 +9,9 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from api import Client
-from cluster import NEW, PATIENCE
-from scene import COMMAND, Scene, Step
+from ..upgrade.api import Client
+from ..upgrade.cluster import NEW, PATIENCE
+from .scene import COMMAND, Scene, Step
 
 LARGE: Final = 24
 SIZE: Final = 700_000

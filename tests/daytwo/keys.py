@@ -6,11 +6,11 @@ import contextlib
 import time
 from typing import Any, Final
 
-from api import Client
-from cluster import PATIENCE
-from scene import COMMAND, Scene, Step
-
 from node.store.levels import NEWEST
+
+from ..upgrade.api import Client
+from ..upgrade.cluster import PATIENCE
+from .scene import COMMAND, Scene, Step
 
 
 def turn(scene: Scene, kind: str, victim: str = "") -> None:

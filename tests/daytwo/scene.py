@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cluster import NEW, PATIENCE, Cluster
-from verdict import Phase
-
 from statefulset.dev import programs
 from statefulset.dev.errors import DevError
 from statefulset.dev.harness import CommandResult, DevCluster
 from statefulset.dev.processes import bound
+
+from ..upgrade.cluster import NEW, PATIENCE, Cluster
+from ..upgrade.verdict import Phase
 
 COMMAND: Final = "the command"
 """The victim that is `safe` itself."""

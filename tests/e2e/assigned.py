@@ -7,7 +7,7 @@ range. SELinux labels are not imitated.
 
 from __future__ import annotations
 
-from documents import Document
+from .documents import Document
 
 NAME = "raftsafe-e2e-assigned-user"
 GROUP = "admissionregistration.k8s.io"

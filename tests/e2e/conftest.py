@@ -6,15 +6,11 @@ Progress goes to standard output (`tox run -e e2e` shows it). Assumptions: docs/
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from driver import REASON, Driver
+from .driver import REASON, Driver
 
 LIFE = ["test_life.py", "test_proxy.py", "test_teams.py", "test_troubles.py", "test_uninstall.py"]
 collect_ignore = LIFE if os.environ.get("RAFTSAFE_UPGRADE_FROM") else ["test_upgrade.py"]

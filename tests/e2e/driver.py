@@ -15,20 +15,19 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import ahead
-import state
-import storage
 import yaml
-from documents import APP, IMAGES, LAB, SAFE, STORE, folder, installation, is_ready, labels
 from kubernetes import client, config, stream
 from kubernetes.client.exceptions import ApiException
-from storage import MARK
 
 from statefulset.kube import pod_status
 from statefulset.kube.api import Api, Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.kubeconfig import KubeconfigUser
 from statefulset.transport.stream import Stream
+
+from . import ahead, state, storage
+from .documents import APP, IMAGES, LAB, SAFE, STORE, folder, installation, is_ready, labels
+from .storage import MARK
 
 CLASS = os.environ.get("RAFTSAFE_STORAGE_CLASS")
 """Unset: what the cluster has. Set, be it to nothing: volumes of this class, or of none."""

@@ -19,9 +19,6 @@ from urllib.parse import urlsplit
 
 import pytest
 import yaml
-from documents import APP, IMAGES, STORE, installation, is_ready, workload
-from driver import PODS, SET, Driver, said
-from test_life import WAITS, begins, delete, rotates, uids
 
 from node.crypto import rings
 from statefulset.installation import CONTROL_SELECTOR
@@ -32,6 +29,9 @@ from ..kms import vault as vaults
 from ..kms.search import keys_in
 from ..lab.lab import Lab
 from ..lab.network import V4
+from .documents import APP, IMAGES, STORE, installation, is_ready, workload
+from .driver import PODS, SET, Driver, said
+from .test_life import WAITS, begins, delete, rotates, uids
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("RAFTSAFE_LAB"), reason="it needs the lab"),

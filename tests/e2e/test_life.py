@@ -11,12 +11,13 @@ import json
 
 import pytest
 import yaml
-from documents import APP, BARE, PATHS, STORE, folder, installation, workload
-from driver import PODS, REASON, SET, Driver, said
 from kubernetes.client.exceptions import ApiException
 
 from statefulset.kube.api import Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
+
+from .documents import APP, BARE, PATHS, STORE, folder, installation, workload
+from .driver import PODS, REASON, SET, Driver, said
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 WAITS = ["python3", "-c", "import signal, sys; signal.signal(signal.SIGTERM, lambda *_: sys.exit(0)); signal.pause()"]

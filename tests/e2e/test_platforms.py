@@ -9,15 +9,16 @@ import json
 import os
 import subprocess
 
-import assigned
 import pytest
 import yaml
-from documents import APP, STORE, installation, workload
-from driver import PATIENCE, PODS, REASON
 from kubernetes.client.exceptions import ApiException
-from test_life import PRINTS, WAITS, begins, needs, printed_by, rotates
 
 from statefulset.kube.kubeconfig import KubeconfigUser
+
+from . import assigned
+from .documents import APP, STORE, installation, workload
+from .driver import PATIENCE, PODS, REASON
+from .test_life import PRINTS, WAITS, begins, needs, printed_by, rotates
 
 if REASON:
     pytest.skip(REASON, allow_module_level=True)

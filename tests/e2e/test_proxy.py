@@ -8,10 +8,10 @@ import re
 import subprocess
 
 import pytest
-from documents import APP, SAFE, STORE
-from driver import PATIENCE, PODS, REASON
 
 from ..fakes.auth_proxy import RANCHER, AuthProxy
+from .documents import APP, SAFE, STORE
+from .driver import PATIENCE, PODS, REASON
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 

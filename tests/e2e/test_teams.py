@@ -14,9 +14,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from documents import APP, LAB, STORE, workload
-from driver import PATIENCE, REASON, Driver
-from test_life import WAITS
 
 from node.model import queries, requests, routes
 from sidecar.wire import messages as m
@@ -27,6 +24,10 @@ from statefulset.client.errors import ClientError
 from statefulset.client.http import Client
 from statefulset.installation import DELIVERY_AUDIENCE, DELIVERY_PORT
 from statefulset.transport.stream import TunneledTls
+
+from .documents import APP, LAB, STORE, workload
+from .driver import PATIENCE, REASON, Driver
+from .test_life import WAITS
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 RBAC = "rbac.authorization.k8s.io"

@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 import yaml
-from documents import APP, STORE, installation, is_ready
-from driver import OTHER, PODS, REASON, SET, Driver, said
-from test_life import delete, injected, needs, rotates, uids
 
 from statefulset.installation import CONTROL_SELECTOR
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError
+
+from .documents import APP, STORE, installation, is_ready
+from .driver import OTHER, PODS, REASON, SET, Driver, said
+from .test_life import delete, injected, needs, rotates, uids
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 CONTROL = f"/apis/apps/v1/namespaces/{STORE}/deployments/safe-control"

@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 import yaml
-from documents import APP, PATHS, installation
-from driver import LABELS, REASON, Driver
 
 from statefulset.kube.api import Document
+
+from .documents import APP, PATHS, installation
+from .driver import LABELS, REASON, Driver
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 BUNDLES = "app.kubernetes.io/managed-by=safe-control"

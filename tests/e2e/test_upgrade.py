@@ -13,13 +13,14 @@ import time
 from typing import Any
 
 import pytest
-import test_uninstall
 import yaml
-from documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
-from driver import PODS, REASON, Driver, said
-from test_life import begins, uids
 
 from statefulset.kube.api import Document
+
+from . import test_uninstall
+from .documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
+from .driver import PODS, REASON, Driver, said
+from .test_life import begins, uids
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 OLD = tuple(shlex.split(os.environ.get("RAFTSAFE_UPGRADE_FROM", "")))

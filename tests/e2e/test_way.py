@@ -17,12 +17,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from documents import SAFE
-from driver import PATIENCE, REASON, said
 
 from ..healing.store import NODES, Store
 from ..lab.host import LabError, until
 from ..lab.lab import Lab
+from .documents import SAFE
+from .driver import PATIENCE, REASON, said
 
 pytestmark = [
     pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there"),

@@ -22,9 +22,9 @@ import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from ..checkout import ROOT
+
 UNUSED = ("dev", "chaos")
 """Commands that are not run like this."""
 
@@ -36,7 +36,7 @@ class Forking:
         self._control, theirs = socket.socketpair()
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, __file__, str(theirs.fileno())],
+                [sys.executable, "-m", __name__, str(theirs.fileno())],
                 stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={"PATH": os.environ["PATH"]}, cwd=ROOT,
                 pass_fds=[theirs.fileno()],
             )  # fmt: skip

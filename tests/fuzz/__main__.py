@@ -1,4 +1,4 @@
-"""python tests/fuzz [--seconds 300] [--seed N] [--guided] [--only TARGET]... [--replay FILE --only TARGET]
+"""python -m tests.fuzz [--seconds 300] [--seed N] [--guided] [--only TARGET]... [--replay FILE --only TARGET]
 
 Feeds the wire, both ends of the protocol, the sidecar's session and the node's listener with real streams that were
 changed at random, two targets at a time, each for its share of the seconds. Guided by coverage if atheris is installed,
@@ -21,11 +21,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-HERE: Final = Path(__file__).parent
-sys.path.insert(0, str(HERE))
-
-import seeded  # noqa: E402
-from targets import TARGETS  # noqa: E402
+from . import seeded
+from .targets import TARGETS
 
 AT_ONCE: Final = 2
 LEAST: Final = 20
@@ -40,7 +37,7 @@ def guided(name: str, seconds: int, seed: int, found: Path) -> tuple[int, str, s
     with tempfile.TemporaryDirectory(prefix="raftsafe-fuzz-") as corpus:
         for number, data in enumerate(TARGETS[name][1]):
             (Path(corpus) / f"seed-{number:03}").write_bytes(data)
-        command = [sys.executable, str(HERE / "guided.py"), name, corpus, str(found), str(seconds), str(seed)]
+        command = [sys.executable, "-m", "tests.fuzz.guided", name, corpus, str(found), str(seconds), str(seed)]
         done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     units, covered = UNITS.findall(done.stderr), COVERED.findall(done.stderr)
     more = (
@@ -70,7 +67,7 @@ def replay(name: str, file: Path) -> int:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/fuzz", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.fuzz", description=__doc__)
     parser.add_argument("--seconds", type=int, default=300)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1, 1 << 31))
     parser.add_argument("--only", action="append", choices=list(TARGETS))
@@ -101,7 +98,9 @@ def main() -> int:
             failed += bool(wrong) or not enough
             print(f"{name:12} {count:9} executions, {count / share:.0f} a second  {more}", flush=True)
             if wrong:
-                print(f"{name} FOUND SOMETHING: `python tests/fuzz --only {name} --replay FILE` runs it again\n{wrong}")
+                print(
+                    f"{name} FOUND SOMETHING: `python -m tests.fuzz --only {name} --replay FILE` runs it again\n{wrong}"
+                )
             elif not enough:
                 print(f"{name} FAILED: too few to speak of a test")
     print(f"{'FAILED' if failed else 'passed'} in {time.monotonic() - began:.0f} s")

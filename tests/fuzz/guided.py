@@ -1,6 +1,6 @@
 """One target under atheris: coverage says which inputs are worth keeping, mutate.py changes half of them.
 
-    python guided.py TARGET CORPUS_FOLDER FOUND_FOLDER SECONDS SEED
+    python -m tests.fuzz.guided TARGET CORPUS_FOLDER FOUND_FOLDER SECONDS SEED
 
 libFuzzer ends the process: with 0 when the time is up, with 77 at a finding, whose input it leaves in FOUND_FOLDER.
 __main__.py starts it and reads what it says.
@@ -14,9 +14,9 @@ import sys
 import atheris
 
 with atheris.instrument_imports(include=["sidecar", "node"], enable_loader_override=False):
-    from targets import TARGETS
+    from .targets import TARGETS
 
-from mutate import MAX_INPUT, mutate
+from .mutate import MAX_INPUT, mutate
 
 
 def changed(data: bytes, size: int, seed: int) -> bytes:

@@ -10,9 +10,10 @@ import random
 from typing import Any, Final
 
 import msgpack
-from seeds import CONTROL
 
 from sidecar.wire.frames import HEADER
+
+from .seeds import CONTROL
 
 MAX_INPUT: Final = 8192
 NUMBERS: Final = (-1, 0, 1, 2, 127, 128, 255, 256, 65535, 1 << 31, (1 << 63) - 1, 1 << 63, (1 << 64) - 1, -(1 << 63))

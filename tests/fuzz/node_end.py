@@ -9,9 +9,7 @@ import asyncio
 import logging
 import random
 import ssl
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
 import msgpack
@@ -25,9 +23,7 @@ from node.tokens.verify import Workload
 from sidecar.wire import messages as m
 from sidecar.wire.frames import FrameReader
 
-sys.path.append(str(Path(__file__).parents[1]))
-
-from fakes.records import ClearOpener, DictSource
+from ..fakes.records import ClearOpener, DictSource
 
 NAMES: Final = ("shop/db", "shop/api", "shop/old", "other/db")
 TURNS: Final = 6

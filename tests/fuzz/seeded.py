@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from mutate import mutate
+from .mutate import mutate
 
 KEPT: Final = 2000
 """Inputs to mutate further; most findings are some steps away from a real stream."""

@@ -11,9 +11,6 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from node_end import NodeEnd
-from seeds import CONTROL, FROM_CLIENT, FROM_NODE, corpus, hello
-
 from sidecar.actions import Close, ReadToken, Send
 from sidecar.files.inventory import FilesUpdate, SavedState
 from sidecar.link.schedule import Dial, Route, dial_order
@@ -22,6 +19,9 @@ from sidecar.settings.environment import Node, Settings
 from sidecar.wire import messages as m
 from sidecar.wire.frames import FrameReader, ProtocolError, decode
 from sidecar.wire.protocol import ClientProtocol, ServerProtocol, negotiate
+
+from .node_end import NodeEnd
+from .seeds import CONTROL, FROM_CLIENT, FROM_NODE, corpus, hello
 
 NODES: Final = (Node("a", 1), Node("b", 1), Node("c", 1))
 

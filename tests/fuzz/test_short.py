@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import random
 
-import mutate
 import pytest
-import seeded
-import targets
-from targets import TARGETS
 
 from sidecar.wire import frames, names
+
+from . import mutate, seeded, targets
+from .targets import TARGETS
 
 SEED = 20240607
 COUNT = 1500

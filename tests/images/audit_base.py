@@ -1,4 +1,4 @@
-"""python tests/images/audit_base.py [REPOSITORY:TAG@DIGEST]: check whether the pinned base image is still the current one.
+"""python -m tests.images.audit_base [REPOSITORY:TAG@DIGEST]: check whether the pinned base image is still the current one.
 
 Debian rebuilds its image when packages in it get fixes, and moves the tag. This needs oras.
 

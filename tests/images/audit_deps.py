@@ -1,4 +1,4 @@
-"""python tests/images/audit_deps.py: the locked versions of the images against the database of known vulnerabilities.
+"""python -m tests.images.audit_deps: the locked versions of the images against the database of known vulnerabilities.
 
 pip-audit calls a package that the database does not answer for "skipped" and ends with 0; here that is exit code 3.
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import runpy
-from pathlib import Path
 
 import jsonpatch
 import pytest
@@ -15,10 +13,10 @@ from statefulset.injector.annotations import read_options
 from statefulset.injector.patch import InjectorSettings, patch
 
 from ..fakes.programs import build, variables
+from ..unit.sidecar.conftest import FakeNode, make_token
 from .conftest import install
 from .runtime import Pod, protected_links
 
-RIG = runpy.run_path(str(Path(__file__).parents[1] / "unit" / "sidecar" / "conftest.py"))
 SIDECAR, FILES = "raftsafe-sidecar", "/run/secrets/raftsafe"
 TEMPLATE = '[{"path": "app.conf", "format": "template", "template": "{{ secret(\'db\') }}!"}]'
 
@@ -33,14 +31,14 @@ def links():
 async def made(given, spec, roots):
     """A node that has shop/db, the pod as it is injected, and its document."""
     authority = trustme.CA(key_type=trustme.KeyType.ECDSA)
-    node = RIG["FakeNode"]("safe-0", authority)
+    node = FakeNode("safe-0", authority)
     await node.start()
     node.put("shop/db", 1, {"value": b"first"})
     given = {"raftsafe.io/inject": "true", **given}
     asked = {"metadata": {"annotations": given}, "spec": spec}
     injector = InjectorSettings("sidecar", f"127.0.0.1:{node.port}")
     document = jsonpatch.apply_patch(asked, patch(asked, read_options(given, "shop"), injector))
-    identity = {"token": RIG["make_token"]().encode(), "ca.crt": authority.cert_pem.bytes()}
+    identity = {"token": make_token().encode(), "ca.crt": authority.cert_pem.bytes()}
     pod = Pod(document, roots, identity)
     try:
         yield node, pod, document

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import sys
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from statefulset.dev.issuer import KEYS_PATH, NODE_TOKEN
 from statefulset.dev.programs import CLUSTER
 from statefulset.identity import start
 
+from ..checkout import IMPORT_FROM_ROOT
 from ..fakes.apiserver import ApiServer
 from ..fakes.cluster import Cluster, Refusal
 from .vault import KEY, Vault
@@ -118,6 +118,6 @@ class KmsCluster(DevCluster):
 
     def _program(self, name, argv, env, cwd):
         if name in self.names:
-            script = argv[1:] if argv[0] == sys.executable else argv
-            argv = (sys.executable, os.fspath(Path(__file__).with_name("hurried.py")), *script)
+            program = argv[1:] if argv[0] == sys.executable else argv
+            argv, env = (sys.executable, "-m", "tests.kms.hurried", *program), env | IMPORT_FROM_ROOT
         return super()._program(name, argv, env, cwd)

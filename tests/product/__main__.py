@@ -14,7 +14,7 @@ from .steps import drawn
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="product")
+    parser = argparse.ArgumentParser(prog="python -m tests.product", description=__doc__)
     parser.add_argument("--seeds", type=int, default=10)
     parser.add_argument("--first", type=int, default=1)
     parser.add_argument("--steps", type=int, default=600)
@@ -45,4 +45,5 @@ def play_seeds(options, play):
     return bool(failed)
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -6,13 +6,13 @@ import functools
 import sys
 from pathlib import Path
 
-import limits
-
 from node.__main__ import main
 from node.canaries import driver, progress
 from node.delivery.volume_budget import VolumeBudget
 from node.rotations import driver as rotations
 from node.store import records, store
+
+from . import limits
 
 gate = Path(sys.argv.pop(1))
 decide = progress.CanaryProgress.decide

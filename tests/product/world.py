@@ -13,6 +13,7 @@ from pathlib import Path
 from node.model import routes
 from statefulset.dev.harness import DevCluster, Options
 
+from ..checkout import IMPORT_FROM_ROOT
 from ..fakes.forked import forking
 from ..kms.store import KmsCluster
 from . import limits
@@ -65,7 +66,7 @@ class World(DevCluster):
 
     def _program(self, name, argv, env, cwd):
         if name in self.names:
-            argv = (sys.executable, str(Path(__file__).with_name("node_main.py")), str(self.gate))
+            argv, env = (sys.executable, "-m", "tests.product.node_main", str(self.gate)), env | IMPORT_FROM_ROOT
         return super()._program(name, argv, env, cwd)
 
     def type(self, *words, stdin=None):

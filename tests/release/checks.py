@@ -88,7 +88,7 @@ def repeat(site: Site, directory: Path, output: Output) -> None:
 
 def audit(site: Site, directory: Path, output: Output) -> None:
     """The scheduled check of the base image notices a tag that has moved. A released image stands in for Debian's."""
-    script = (sys.executable, ROOT / "tests/images/audit_base.py")
+    script = ("env", "-C", ROOT, sys.executable, "-m", "tests.images.audit_base")
     reference = (output.files / IMAGE_LIST).read_text().split()[0]
     tag, _, digest = reference.partition("@")
     site.run(*script, reference)

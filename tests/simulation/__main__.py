@@ -1,15 +1,14 @@
-"""python tests/simulation --seeds 100 --first 1: runs seeds, prints each failing one, replays with --seeds 1."""
+"""python -m tests.simulation --seeds 100 --first 1: runs seeds, prints each failing one, replays with --seeds 1."""
 
 from __future__ import annotations
 
 import argparse
 import collections
-import pathlib
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent))
-
+from .replacement import scenario
+from .runner import run_many
 
 # A line after this many seeds, so that a long run is seen to move.
 PROGRESS = 50
@@ -22,10 +21,7 @@ KINDS = (
 
 
 def main() -> int:
-    from replacement import scenario
-    from runner import run_many
-
-    parser = argparse.ArgumentParser(prog="simulation")
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=150)
     parser.add_argument("--first", type=int, default=1)
     options = parser.parse_args()

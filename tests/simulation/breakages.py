@@ -13,9 +13,6 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
-import breakages_of_repair
-import disk
-import pod
 from msgspec.structs import replace
 
 from node.raft import (
@@ -34,6 +31,8 @@ from node.raft import (
 from node.raft.interfaces import Decision
 from node.store import snapshot
 from node.store.state import AnsweredRequests
+
+from . import breakages_of_repair, disk, pod
 
 Breakage = Callable[[], contextlib.AbstractContextManager[Any]]
 

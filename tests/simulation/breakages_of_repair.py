@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 from unittest import mock
 
-import damage
-
 from node.raft import end_mark, scrub, wal_format, wal_reader
+
+from . import damage
 
 
 def take_a_truncated_log_for_a_torn_write() -> Any:

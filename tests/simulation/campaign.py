@@ -6,19 +6,18 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any
 
-import ambush
-import damage
-from client import KEYS, Client
-from history import Operation, check
-from machine import get, retried
-from overlapper import Overlapper
-from purger import Purger
-from rotator import Rotator
-from world import World
-
 from node.raft import replication, snapshot_transfer
 from node.raft.state import APPLIED
 from node.store.store import Store
+
+from . import ambush, damage
+from .client import KEYS, Client
+from .history import Operation, check
+from .machine import get, retried
+from .overlapper import Overlapper
+from .purger import Purger
+from .rotator import Rotator
+from .world import World
 
 CLIENTS = 5
 

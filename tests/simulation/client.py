@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from history import Operation
-from machine import get, put, version_of
-
 from node.raft.state import APPLIED, READ
 
+from .history import Operation
+from .machine import get, put, version_of
+
 if TYPE_CHECKING:
-    from campaign import Campaign
+    from .campaign import Campaign
 
 KEYS = 4
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from disk import PlainKeys
-
 from node.errors import Damage
 from node.raft import end_mark, scrub, wal_reader
 from node.raft.files import SEGMENT_SUFFIX, SET_ASIDE_SUFFIX, set_aside
 from node.raft.state import READ
+
+from .disk import PlainKeys
 
 LAST_RECORD = 60
 """Bytes: the end of the log is in its last record, or just before it."""

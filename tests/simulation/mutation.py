@@ -1,4 +1,4 @@
-"""python tests/simulation/mutation.py: breaks one rule at a time and reports which check noticed, after how many seeds.
+"""python -m tests.simulation.mutation: breaks one rule at a time and reports which check noticed, after how many seeds.
 
 Exits 1 if a breakage survives all seeds: then the simulation would not notice that mistake in the real code either.
 """
@@ -9,16 +9,13 @@ import argparse
 import concurrent.futures
 import multiprocessing
 import os
-import pathlib
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent))
-
-from breakages import ALL
-from replacement import scenario
-
 from node.errors import Fatal
+
+from .breakages import ALL
+from .replacement import scenario
 
 
 def hunt(name: str, seeds: int) -> tuple[str, int, str]:
@@ -35,7 +32,7 @@ def hunt(name: str, seeds: int) -> tuple[str, int, str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="mutation")
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation.mutation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=150)
     parser.add_argument("--only", choices=sorted(ALL), action="append")
     options = parser.parse_args()

@@ -8,7 +8,6 @@ import random
 
 import msgpack
 from msgspec.structs import replace
-from world import World
 
 from node.generated import steps
 from node.model.attributes import NONE
@@ -16,6 +15,8 @@ from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 from node.store.records import Record
+
+from .world import World
 
 NAME = "sim/overlapping"
 RECIPE = replace(NONE, generate={"key": "bytes:8"}, overlap="1s")

@@ -7,9 +7,6 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-import damage
-from disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
-
 from node.errors import Damage
 from node.raft import compaction, membership_manager, wal_format, wal_reader
 from node.raft.core import Core
@@ -22,8 +19,11 @@ from node.raft.snapshot import BrokenSnapshot
 from node.raft.state import Ready
 from node.raft.wal import FULL_DISK_PAUSE_SECONDS, Wal
 
+from . import damage
+from .disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
+
 if TYPE_CHECKING:
-    from world import World
+    from .world import World
 
 TICK = 0.025
 logging.getLogger("raft").setLevel(logging.CRITICAL)  # disks in trouble say so

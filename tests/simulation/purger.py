@@ -6,13 +6,14 @@ import functools
 from typing import Any
 
 import msgpack
-from machine import put_command
-from pod import SimNode
-from world import World
 
 from node.raft.state import APPLIED
 from node.store import commands
 from node.store.command_bytes import encode
+
+from .machine import put_command
+from .pod import SimNode
+from .world import World
 
 
 class Purger:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from campaign import Campaign, Report
+from .campaign import Campaign, Report
 
 
 def scenario(seed: int) -> Campaign:

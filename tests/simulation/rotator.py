@@ -6,9 +6,6 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from machine import put_command
-from world import World
-
 from node.delivery import policy
 from node.store import commands, levels
 from node.store.canary import POD_NUMBERS
@@ -16,6 +13,9 @@ from node.store.command_bytes import encode
 from node.store.commands import RID_SIZE
 from node.store.records import Record
 from node.store.store import Store
+
+from .machine import put_command
+from .world import World
 
 KEY = "tried"
 NAME = f"sim/{KEY}"

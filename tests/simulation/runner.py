@@ -8,7 +8,7 @@ import multiprocessing
 import os
 from collections.abc import Iterator
 
-from replacement import scenario
+from .replacement import scenario
 
 
 @dataclasses.dataclass

@@ -9,12 +9,13 @@ import random
 from unittest import mock
 
 import pytest
-from disk import Died, MemoryFiles, PlainKeys
 
 from node.errors import Damage
 from node.raft import end_mark, scrub, wal_format, wal_reader
 from node.raft.files import set_aside
 from node.raft.wal import Wal
+
+from .disk import Died, MemoryFiles, PlainKeys
 
 SEGMENTS = ("wal-0000000001.seg", "wal-0000000002.seg")
 

@@ -7,9 +7,10 @@ import random
 from unittest import mock
 
 import pytest
-from disk import Died, MemoryFiles, PlainKeys
 
 from node.raft.wal import Wal
+
+from .disk import Died, MemoryFiles, PlainKeys
 
 
 def test_unsynced_data_of_a_killed_process_is_synced_before_it_counts() -> None:

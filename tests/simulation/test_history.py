@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from history import Operation, Violation, check
+
+from .history import Operation, Violation, check
 
 
 def put(value: str, start: float, end: float | None, version: int | None, key: str = "k") -> Operation:

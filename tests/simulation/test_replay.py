@@ -1,21 +1,20 @@
 from __future__ import annotations
 
 import os
-import pathlib
 import subprocess
 import sys
 
-import breakages
 import pytest
-from campaign import Campaign
 
-HERE = pathlib.Path(__file__).parent
+from ..checkout import ROOT
+from . import breakages
+from .campaign import Campaign
 
 
 def replay(seed: int, hash_seed: str) -> str:
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
-    program = [sys.executable, str(HERE), "--seeds", "1", "--first", str(seed)]
-    return subprocess.run(program, env=environment, capture_output=True, text=True, check=True).stdout
+    program = [sys.executable, "-m", "tests.simulation", "--seeds", "1", "--first", str(seed)]
+    return subprocess.run(program, cwd=ROOT, env=environment, capture_output=True, text=True, check=True).stdout
 
 
 def test_same_seed_replays_identically() -> None:

@@ -13,14 +13,14 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from pod import SimNode
-from witness import Witness
-
 from node.raft import codec
 from node.raft.core import Core
 from node.raft.interfaces import MEMBERSHIP
 from node.raft.membership import Config
 from node.raft.status import role_of
+
+from .pod import SimNode
+from .witness import Witness
 
 # Steps between two comparisons of all logs: every one would cost more than the rest of a run.
 MATCH_EVERY = 100

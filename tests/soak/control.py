@@ -20,9 +20,9 @@ import jsonpatch
 from statefulset import VERSION, installation
 from statefulset.dev import ports
 from statefulset.injector.certificate import SECRET
-from tests.fakes import installation as installed
-from tests.fakes.cluster import Cluster, Document
 
+from ..fakes import installation as installed
+from ..fakes.cluster import Cluster, Document
 from .cluster import NAMESPACE, Failure, SoakCluster, until
 
 STORE: Final = "raftsafe"

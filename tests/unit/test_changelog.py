@@ -8,7 +8,8 @@ import pytest
 
 from node.store.levels import RELEASES
 from statefulset import VERSION
-from tests.unit.test_docs import ROOT, wrong_links
+
+from .test_docs import ROOT, wrong_links
 
 PAGE = ROOT / "CHANGELOG.md"
 TEXT = PAGE.read_text("utf-8")

@@ -1,4 +1,4 @@
-"""python tests/upgrade [--from REV] [--seed N] [--quick]: a store is upgraded and taken back while it is used.
+"""python -m tests.upgrade [--from REV] [--seed N] [--quick]: a store is upgraded and taken back while it is used.
 
 Three nodes and four sidecars of an older version are replaced one by one by those of this checkout, then back, then up
 again. While versions are mixed, the leader is killed and disks are wiped, so that old and new nodes catch up from each
@@ -20,17 +20,16 @@ import time
 from pathlib import Path
 from typing import Final
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-import builds
 import yaml
-from api import Client
-from cluster import Cluster
-from course import Course
-from inheritance import Inheritance
-from trial import conclude, said, under_load
 
 from statefulset.dev.errors import DevError
+
+from . import builds
+from .api import Client
+from .cluster import Cluster
+from .course import Course
+from .inheritance import Inheritance
+from .trial import conclude, said, under_load
 
 MISSING: Final = 3
 REST: Final = 12.0
@@ -38,7 +37,7 @@ REST: Final = 12.0
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/upgrade", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.upgrade", description=__doc__)
     parser.add_argument("--from", dest="revision", default=builds.FIRST, metavar="REV", help=f"default: {builds.FIRST}")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--quick", action="store_true", help="less than half of the time")

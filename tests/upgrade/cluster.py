@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import httpx
-from api import Access, Client
-from builds import Build
 
 from statefulset.chaos.history import Secret
 from statefulset.dev import programs
 from statefulset.dev.harness import CommandResult, DevCluster, Options
+
+from .api import Access, Client
+from .builds import Build
 
 NEW: Final = Build("new", {name: programs.command(name) for name in ("safe", "safe-node", "safe-sidecar")})
 NAME: Final = programs.CLUSTER

@@ -11,14 +11,14 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-import load
-from api import Client
-from builds import Build
-from cluster import NEW, Cluster
-from inheritance import Inheritance
-from verdict import Phase
-
 from statefulset.dev.errors import DevError
+
+from . import load
+from .api import Client
+from .builds import Build
+from .cluster import NEW, Cluster
+from .inheritance import Inheritance
+from .verdict import Phase
 
 LEVEL_AFTER: Final = "3"
 """Seconds; six hours otherwise."""

@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
-from api import Client, Refused
+from .api import Client, Refused
 
 NAMESPACE: Final = "kept"
 YEAR_MS: Final = 365 * 86_400_000

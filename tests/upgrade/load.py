@@ -13,10 +13,10 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from api import PATIENCE, Access, Client, Refused, Unanswered
-
 from statefulset.chaos import payload
 from statefulset.chaos.history import Ack, Secret
+
+from .api import PATIENCE, Access, Client, Refused, Unanswered
 
 PAUSE: Final = (0.02, 0.08)
 """Seconds between two writes of one writer. With three of them the store remembers the answers of a whole run, which it

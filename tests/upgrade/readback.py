@@ -11,11 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
-from api import Client, Refused
-from cluster import NAME, PATIENCE, Cluster
-from load import Load, number_in
-
 from statefulset.chaos import payload
+
+from ..checkout import ROOT
+from .api import Client, Refused
+from .cluster import NAME, PATIENCE, Cluster
+from .load import Load, number_in
 
 LOCAL: Final = "consistency=local"
 
@@ -74,9 +75,8 @@ def differences(cluster: Cluster) -> list[str]:
 
 def _state(identity: Path, folder: Path) -> str:
     """Raises RuntimeError if the folder cannot be read: states that nobody has seen are not equal."""
-    program = Path(__file__).with_name("state.py")
-    command = [sys.executable, str(program), str(identity), NAME, str(folder)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    command = [sys.executable, "-m", "tests.upgrade.state", str(identity), NAME, str(folder)]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise RuntimeError(f"{program.name} cannot read {folder.name}: {done.stderr[-1000:]}")
+        raise RuntimeError(f"state.py cannot read {folder.name}: {done.stderr[-1000:]}")
     return done.stdout.strip()

@@ -1,4 +1,4 @@
-"""python state.py IDENTITY CLUSTER FOLDER: what a stopped node has on its disk, as one line: index and digest of its state.
+"""python -m tests.upgrade.state IDENTITY CLUSTER FOLDER: what a stopped node has on its disk, as one line: index and digest of its state.
 
 The canonical state is no part of the API. So this program reads a data folder as a node does at its start.
 """

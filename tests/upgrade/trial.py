@@ -6,13 +6,12 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-import readback
-import verdict
-from cluster import PATIENCE, Cluster
-from load import Load
-from watch import Watch
-
 from statefulset.chaos import lags
+
+from . import readback, verdict
+from .cluster import PATIENCE, Cluster
+from .load import Load
+from .watch import Watch
 
 PODS: Final = ("web", "api", "jobs", "mail")
 SHOWN: Final = 20

@@ -9,12 +9,12 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
-import load
-from cluster import Cluster
-
 from statefulset.chaos import reader
 from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
 from statefulset.dev.processes import bound
+
+from . import load
+from .cluster import Cluster
 
 SETTLE: Final = 300.0
 """Seconds until every pod must show the last writes."""

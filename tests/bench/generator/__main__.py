@@ -21,17 +21,17 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from generator.conversation import Conversation, Totals
-from generator.etcd_protocol import EtcdProtocol
-from generator.fleet import KEY_EXCHANGE, pod_name
-from generator.link import Link
-from generator.pod import Pod
-from generator.sidecar_protocol import SidecarProtocol
-from load.api import HOST
-from workers import control
-
 from sidecar.link.schedule import Route
 from sidecar.settings.environment import Node
+
+from ..load.api import HOST
+from ..workers import control
+from .conversation import Conversation, Totals
+from .etcd_protocol import EtcdProtocol
+from .fleet import KEY_EXCHANGE, pod_name
+from .link import Link
+from .pod import Pod
+from .sidecar_protocol import SidecarProtocol
 
 FIRST_POD_ADDRESS: Final = ipaddress.IPv4Address("127.1.0.1")
 MAX_STARTING_PODS: Final = 64

@@ -10,9 +10,10 @@ import functools
 from typing import Any, Final
 
 import hpack
-from generator.conversation import StreamEnded, Totals
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
+
+from .conversation import StreamEnded, Totals
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 FRAME_HEADER_BYTES: Final = 9

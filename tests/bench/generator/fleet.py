@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from children import BenchError, Child, stop_all
+from ..children import BenchError, Child, stop_all
 
 PODS_PER_PROCESS: Final = 5000
 KEY_EXCHANGE: Final = "X25519"

@@ -8,9 +8,9 @@ import socket
 import ssl
 from typing import Final
 
-from generator.conversation import StreamEnded
-
 from sidecar.link.schedule import Route
+
+from .conversation import StreamEnded
 
 TLS_RECORD_BYTES: Final = 16 << 10
 """Reading a whole record leaves nothing in OpenSSL's buffer, where epoll would not see it."""

@@ -13,13 +13,13 @@ import math
 import random
 from collections.abc import Callable, Sequence
 
-from generator.conversation import Conversation, StreamEnded, Totals
-from generator.link import Link
-
 from sidecar.link import dialer
 from sidecar.link.health import Heartbeat
 from sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, DialSchedule, Route, dial_order
 from sidecar.session import GREETING_TIMEOUT_SECONDS, STABLE_STREAM_SECONDS
+
+from .conversation import Conversation, StreamEnded, Totals
+from .link import Link
 
 
 class Pod:

@@ -10,10 +10,11 @@ import time
 from typing import Any, Final
 
 import msgpack
-from generator.conversation import StreamEnded, Totals
 
 from sidecar.wire import frames
 from sidecar.wire import messages as m
+
+from .conversation import StreamEnded, Totals
 
 AGENT: Final = "safe-sidecar/0.3.0"
 VERSIONS: Final = (1, 2, 3)

@@ -10,16 +10,16 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from children import BenchError
-from large import writes
-from large.phases import CHANGE_TIMEOUT_SECONDS, SETTLE_SECONDS, CpuMeter, Phases, describe
-from large.results import Figure
-from large.systems import GRANT, NAMESPACE, SECRET, Raftsafe
-from load.pods import peak_resident_kib
-
 from node.model import routes
 from statefulset.dev import programs
 from statefulset.dev.processes import bound
+
+from ..children import BenchError
+from ..load.pods import peak_resident_kib
+from . import writes
+from .phases import CHANGE_TIMEOUT_SECONDS, SETTLE_SECONDS, CpuMeter, Phases, describe
+from .results import Figure
+from .systems import GRANT, NAMESPACE, SECRET, Raftsafe
 
 ROTATING_SECRET: Final = f"{NAMESPACE}/rotating"
 OVERLAP: Final = "1s"

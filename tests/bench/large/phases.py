@@ -9,14 +9,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from generator.fleet import Fleet, State
-from large import results, writes
-from large.results import Figure
-from large.systems import KEY, SECRET, System
-from load.pods import cpu_seconds, peak_resident_kib, resident_kib
-
 from statefulset.dev.reviews import TOKENS
 from statefulset.injector.patch import TOKEN_SECONDS
+
+from ..generator.fleet import Fleet, State
+from ..load.pods import cpu_seconds, peak_resident_kib, resident_kib
+from . import results, writes
+from .results import Figure
+from .systems import KEY, SECRET, System
 
 CONNECT_TIMEOUT_SECONDS: Final = 600.0
 CHANGE_TIMEOUT_SECONDS: Final = 60.0

@@ -8,21 +8,13 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-import tools
 import uvloop
-from children import HERE, BenchError
-from generator.fleet import pod_name
-from load.api import Api
-from peers import etcd
-from rows import cluster
-from runner import LeftOut, said
 
 from statefulset import installation
 from statefulset.dev import programs, reviews
@@ -30,8 +22,14 @@ from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 from statefulset.injector.patch import TOKEN_SECONDS
 
-sys.path.append(str(HERE.parents[1]))
-from tests.upgrade import builds
+from ...upgrade import builds
+from .. import tools
+from ..children import BenchError
+from ..generator.fleet import pod_name
+from ..load.api import Api
+from ..peers import etcd
+from ..rows import cluster
+from ..runner import LeftOut, said
 
 NAMESPACE: Final = "bench"
 GRANT: Final = f"{NAMESPACE}/*"

@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 import uvloop
-from children import BenchError
-from load.api import OK, Api
-from load.wire import Broken, NotSent, Wire
+
+from ..children import BenchError
+from ..load.api import OK, Api
+from ..load.wire import Broken, NotSent, Wire
 
 VALUE_BYTES: Final = 64
 PAUSE_SECONDS: Final = 0.2

@@ -10,8 +10,8 @@ import asyncio
 import dataclasses
 import time
 
-from load.api import OK, Api
-from load.wire import Broken, NotSent, Wire
+from .api import OK, Api
+from .wire import Broken, NotSent, Wire
 
 PAUSE = 0.002
 

@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Mapping, Sequence
 
-from children import BenchError
+from ..children import BenchError
 
 
 @dataclasses.dataclass(frozen=True)

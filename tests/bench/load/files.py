@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from children import BenchError
-from load.api import OK, Api
-from load.renames import Renames
-from load.wire import Wire
+from ..children import BenchError
+from .api import OK, Api
+from .renames import Renames
+from .wire import Wire
 
 PATIENCE: Final = 60.0
 LOOK: Final = 0.02

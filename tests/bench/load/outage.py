@@ -14,9 +14,9 @@ import random
 import time
 from collections.abc import Callable, Sequence
 
-from children import BenchError
-from load.api import OK, Api
-from load.wire import Broken, NotSent, Wire
+from ..children import BenchError
+from .api import OK, Api
+from .wire import Broken, NotSent, Wire
 
 SIZE = 64
 CONNECTIONS = 120

@@ -10,12 +10,12 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from children import BenchError, Child, stop_all
-from load.files import Place
-
 from statefulset import installation
 from statefulset.dev import claims, programs
 from statefulset.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster, Workload
+
+from ..children import BenchError, Child, stop_all
+from .files import Place
 
 NAMESPACE = "bench"
 GRANT = f"{NAMESPACE}/*"

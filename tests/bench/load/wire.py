@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 
-from load.api import HOST
+from .api import HOST
 
 END = b"\r\n\r\n"
 LENGTH = b"content-length:"

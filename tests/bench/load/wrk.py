@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from children import HOST, BenchError
-from load.api import Api
+from ..children import HOST, BenchError
+from .api import Api
 
 SCRIPT = Path(__file__).with_name("put.lua")
 MARK = "BENCH "

@@ -28,16 +28,17 @@ from typing import Any
 
 import trustme
 import uvloop
-from children import HOST, BenchError, end, free_ports
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from load.api import Kube, client_context
-from load.wire import Wire
-from peers import etcd
-from runner import LeftOut
-from tools import need
 
 from statefulset.dev.processes import bound
+
+from ..children import HOST, BenchError, end, free_ports
+from ..load.api import Kube, client_context
+from ..load.wire import Wire
+from ..runner import LeftOut
+from ..tools import need
+from . import etcd
 
 VARIABLE = "KUBE_APISERVER"
 READY = 90.0

@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import trustme
-from children import HOST, BenchError, free_ports
-from load.api import Etcd, client_context
 
 from statefulset.dev.processes import bound
+
+from ..children import HOST, BenchError, free_ports
+from ..load.api import Etcd, client_context
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 READY = 30.0

@@ -7,7 +7,7 @@ import dataclasses
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from children import HOST, Child, free_ports, stop_all
+from ..children import HOST, Child, free_ports, stop_all
 
 
 @dataclasses.dataclass(frozen=True)

@@ -5,24 +5,21 @@ from __future__ import annotations
 import contextlib
 import json
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import httpx
-from children import HERE, HOST, TAIL, BenchError, disk, free_ports
-from load import pods
-from load.api import Vault, client_context
-from peers.etcd import certificates
-from runner import LeftOut
 
 from statefulset.dev.processes import bound
 
-sys.path.append(str(HERE.parents[1]))
-
-from tests.kms.vault import MISSING, OFFLINE, PROGRAM
+from ...kms.vault import MISSING, OFFLINE, PROGRAM
+from ..children import HOST, TAIL, BenchError, disk, free_ports
+from ..load import pods
+from ..load.api import Vault, client_context
+from ..runner import LeftOut
+from .etcd import certificates
 
 NAMES = ("vault-0", "vault-1", "vault-2")
 READY = 60.0

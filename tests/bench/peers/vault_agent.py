@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from load import pods
-from peers.vault import Cluster, Process
+from ..load import pods
+from .vault import Cluster, Process
 
 TEMPLATE = '{{ with secret "secret/data/bench/%s" }}{{ .Data.data.value | base64Decode }}{{ end }}'
 

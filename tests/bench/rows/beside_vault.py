@@ -9,17 +9,18 @@ import time
 from collections.abc import Callable, Sequence
 
 import uvloop
-from idle_nodes import sizes
-from load import files, outage, pods
-from load.api import Api, Safe, Vault
-from load.files import Place
-from load.wire import Wire
-from peers import vault, vault_agent
-from plan import CALLERS, SIZES, Plan, VaultPlan
-from rows import cluster, outages, put, sidecars
-from runner import LeftOut
-from table import Line, Sample
-from tools import need
+
+from ..idle_nodes import sizes
+from ..load import files, outage, pods
+from ..load.api import Api, Safe, Vault
+from ..load.files import Place
+from ..load.wire import Wire
+from ..peers import vault, vault_agent
+from ..plan import CALLERS, SIZES, Plan, VaultPlan
+from ..runner import LeftOut
+from ..table import Line, Sample
+from ..tools import need
+from . import cluster, outages, put, sidecars
 
 VAULT, AGENT = "Vault", "Vault Agent"
 KEY = "changed"

@@ -12,16 +12,16 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from children import BenchError, Child, disk, stop_all
-from plan import Plan
-from table import Line, Sample
-
 from node.crypto.identity import create_identity
 from node.store.records import Limits
 from statefulset import installation
 from statefulset.dev import ports as dev_ports
 from statefulset.dev import programs
 from statefulset.dev.issuer import Issuer
+
+from ..children import BenchError, Child, disk, stop_all
+from ..plan import Plan
+from ..table import Line, Sample
 
 SIZE = 1024
 LOADERS = 256

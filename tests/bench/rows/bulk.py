@@ -10,14 +10,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from children import BenchError
-from load import commands, pods
-from plan import Plan
-from rows import cluster
-from table import Line, Sample
-
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
+
+from ..children import BenchError
+from ..load import commands, pods
+from ..plan import Plan
+from ..table import Line, Sample
+from . import cluster
 
 SIZE = 64
 """Bytes of a value."""

@@ -9,11 +9,12 @@ import time
 from collections.abc import Iterator
 
 import uvloop
-from children import BenchError
-from load.api import OK, Safe, client_context
-from load.wire import Wire
 
 from statefulset.dev.harness import DevCluster, Options
+
+from ..children import BenchError
+from ..load.api import OK, Safe, client_context
+from ..load.wire import Wire
 
 OPTIONS = Options(workloads=0, port=0, private=True, restart=False)
 PATIENCE = 20.0

@@ -6,14 +6,14 @@ import os
 import sys
 from collections.abc import Callable
 
-from load import commands
-from load.commands import Spent
-from plan import FootprintPlan
-from runner import LeftOut
-from table import Line, Sample
-from tools import need
-
 from statefulset.dev import programs
+
+from ..load import commands
+from ..load.commands import Spent
+from ..plan import FootprintPlan
+from ..runner import LeftOut
+from ..table import Line, Sample
+from ..tools import need
 
 CHOSEN = ("SAFE_CONTEXT", "SAFE_NAMESPACE", "SAFE_AS_SERVICEACCOUNT")
 

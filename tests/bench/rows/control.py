@@ -16,18 +16,18 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from children import HOST, BenchError, disk, end
-from idle_nodes import costs
-from peers import apiserver
-from plan import FootprintPlan
-from rows import cluster
-from table import Line, Sample
-from tools import need
-
 from statefulset import installation
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 from statefulset.dev.processes import bound
+
+from ..children import HOST, BenchError, disk, end
+from ..idle_nodes import costs
+from ..peers import apiserver
+from ..plan import FootprintPlan
+from ..table import Line, Sample
+from ..tools import need
+from . import cluster
 
 READY = 60.0
 

@@ -13,13 +13,14 @@ import time
 from collections.abc import Callable, Iterable
 
 import uvloop
-from children import BenchError
-from load import pods
-from load.api import OK, Safe
-from load.wire import Wire
-from plan import DeliveryPlan
-from rows import cluster
-from table import Line, Sample
+
+from ..children import BenchError
+from ..load import pods
+from ..load.api import OK, Safe
+from ..load.wire import Wire
+from ..plan import DeliveryPlan
+from ..table import Line, Sample
+from . import cluster
 
 SECRETS = 50
 SIDECARS = 3

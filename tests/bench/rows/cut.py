@@ -15,17 +15,19 @@ import time
 from collections.abc import Callable, Iterable
 
 import uvloop
-from children import HERE, BenchError
-from load.outage import Outage
-from plan import Plan
-from rows import cluster
-from rows.outages import FREEZE_PERIOD, lines, repeat
-from runner import LeftOut
-from table import Line
-from tools import Missing, need
 
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
+
+from ...checkout import ROOT
+from ..children import BenchError
+from ..load.outage import Outage
+from ..plan import Plan
+from ..runner import LeftOut
+from ..table import Line
+from ..tools import Missing, need
+from . import cluster
+from .outages import FREEZE_PERIOD, lines, repeat
 
 HOUR = 3600.0
 MARK = "CUT "
@@ -42,9 +44,9 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
     done = subprocess.run(probe, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise LeftOut(f"no network namespace with iptables here: {done.stderr.strip()}")
-    inner = [sys.executable, "-m", "rows.cut", str(plan.cuts), tables]
+    inner = [sys.executable, "-m", __name__, str(plan.cuts), tables]
     command = [unshare, "--net", "sh", "-c", f'{ip} link set lo up && exec "$@"', "sh", *inner]
-    done = subprocess.run(command, cwd=HERE, stdout=subprocess.PIPE, text=True, timeout=HOUR, check=False)
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, timeout=HOUR, check=False)
     found: list[Outage] = []
     for line in done.stdout.splitlines():
         if line.startswith(MARK):

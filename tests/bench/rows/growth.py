@@ -14,18 +14,19 @@ import time
 from collections.abc import Callable, Sequence
 
 import uvloop
-from children import BenchError
-from idle_nodes import sizes
-from load import pods
-from load.api import Safe, client_context
-from load.wire import Wire
-from plan import CALLERS, Plan
-from rows import big
-from table import Line, Sample
 
 from node.store.records import Limits
 from statefulset import installation
 from statefulset.dev.issuer import ADMIN
+
+from ..children import BenchError
+from ..idle_nodes import sizes
+from ..load import pods
+from ..load.api import Safe, client_context
+from ..load.wire import Wire
+from ..plan import CALLERS, Plan
+from ..table import Line, Sample
+from . import big
 
 SIZE = 64
 PUTS = 5000

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from idle_nodes import idle_nodes
-from plan import FootprintPlan
-from rows import sidecars as ten
-from table import Line, Sample
+from ..idle_nodes import idle_nodes
+from ..plan import FootprintPlan
+from ..table import Line, Sample
+from . import sidecars as ten
 
 
 def sidecars(_: FootprintPlan, said: Callable[[str], None]) -> list[Line]:

@@ -9,9 +9,9 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from plan import FootprintPlan
-from runner import LeftOut
-from table import Line, Sample
+from ..plan import FootprintPlan
+from ..runner import LeftOut
+from ..table import Line, Sample
 
 PROJECT = Path(__file__).parents[3] / "pyproject.toml"
 IMAGES = ("node", "sidecar", "control")

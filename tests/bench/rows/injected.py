@@ -16,13 +16,13 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from plan import FootprintPlan
-from runner import LeftOut
-from table import Line, Sample
-from tools import need
-
 from statefulset.dev import programs
 from statefulset.installation import NAMESPACE
+
+from ..plan import FootprintPlan
+from ..runner import LeftOut
+from ..table import Line, Sample
+from ..tools import need
 
 TURNS = {1: 9, 21: 3}
 """Repetitions for each number of pods."""

@@ -12,13 +12,14 @@ import time
 from collections.abc import Callable, Sequence
 
 import uvloop
-from load import outage
-from load.outage import Outage
-from plan import Plan
-from rows import cluster
-from table import Line, Sample
 
 from statefulset.dev.harness import DevCluster
+
+from ..load import outage
+from ..load.outage import Outage
+from ..plan import Plan
+from ..table import Line, Sample
+from . import cluster
 
 KILLED = "kill -9 of the leader to the next PUT"
 KILL_PERIOD = 0.005

@@ -15,17 +15,18 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 
 import uvloop
-from children import BenchError, Child, disk, free_ports, stop_all
-from load import wrk
-from load.api import OK, Api, Safe, client_context
-from load.wire import Wire
-from peers import etcd
-from plan import CALLERS, SIZES, Plan
-from rows import cluster, raft
-from table import Line, Sample
-from tools import Missing, need
 
 from node.crypto.identity import create_identity
+
+from ..children import BenchError, Child, disk, free_ports, stop_all
+from ..load import wrk
+from ..load.api import OK, Api, Safe, client_context
+from ..load.wire import Wire
+from ..peers import etcd
+from ..plan import CALLERS, SIZES, Plan
+from ..table import Line, Sample
+from ..tools import Missing, need
+from . import cluster, raft
 
 
 @dataclasses.dataclass(frozen=True)

@@ -8,14 +8,14 @@ import collections
 import dataclasses
 from collections.abc import Callable
 
-from children import BenchError, disk
-from peers import apiserver, etcd
-from plan import CALLERS, FootprintPlan
-from rows import cluster
-from rows.put import SINGLE, Figures, measure
-from runner import LeftOut
-from table import Line, Sample
-from tools import need
+from ..children import BenchError, disk
+from ..peers import apiserver, etcd
+from ..plan import CALLERS, FootprintPlan
+from ..runner import LeftOut
+from ..table import Line, Sample
+from ..tools import need
+from . import cluster
+from .put import SINGLE, Figures, measure
 
 ETCD, KUBE = "etcd", "Kubernetes API"
 RATE, ALONE = f"{SINGLE} rate", "single leader"

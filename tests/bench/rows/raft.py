@@ -10,12 +10,12 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping
 
-from children import BenchError, Child, disk, free_ports, stop_all
-from peers import stock
-from plan import CALLERS, SIZES, Plan
-from table import Line, Sample
-
 from node.crypto.identity import create_identity
+
+from ..children import BenchError, Child, disk, free_ports, stop_all
+from ..peers import stock
+from ..plan import CALLERS, SIZES, Plan
+from ..table import Line, Sample
 
 NAMES = ("safe-0", "safe-1", "safe-2")
 CLUSTER = "bench"

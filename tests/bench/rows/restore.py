@@ -11,7 +11,6 @@ import dataclasses
 import json
 import os
 import subprocess
-import sys
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -19,20 +18,19 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
-from children import BenchError
-from load import commands, pods
-from plan import Plan
-from rows import cluster
-from rows.bulk import SIZE
-from runner import LeftOut
-from table import Line, Sample
 
 from node.model.basic import MAX_BATCH
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 
-sys.path.append(str(Path(__file__).parents[2] / "upgrade"))
-import builds
+from ...upgrade import builds
+from ..children import BenchError
+from ..load import commands, pods
+from ..plan import Plan
+from ..runner import LeftOut
+from ..table import Line, Sample
+from . import cluster
+from .bulk import SIZE
 
 CURRENT = builds.Build("new", {name: programs.command(name) for name in ("safe", "safe-node")})
 WRITERS = 8

@@ -17,15 +17,16 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import uvloop
-from children import Child, disk
-from load import files, pods
-from load.api import Api
-from load.files import Place
-from peers import etcd
-from plan import DeliveryPlan
-from rows import cluster
-from table import Line, Sample
-from tools import Missing, need
+
+from ..children import Child, disk
+from ..load import files, pods
+from ..load.api import Api
+from ..load.files import Place
+from ..peers import etcd
+from ..plan import DeliveryPlan
+from ..table import Line, Sample
+from ..tools import Missing, need
+from . import cluster
 
 KEY = "swap"
 PAUSE = 0.2

@@ -11,11 +11,12 @@ import time
 from collections.abc import Callable
 
 import uvloop
-from load.api import Api
-from load.client import Client, Put
-from plan import Plan
-from rows import cluster
-from table import Line, Sample
+
+from ..load.api import Api
+from ..load.client import Client, Put
+from ..plan import Plan
+from ..table import Line, Sample
+from . import cluster
 
 CLIENTS = 16
 SIZE = 64

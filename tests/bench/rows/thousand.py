@@ -11,12 +11,13 @@ import statistics
 from collections.abc import Callable
 
 import uvloop
-from load import files, pods
-from plan import DeliveryPlan
-from rows import cluster
-from table import Line, Sample
 
 from statefulset.dev.harness import DevCluster
+
+from ..load import files, pods
+from ..plan import DeliveryPlan
+from ..table import Line, Sample
+from . import cluster
 
 KEY = "thousand"
 REAL = 10

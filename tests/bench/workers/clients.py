@@ -15,11 +15,12 @@ import time
 from typing import Any, Final
 
 import uvloop
-from workers import control
 
 from sidecar import client, file_writer
 from sidecar.settings import environment
 from sidecar.wire.protocol import State
+
+from . import control
 
 PACE: Final = 128
 """Clients of this process that connect at once. With few, each waits for the review of its token."""

@@ -12,9 +12,10 @@ from typing import Any
 import uvloop
 from aiohttp import web
 from aiohttp.typedefs import Handler
-from workers import control
 
 from node.crypto import certs
+
+from . import control
 
 ANSWER = b'{"name": "bench/floor", "version": 1, "index": 1}'
 

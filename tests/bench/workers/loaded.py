@@ -16,7 +16,6 @@ import time
 from typing import Any
 
 import uvloop
-from workers import control
 
 from node import app as node_app
 from node import settings
@@ -28,6 +27,8 @@ from node.store.command_bytes import encode
 from node.store.commands import RID_SIZE
 from node.store.records import Limits
 from node.store.store import Store
+
+from . import control
 
 PERIOD = 0.005
 TIMEOUT = 10.0

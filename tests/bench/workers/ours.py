@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
-from workers import control
 
 from node.clock import SystemClock
 from node.cluster_clock import ClusterClock
@@ -30,6 +29,8 @@ from node.raft.interfaces import StateMachine
 from node.raft.node import RaftNode
 from node.settings import Address, Settings
 from node.store.records import Limits
+
+from . import control
 
 RID = 16
 REMEMBERED = Limits().sessions

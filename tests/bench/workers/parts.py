@@ -19,7 +19,6 @@ from typing import Any
 import msgpack
 import uvloop
 from aiohttp import web
-from workers import control, floor, ours
 
 from node.clock import SystemClock
 from node.crypto.primitives import KEY_BYTES, NONCE_BYTES, Aead
@@ -28,6 +27,8 @@ from node.store import commands
 from node.store.command_bytes import encode
 from node.store.commands import RID_SIZE
 from node.store.store import Store
+
+from . import control, floor, ours
 
 ACTOR = "nobody"
 

@@ -16,8 +16,9 @@ from typing import Any
 
 import aiohttp
 import uvloop
-from load.api import HOST, client_context
-from workers import control
+
+from ..load.api import HOST, client_context
+from . import control
 
 
 def write(path: str, value: bytes) -> None:

@@ -1,4 +1,4 @@
-"""python tests/chaos/canary [--seed N] [--pods N] [--rounds N]: canaries in 100 pods while nodes are killed.
+"""python -m tests.chaos.canary [--seed N] [--pods N] [--rounds N]: canaries in 100 pods while nodes are killed.
 
 Each round is three rotations, one of them bad. Exit code 1 if more than one pod ever had a bad value or was told to reload
 for it, if a good one did not reach all, or if a file was missing, torn, mixed, or older for another reason than an undo.
@@ -12,18 +12,14 @@ import random
 import sys
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any, Final
 
 from msgspec import structs
 
-HERE: Final = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "bench")]
+from statefulset.chaos import writer
 
-from applications import DB, Cluster, Reader  # noqa: E402
-from load import pods  # noqa: E402
-
-from statefulset.chaos import writer  # noqa: E402
+from ...bench.load import pods
+from .applications import DB, Cluster, Reader
 
 PATH: Final = f"/v1/secrets/{DB.name}"
 FAULTS: Final = ("the leader", "a follower", "the majority", "all nodes")
@@ -115,7 +111,7 @@ def campaign(cluster: Cluster, rng: random.Random, count: int, rounds: int) -> l
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/chaos/canary", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.chaos.canary", description=__doc__)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--pods", type=int, default=100)
     parser.add_argument("--rounds", type=int, default=3)

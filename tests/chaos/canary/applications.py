@@ -7,12 +7,12 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Final
 
-from load.pods import GRANT, NAMESPACE
-
 from statefulset.chaos import payload, reader
 from statefulset.chaos.history import Secret
 from statefulset.chaos.pod_files import PodFiles
 from statefulset.dev.harness import DevCluster, Options
+
+from ...bench.load.pods import GRANT, NAMESPACE
 
 DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (GRANT,))
 

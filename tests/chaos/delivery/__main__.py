@@ -1,4 +1,4 @@
-"""python tests/chaos/delivery [--seed N] [--pods N] [--quick] [--parted]: delivery under everything that can happen to the nodes.
+"""python -m tests.chaos.delivery [--seed N] [--pods N] [--quick] [--parted]: delivery under everything that can happen to the nodes.
 
 Three nodes and 200 sidecars are real processes with real TLS and files in memory. Writers rotate secrets all the time,
 readers look at every file every 20 ms. Exit code 1 if a file was ever missing, torn, mixed or older, if an acknowledged
@@ -20,18 +20,15 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-HERE: Final = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "bench")]
+from statefulset.chaos import lags, payload, reader
+from statefulset.chaos.history import version_errors
+from statefulset.chaos.lags import Phase
+from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer
+from statefulset.dev.processes import bound
 
-from course import Course  # noqa: E402
-from pods import COMMON, SET, Cluster, own  # noqa: E402
-from tools import Missing, need  # noqa: E402
-
-from statefulset.chaos import lags, payload, reader  # noqa: E402
-from statefulset.chaos.history import version_errors  # noqa: E402
-from statefulset.chaos.lags import Phase  # noqa: E402
-from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer  # noqa: E402
-from statefulset.dev.processes import bound  # noqa: E402
+from ...bench.tools import Missing, need
+from .course import Course
+from .pods import COMMON, SET, Cluster, own
 
 INSIDE: Final = "RAFTSAFE_CHAOS_NAMESPACE"
 READERS: Final = 2
@@ -53,7 +50,7 @@ def enter_namespace() -> None:
     """Replaces this process by itself in a network namespace. Raises Missing."""
     unshare, ip = need("unshare", "util-linux", said), need("ip", "iproute2", said)
     filter_ = f"{need('iptables', 'iptables', said)}-restore"
-    inner = [sys.executable, str(HERE), *sys.argv[1:]]
+    inner = [sys.executable, "-m", "tests.chaos.delivery", *sys.argv[1:]]
     env = {**os.environ, INSIDE: filter_}
     os.execve(unshare, [unshare, "--net", "sh", "-c", f'{ip} link set lo up && exec "$@"', "sh", *inner], env)
 
@@ -84,7 +81,7 @@ class Readers:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="tests/chaos/delivery", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.chaos.delivery", description=__doc__)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--pods", type=int, default=200)
     parser.add_argument("--quick", action="store_true", help="shorter phases")

@@ -15,10 +15,10 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from pods import SET, Cluster, sidecar_status
-
 from statefulset.chaos.lags import Phase
 from statefulset.client.errors import ClientError
+
+from .pods import SET, Cluster, sidecar_status
 
 BEFORE: Final = 0.3
 """Seconds by which a phase begins before its event: a write that is under way then belongs to it."""

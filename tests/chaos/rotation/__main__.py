@@ -1,4 +1,4 @@
-"""python tests/chaos/rotation [--seed N] [--pods N] [--rotations N]: pods sign and verify each other's messages while
+"""python -m tests.chaos.rotation [--seed N] [--pods N] [--rotations N]: pods sign and verify each other's messages while
 their key rotates, store nodes are killed and cut off, sidecars hang, and pods come and go.
 
 It runs with overlap and then without. Exit code 1 if a message is rejected with overlap, or none is without it.
@@ -164,7 +164,7 @@ class Run:
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="tests/chaos/rotation", description="see the module")
+    parser = argparse.ArgumentParser(prog="python -m tests.chaos.rotation", description=__doc__)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--pods", type=int, default=50)
     parser.add_argument("--rotations", type=int, default=20)

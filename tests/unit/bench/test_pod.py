@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from generator.conversation import StreamEnded, Totals
-from generator.pod import Pod
-from generator.sidecar_protocol import SidecarProtocol
 
 from sidecar.link.schedule import Route
 from sidecar.settings.environment import Node
 from sidecar.wire import messages as m
+
+from ...bench.generator.conversation import StreamEnded, Totals
+from ...bench.generator.pod import Pod
+from ...bench.generator.sidecar_protocol import SidecarProtocol
 
 ROUTES = [Route(Node("127.0.0.1", port), "127.0.0.1") for port in (1, 2, 3)]
 GREETING = m.pack(m.Welcome(3, "safe-0", 1, 1500, stale=False)) + m.pack(m.Sync(1, stale=False, full=True))

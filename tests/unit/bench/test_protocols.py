@@ -6,14 +6,15 @@ import h2.config
 import h2.connection
 import h2.events
 import pytest
-from generator.conversation import StreamEnded, Totals
-from generator.etcd_protocol import EtcdProtocol, field
-from generator.sidecar_protocol import SidecarProtocol
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import ServerProtocol
+
+from ...bench.generator.conversation import StreamEnded, Totals
+from ...bench.generator.etcd_protocol import EtcdProtocol, field
+from ...bench.generator.sidecar_protocol import SidecarProtocol
 
 NAME = "bench/shared"
 WELCOME = m.Welcome(version=3, node="safe-0", index=7, heartbeat_ms=1500, stale=False, store="store-1")

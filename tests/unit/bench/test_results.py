@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from generator.fleet import State
-from large.results import CHANGE, CHECKOUT, ELECTIONS, ETCD, RELEASE, REST_REQUESTS, table_rows, verdict
+
+from ...bench.generator.fleet import State
+from ...bench.large.results import CHANGE, CHECKOUT, ELECTIONS, ETCD, RELEASE, REST_REQUESTS, table_rows, verdict
 
 
 @pytest.mark.parametrize(

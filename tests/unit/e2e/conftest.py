@@ -15,11 +15,8 @@ from typing import Any
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "e2e"))
-
-import ahead
-from driver import Driver
-
+from ...e2e import ahead
+from ...e2e.driver import Driver
 from ...fakes.apiserver import ApiServer
 from ...fakes.cluster import Cluster, Document
 from ...fakes.kubelet import FINALIZER, Kubelet, process

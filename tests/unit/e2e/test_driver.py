@@ -6,14 +6,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import ahead
-import driver
 import pytest
-import storage
-from documents import APP, IMAGES, STORE, installation
-from driver import Driver
 
 from statefulset.kube.errors import UnavailableError
+
+from ...e2e import ahead, driver, storage
+from ...e2e.documents import APP, IMAGES, STORE, installation
+from ...e2e.driver import Driver
 
 pytestmark = pytest.mark.slow
 

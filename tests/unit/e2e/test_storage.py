@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from storage import BY_HAND, DEFAULT, UnfitError, choose, free, keeper, quantity
+
+from ...e2e.storage import BY_HAND, DEFAULT, UnfitError, choose, free, keeper, quantity
 
 Document = dict[str, Any]
 

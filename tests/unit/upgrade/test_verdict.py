@@ -6,13 +6,14 @@ import dataclasses
 from pathlib import Path
 from typing import Any
 
-import builds
 import pytest
-from inheritance import contains
-from verdict import Phase, Run, gap, judge, slow, table
 
 from statefulset.chaos.history import Ack
 from statefulset.chaos.logs import ReaderLog
+
+from ...upgrade import builds
+from ...upgrade.inheritance import contains
+from ...upgrade.verdict import Phase, Run, gap, judge, slow, table
 
 SECRET = "demo/set"
 TIMES = [float(second) for second in range(10)]

@@ -1,6 +1,6 @@
 """How much memory one idle sidecar costs a node: run it by hand, it is no test.
 
-    python tests/unit/node/delivery/measure_idle.py 3000
+    python -m tests.unit.node.delivery.measure_idle 3000
 
 Connects that many TLS clients, from a process of its own, to a real server under uvloop with one granted secret each,
 waits until all have their set and have sent a receipt, and prints the growth of the server's resident memory.

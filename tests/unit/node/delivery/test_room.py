@@ -12,7 +12,8 @@ from node.delivery.explain import Explainer
 from node.model.attributes import NONE
 from sidecar.wire import messages as m
 from sidecar.wire import names
-from tests.fakes.records import Record
+
+from ....fakes.records import Record
 
 ALL = ("*/*",)
 

@@ -21,6 +21,8 @@ from node.raft import codec
 from node.raft.node import RaftNode
 from node.settings import Address, Settings
 
+from .rig import Rig
+
 
 class Machine:
     """Appends each command once by its request id; the result is how many there are."""
@@ -123,6 +125,4 @@ async def trio(tmp_path: Path, real_time: None) -> AsyncIterator[Trio]:
 
 @pytest.fixture
 def rig() -> Any:
-    from .rig import Rig  # not at the top: subprocesses import this module by itself
-
     return Rig()

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from pathlib import Path
 
+from ....checkout import ROOT
 from ....fakes.namespaces import unshare
 
 PROGRAM = """
 import asyncio, os, pathlib, subprocess, sys, tempfile, traceback
-sys.path.insert(0, {here!r})
-from conftest import Trio
+from tests.unit.node.raft.conftest import Trio
 
 def mount(*arguments):
     subprocess.run(["mount", *arguments], check=True)
@@ -43,6 +42,8 @@ except BaseException:
 def assert_nothing_is_lost(scenario: str) -> None:
     """`scenario` defines `async def scenario(trio, volume)`, which mounts the volume of safe-0 and returns the commands
     that were acknowledged. safe-0 must have them all after a restart."""
-    program = [sys.executable, "-c", PROGRAM.format(here=str(Path(__file__).parent), scenario=scenario)]
-    done = subprocess.run([*unshare("--mount"), *program], capture_output=True, text=True, timeout=120, check=False)
+    program = [sys.executable, "-c", PROGRAM.format(scenario=scenario)]
+    done = subprocess.run(
+        [*unshare("--mount"), *program], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0 and "nothing lost" in done.stdout, done.stderr[-3000:]

@@ -15,6 +15,8 @@ from node.errors import Fatal
 from node.raft import pinned
 from node.raft.log import Log
 
+from ....checkout import ROOT
+
 
 def test_modified_library_source_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pinned, "DIGEST", "0" * 64)
@@ -69,7 +71,7 @@ def test_inet_ntop_works_after_the_library_is_imported() -> None:
 
 
 NO_PICKLE = """
-import asyncio, pickle, sys, tempfile, pathlib
+import asyncio, pickle, tempfile, pathlib
 
 def never(*args, **kwargs):
     raise AssertionError("pickle was used")
@@ -79,8 +81,7 @@ pickle._Pickler.__init__ = pickle._Unpickler.__init__ = never
 pickle.Pickler, pickle.Unpickler = pickle._Pickler, pickle._Unpickler
 pickle._dump = pickle._dumps = pickle._load = pickle._loads = never
 
-sys.path.insert(0, {here!r})
-from conftest import Trio
+from tests.unit.node.raft.conftest import Trio
 
 async def main():
     with tempfile.TemporaryDirectory() as place:
@@ -104,8 +105,9 @@ asyncio.run(main())
 """
 
 
-def test_cluster_runs_without_pickle(request: pytest.FixtureRequest) -> None:
+def test_cluster_runs_without_pickle() -> None:
     """Votes, writes, a snapshot, a restart: with every way into pickle made to raise before anything is imported."""
-    program = NO_PICKLE.format(here=str(request.path.parent))
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", NO_PICKLE], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
+    )
     assert done.returncode == 0 and "no pickle" in done.stdout, done.stderr[-2000:]
