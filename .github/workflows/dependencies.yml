@@ -27,4 +27,4 @@ jobs:
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
       - run: .venv/bin/tox run -e audit-deps
       - if: ${{ !cancelled() }}
-        run: PATH=$(tests/release/install):$PATH python3 -m tests.images.audit_base
+        run: PATH=$(tests/e2e/release/install):$PATH python3 -m tests.packaging.images.audit_base

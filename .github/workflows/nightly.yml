@@ -86,9 +86,9 @@ jobs:
           fetch-depth: 0 # the upgrade begins with earlier releases
           persist-credentials: false
       - run: .github/prepare
-      - run: sudo tests/lab/install && sudo tests/kms/install
+      - run: sudo tests/lab/install && sudo tests/lab/kms/install
       - if: matrix.run == 'integrations'
-        run: sudo tests/integrations/install
+        run: sudo tests/process/integrations/install
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
       - run: |
           read -ra words <<< "$RUN"

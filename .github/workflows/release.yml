@@ -90,14 +90,14 @@ jobs:
       - name: Install the tools
         run: |
           .github/prepare
-          tests/release/install
+          tests/e2e/release/install
           python3 -m venv .venv && .venv/bin/pip install -q --require-hashes --no-deps -r statefulset/images/node.lock
       - name: Publish in the registry
         env:
           TOKEN: ${{ github.token }}
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
-          PATH=$(tests/release/install):$PATH
+          PATH=$(tests/e2e/release/install):$PATH
           .venv/bin/python -m statefulset.release package publish --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --keyless
       - name: Attach the files to the GitHub release
         env:

@@ -2,7 +2,7 @@
 
     python -m tests.bench.api_load [--quick] [--json FILE] [--pods N] [--seconds N]
 
-It needs the programs of `tests/integrations/install`. Everything runs on loopback. Each canary waits for an application
+It needs the programs of `tests/process/integrations/install`. Everything runs on loopback. Each canary waits for an application
 that is never notified. All pods have `notify: restart`, and one of them changes every second. Bytes are counted on the
 wire, from the put on. Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
@@ -28,7 +28,7 @@ import httpx
 from statefulset import installation
 from statefulset.dev import programs
 
-from ..integrations.control_plane import ControlPlane, control_plane
+from ..process.integrations.control_plane import ControlPlane, control_plane
 from .children import BenchError, disk
 from .generator import fleet
 from .large.systems import ReleaseCluster, builds

@@ -2,7 +2,7 @@
 
     python -m tests.bench.many_pods [--quick] [--json FILE] [--sizes N,N,...]
 
-It needs root, and the programs of `tests/integrations/install`. Everything runs on loopback. No kubelet runs, so every
+It needs root, and the programs of `tests/process/integrations/install`. Everything runs on loopback. No kubelet runs, so every
 pod stays Pending, which is the most work for doctor. Nine in ten pods have a simulated sidecar at a store of one node.
 A namespace has 100 pods. Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
@@ -37,8 +37,8 @@ from statefulset.dev.issuer import ADMIN
 from statefulset.injector import admission
 from statefulset.injector.patch import InjectorSettings
 
-from ..integrations import kubelet
-from ..integrations.control_plane import ControlPlane, control_plane
+from ..process.integrations import kubelet
+from ..process.integrations.control_plane import ControlPlane, control_plane
 from .children import BenchError
 from .generator import fleet
 from .idle_nodes import cpu_seconds

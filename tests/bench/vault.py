@@ -2,7 +2,7 @@
 
     python -m tests.bench.vault [--quick] [--json FILE] [--only ROW]...
 
-Rows: put, memory, kill, change. They are skipped unless `vault` is on PATH or tests/kms/install has installed it.
+Rows: put, memory, kill, change. They are skipped unless `vault` is on PATH or tests/lab/kms/install has installed it.
 Run it on an idle host; `memory` needs root. The exit code is 0 whatever the figures are, 1 if a row failed,
 and 3 if Vault is missing.
 """

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from ..fakes.programs import SHOW
 from ..lab import host, images
 from ..lab.lab import Flags, Lab
-from ..upgrade import builds
+from ..process.upgrade import builds
 
 PYTEST: Final = (sys.executable, "-m", "pytest", "-x", "-s", "-rs", "-o", "timeout=3600")
 BARE: Final = "localhost/bare:1"

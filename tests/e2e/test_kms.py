@@ -24,9 +24,9 @@ from node.crypto import rings
 from statefulset.installation import CONTROL_SELECTOR
 
 from ..fakes.folders import contents
-from ..kms import plugin
-from ..kms import vault as vaults
-from ..kms.search import keys_in
+from ..lab.kms import plugin
+from ..lab.kms import vault as vaults
+from ..lab.kms.search import keys_in
 from ..lab.lab import Lab
 from ..lab.network import V4
 from .documents import APP, IMAGES, STORE, installation, is_ready, workload

@@ -18,11 +18,11 @@ from pathlib import Path
 
 import pytest
 
-from ..healing.store import NODES, Store
 from ..lab.host import LabError, until
 from ..lab.lab import Lab
 from .documents import SAFE
 from .driver import PATIENCE, REASON, said
+from .healing.store import NODES, Store
 
 pytestmark = [
     pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there"),

@@ -22,7 +22,7 @@ from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 from statefulset.injector.patch import TOKEN_SECONDS
 
-from ...upgrade import builds
+from ...process.upgrade import builds
 from .. import tools
 from ..children import BenchError
 from ..generator.fleet import pod_name

@@ -14,7 +14,7 @@ import httpx
 
 from statefulset.dev.processes import bound
 
-from ...kms.vault import MISSING, OFFLINE, PROGRAM
+from ...lab.kms.vault import MISSING, OFFLINE, PROGRAM
 from ..children import HOST, TAIL, BenchError, disk, free_ports
 from ..load import pods
 from ..load.api import Vault, client_context

@@ -23,7 +23,7 @@ from node.model.basic import MAX_BATCH
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 
-from ...upgrade import builds
+from ...process.upgrade import builds
 from ..children import BenchError
 from ..load import commands, pods
 from ..plan import Plan

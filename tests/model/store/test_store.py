@@ -301,7 +301,7 @@ class StoreMachine(RuleBasedStateMachine):
 class NewestStoreMachine(StoreMachine):
     """Sends the same commands, and those of newer levels, to a store of the newest level.
 
-    No command may raise, and every state must survive a snapshot. tests/exhaustive checks what the commands do."""
+    No command may raise, and every state must survive a snapshot. tests/model/exhaustive checks what the commands do."""
 
     level = NEWEST
 

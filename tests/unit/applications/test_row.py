@@ -1,4 +1,4 @@
-"""The rules by which tests/applications judges an example."""
+"""The rules by which tests/e2e/applications judges an example."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ...applications.row import Row, table
+from ...e2e.applications.row import Row, table
 
 GOOD = Row(
     "django", max_wrong_pods=1, max_restarts_per_rotation=3, rotations=2, store_pods_deleted=1, requests=90,

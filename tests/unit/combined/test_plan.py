@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ...combined.activities import ACTIVITIES
-from ...combined.plan import NAMES, draw, plan
+from ...e2e.combined.activities import ACTIVITIES
+from ...e2e.combined.plan import NAMES, draw, plan
 
 SEEDS = range(30)
 

@@ -6,9 +6,9 @@ import pytest
 
 from statefulset.chaos.history import Ack
 
-from ...combined.plan import Pair
-from ...combined.result import Result, count_lost, table
-from ...healing.record import Failure, Record
+from ...e2e.combined.plan import Pair
+from ...e2e.combined.result import Result, count_lost, table
+from ...e2e.healing.record import Failure, Record
 
 
 def acks(*versions):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from statefulset.chaos.history import Ack
 
-from ...healing.record import Record, table
+from ...e2e.healing.record import Record, table
 
 
 def seen(tmp_path, *contents, **times):

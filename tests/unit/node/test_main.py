@@ -1,4 +1,4 @@
-"""The process: what it says and how it ends when it cannot start. Starting for real is tests/cluster's part."""
+"""The process: what it says and how it ends when it cannot start. Starting for real is tests/process/cluster's part."""
 
 from __future__ import annotations
 

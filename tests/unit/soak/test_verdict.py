@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ...soak.verdict import TOLERANCES, failures
+from ...process.soak.verdict import TOLERANCES, failures
 
 HOUR = 3600
 PER_HOUR = {"elections": 200}

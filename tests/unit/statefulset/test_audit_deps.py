@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ...images import audit_deps
+from ...packaging.images import audit_deps
 
 GOOD: dict[str, Any] = {"name": "a", "version": "1", "vulns": []}
 SKIPPED = {"name": "b", "skip_reason": "Dependency not found on PyPI"}

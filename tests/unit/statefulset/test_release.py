@@ -21,8 +21,8 @@ from statefulset.release.__main__ import main, parse_arguments
 from statefulset.release.output import IMAGE_NAMES, Output
 from statefulset.release.tools import ReleaseError
 
-from ...images.audit_base import pinned_base
-from ...release.manual import block
+from ...e2e.release.manual import block
+from ...packaging.images.audit_base import pinned_base
 
 ROOT = Path(__file__).parents[3]
 RELEASED = {name: f"r.example/team/{name}:{VERSION}@sha256:{str(n) * 64}" for n, name in enumerate(IMAGE_NAMES)}
@@ -164,7 +164,7 @@ def test_each_dockerfile_pins_the_base_image_of_the_build_script(name):
 
 
 def test_the_manual_has_every_block_that_the_rehearsal_types():
-    source = (ROOT / "tests/release/checks.py").read_text().replace("(OPERATING,", '("docs/operating.md",')
+    source = (ROOT / "tests/e2e/release/checks.py").read_text().replace("(OPERATING,", '("docs/operating.md",')
     blocks = re.findall(r'block\("(\S+)", "(\w+)"\)', source)
     assert blocks
     assert all(block(page, name).strip() for page, name in blocks)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 
-from ...upgrade import builds
+from ...process.upgrade import builds
 
 
 def test_the_older_version_runs_its_own_code_whatever_pythonpath_says(tmp_path, monkeypatch):

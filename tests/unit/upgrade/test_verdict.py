@@ -11,9 +11,9 @@ import pytest
 from statefulset.chaos.history import Ack
 from statefulset.chaos.logs import ReaderLog
 
-from ...upgrade import builds
-from ...upgrade.inheritance import contains
-from ...upgrade.verdict import Phase, Run, gap, judge, slow, table
+from ...process.upgrade import builds
+from ...process.upgrade.inheritance import contains
+from ...process.upgrade.verdict import Phase, Run, gap, judge, slow, table
 
 SECRET = "demo/set"
 TIMES = [float(second) for second in range(10)]

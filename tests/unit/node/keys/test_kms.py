@@ -16,7 +16,7 @@ from node.keys.kms import KmsError
 from statefulset import installation
 from statefulset.identity import decide
 
-from ....kms.search import keys_in
+from ....lab.kms.search import keys_in
 from .kms_rig import MARK, SECRET, Crash, MemoryKms, Node, Rig, new_identity
 
 

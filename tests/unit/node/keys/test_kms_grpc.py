@@ -1,4 +1,4 @@
-"""Wrong plugins on a real socket: each is refused quickly, with its cause. tests/cluster/test_kms_plugin.py has a
+"""Wrong plugins on a real socket: each is refused quickly, with its cause. tests/process/cluster/test_kms_plugin.py has a
 right one."""
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from node.keys import kms
 from node.keys.kms import KmsError
 from node.keys.kms_grpc import GrpcPlugin
 
-from ....kms.plugin import Service
+from ....lab.kms.plugin import Service
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""What the state machine has erased leaves the disk. tests/simulation does the same among crashes."""
+"""What the state machine has erased leaves the disk. tests/model/simulation does the same among crashes."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Nothing of node.raft takes part. The tests supply only the network and the clock, through the library's Transport
 interface and its time function. Raft has to be safe when messages are lost, delayed or duplicated. Each docstring names
-our replacement, and tests/simulation/breakages.py shows that the simulator notices such faults in our code.
+our replacement, and tests/model/simulation/breakages.py shows that the simulator notices such faults in our code.
 """
 
 import collections

@@ -1,4 +1,4 @@
-"""What the webhook makes of a pod with `raftsafe.io/replace-secrets`. tests/charts compares such pods in a cluster."""
+"""What the webhook makes of a pod with `raftsafe.io/replace-secrets`. tests/e2e/charts compares such pods in a cluster."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from node.model import pods as pod_facts
 from sidecar.settings import replacement
 from statefulset.injector.pods import START_LAUNCHER
 
-from ....charts.generator import Generator
-from ....charts.manifests import from_key, mount, replacing, secret_volume
+from ....e2e.charts.generator import Generator
+from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
 from .conftest import ask, container, denial, env, injected, pod
 
 PASSWORD = from_key("PASSWORD", "db", "password")

@@ -16,7 +16,7 @@ from sidecar.render import replaced
 from sidecar.settings import render_rules, replacement
 from statefulset.injector.pods import INJECTED_CONTAINERS, START_LAUNCHER
 
-from ....charts.generator import Generator
+from ....e2e.charts.generator import Generator
 from ....fakes.programs import build, variables
 from .conftest import env, injected
 

@@ -1,4 +1,4 @@
-"""The sidecar's requests and limits. tests/cluster/test_admission.py has a real API server judge them."""
+"""The sidecar's requests and limits. tests/process/cluster/test_admission.py has a real API server judge them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tests/manifests/kubeconfig cannot show with one kubectl command, or without resolving names."""
+"""What tests/packaging/manifests/kubeconfig cannot show with one kubectl command, or without resolving names."""
 
 from __future__ import annotations
 

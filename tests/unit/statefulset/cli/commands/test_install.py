@@ -110,7 +110,7 @@ def test_review_with_a_chart_warns_that_it_has_no_effect(tmp_path, capsys):
 
 
 def test_a_chart_is_written_once_with_the_options_as_its_values(tmp_path, capsys):
-    """What it gives is in tests/manifests/test_chart.py."""
+    """What it gives is in tests/packaging/manifests/test_chart.py."""
     folder = str(tmp_path / "a chart")
     assert run(["install", "--chart", folder, "--replicas", "5"]) == 0
     assert f"helm install raftsafe '{folder}' " in capsys.readouterr().out

@@ -1,0 +1,152 @@
+"""Installs docs/examples in the lab and rotates their secrets under continuous requests. Prints a table.
+
+Each example first gets a wrong value as a canary, and then good rotations while store pods are deleted. The databases
+also rotate with their applier Pending, and while they are stopped. The only change to an example is a shorter overlap.
+The matrix follows: wrong and good values for each way to consume a secret (matrix.py).
+If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
+
+Exit code 1 if a request fails, a wrong value reaches more than one pod or is not undone, an old value still works after
+a rotation, pods restart more often than they must, or a change needs a person. Exit code 3: this machine cannot run the
+lab.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+from ...lab import host, images
+from ...lab.host import LabError
+from ...lab.lab import Lab
+from ..healing.store import NAMESPACE, Store
+from . import matrix
+from .databases import PostgreSQL, Redis
+from .django import Django
+from .example import EXAMPLES, Example
+from .load import StoreDisruption, say
+from .nginx import Nginx
+from .row import table
+from .workloads import IMAGE
+
+KINDS: Final = {kind.name: kind for kind in (Nginx, PostgreSQL, Redis, Django)}
+MATRIX: Final = "matrix"
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser("python -m tests.e2e.applications", description=__doc__)
+    parser.add_argument("examples", nargs="*", help=f"of {', '.join(KINDS)}, {MATRIX} (default: all)")
+    parser.add_argument("--rotations", type=int, default=10, help="good rotations (default: %(default)s)")
+    parser.add_argument("--quick", action="store_true", help="one rotation, and no matrix unless it is named")
+    parser.add_argument("--cases", default="", metavar="REGEX", help="run only the matching cases of the matrix")
+    parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
+    parser.add_argument("--build-only", action="store_true", help="only build the examples' image, for a later run")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.examples) - {*KINDS, MATRIX}:
+        parser.error(f"there is no example {', '.join(sorted(unknown))}")
+    arguments.examples = arguments.examples or ([*KINDS] if arguments.quick else [*KINDS, MATRIX])
+    return arguments
+
+
+def prepare(closing: contextlib.ExitStack) -> Store:
+    """Return a store in a lab that has the examples' image, and start whatever is missing."""
+    lab = Lab()
+    store = Store(lab)
+    with tempfile.TemporaryDirectory(prefix="raftsafe-applications-") as folder:
+        if not lab.is_running:
+            say("building the images and starting the lab")
+            archives = images.patched(Path(folder))
+            closing.enter_context(lab.started())
+            lab.load(*archives)
+        with ThreadPoolExecutor() as pool:
+            loading = pool.submit(load_image, lab, Path(folder) / "examples.tar")
+            if not lab.kubectl("-n", NAMESPACE, "get", "statefulset", "safe", "--ignore-not-found"):
+                say("installing the store")
+                store.install("--restart-workloads")
+            loading.result()
+    return store
+
+
+def load_image(lab: Lab, archive: Path) -> None:
+    say("building and loading the examples' image")
+    if not lab.has_image(images.from_dockerfile(EXAMPLES, IMAGE)):
+        lab.load(images.saved(IMAGE, archive))
+
+
+def side_by_side(examples: Sequence[Example], step: Callable[[Example], None]) -> None:
+    """Run a step for each example that has had no problem yet, in threads that can reach pods and Services."""
+
+    def run_step(example: Example) -> None:
+        try:
+            example.store.lab.machines[0].inside.enter_network()
+            step(example)
+        except Exception as error:
+            example.row.problems.append(str(error) if isinstance(error, LabError) else traceback.format_exc())
+            example.say(f"{example.row.problems[-1]}\n{example.report()}")
+
+    working = [example for example in examples if not example.row.problems]
+    threads = [threading.Thread(target=run_step, args=[example], daemon=True) for example in working]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+
+def measure(store: Store, examples: Sequence[Example], rotations: int) -> None:
+    with contextlib.ExitStack() as serving:
+
+        def start(example: Example) -> None:
+            example.remove()
+            serving.enter_context(example.serving())
+            example.try_wrong_value()
+            example.run_faults()
+
+        def rotate(example: Example) -> None:
+            example.run_rotations(rotations)
+            example.row.store_pods_deleted = disruption.deleted
+
+        side_by_side(examples, start)
+        disruption = StoreDisruption(store)
+        with disruption.running():
+            side_by_side(examples, rotate)
+
+
+def run_examples(store: Store, examples: Sequence[Example], rotations: int) -> list[str]:
+    """Measure the examples, print their table, and return what went wrong."""
+    measure(store, examples, rotations)
+    print(f"\n{table([example.row for example in examples])}\n", flush=True)
+    for example in examples:
+        if not example.row.violations():  # a failed one stays in a running lab, for inspection
+            example.remove(wait=False)
+    return [line for example in examples for line in example.row.violations()]
+
+
+def main() -> int:
+    arguments, began = parse_arguments(), time.monotonic()
+    host.check()
+    if arguments.build_only:
+        images.from_dockerfile(EXAMPLES, IMAGE)
+        return 0
+    with contextlib.ExitStack() as closing:
+        store = prepare(closing)
+        kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name != MATRIX]
+        examples = [kind(store, arguments.patience) for kind in kinds]
+        violations = run_examples(store, examples, 1 if arguments.quick else arguments.rotations) if examples else []
+        if MATRIX in arguments.examples:
+            # A step of the matrix is a whole canary, which can have two stages.
+            violations += matrix.run(store, 2 * arguments.patience, arguments.cases)
+        print(*(f"WRONG  {line}" for line in violations), sep="\n", flush=True)
+    print(f"{'FAILED' if violations else 'passed'} after {time.monotonic() - began:.0f} s")
+    return int(bool(violations))
+
+
+if __name__ == "__main__":
+    sys.exit(host.main(main))

@@ -1,0 +1,356 @@
+"""A real kube-apiserver calls the real webhook, with the manifests' configuration and role, and judges the injected
+pods in server-side dry runs. ADMISSION_NAMESPACES sets the number of random namespaces for a longer run."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import collections
+import contextlib
+import copy
+import json
+import os
+import random
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+import time
+
+import pytest
+import trustme
+import urllib3
+from aiohttp import web
+
+from statefulset import manifests
+from statefulset.dev.processes import bound
+from statefulset.injector.patch import InjectorSettings
+from statefulset.injector.policies import PolicyReader
+from statefulset.injector.server import application
+from statefulset.kube.api import Api
+from statefulset.kube.endpoint import Endpoint, Login
+
+from ...lab.host import PATH
+
+ETCD, API_SERVER = (shutil.which(name, path=PATH) for name in ("etcd", "kube-apiserver"))
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not (ETCD and API_SERVER), reason="needs etcd and kube-apiserver: run tests/lab/install"),
+]
+NAMESPACES = int(os.environ.get("ADMISSION_NAMESPACES", "20"))
+HOOKS = "/apis/admissionregistration.k8s.io/v1"
+INJECT = {"raftsafe.io/inject": "true"}
+SIGNAL = {**INJECT, "raftsafe.io/notify": "signal HUP nginx"}
+
+
+class Cluster:
+    def __init__(self, port, authority):
+        self.url, self.authority = f"https://127.0.0.1:{port}", authority.cert_pem.bytes().decode()
+        self._pool = urllib3.PoolManager(ca_cert_data=self.authority, retries=False, timeout=30)
+
+    def request(self, method, path, body=None):
+        return self._pool.request(method, self.url + path, json=body, headers={"Authorization": "Bearer admin"})
+
+    def create(self, path, body, method="POST"):
+        response = self.request(method, path, body)
+        assert response.status < 300, response.data
+        return response.json()
+
+    def dry_run(self, namespace, spec, annotations):
+        """(the pod or None, the warnings and the rejection)."""
+        pod = {"metadata": {"name": "web", "annotations": annotations}, "spec": {**spec, "serviceAccountName": "a"}}
+        response = self.request("POST", f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
+        said = response.headers.get("Warning", "")
+        return (response.json(), said) if response.status == 201 else (None, f"{said} {response.json()['message']}")
+
+    def workload_warnings(self, kind, namespace, spec, annotations):
+        """Creates a workload in a dry run, which has to succeed, and returns its warnings."""
+        labels = {"app": "web"}
+        template = {"metadata": {"labels": labels, "annotations": annotations}, "spec": spec}
+        group, body = "apps", {"selector": {"matchLabels": labels}, "template": template}
+        if kind.endswith("Job"):
+            group, body = "batch", {"template": {**template, "spec": {**spec, "restartPolicy": "Never"}}}
+        if kind == "CronJob":
+            body = {"schedule": "@daily", "jobTemplate": {"spec": body}}
+        path = f"/apis/{group}/v1/namespaces/{namespace}/{kind.lower()}s?dryRun=All"
+        response = self.request("POST", path, {"metadata": {"name": "web"}, "spec": body})
+        assert response.status == 201, response.data
+        return response.headers.get("Warning", "")
+
+    def policies(self, namespace):
+        paths = (f"/api/v1/namespaces/{namespace}/{kind}" for kind in ("limitranges", "resourcequotas"))
+        return [each["spec"] for path in paths for each in self.request("GET", path).json()["items"]]
+
+    def wait_for(self, container, namespace, annotations):
+        """Until a new webhook is in effect."""
+
+        def injected():
+            pod, said = self.dry_run(namespace, plain(), annotations)
+            assert pod or "not found" in said, said
+            return container in str(pod)
+
+        until(injected)
+
+    def register(self, configuration):
+        configuration = copy.deepcopy(configuration)
+        for hook in configuration["webhooks"]:
+            url = self.webhook + hook["clientConfig"]["service"]["path"]
+            hook["clientConfig"] = {"url": url, "caBundle": base64.b64encode(self.authority.encode()).decode()}
+            hook["timeoutSeconds"] = 30
+        self.create(f"{HOOKS}/{configuration['kind'].lower()}s", configuration)
+
+
+def until(condition):
+    deadline = time.monotonic() + 120
+    while True:
+        with contextlib.suppress(urllib3.exceptions.HTTPError):
+            if found := condition():
+                return found
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+
+
+def webhook_warnings(header):
+    """Returns the texts of a Warning header, without the API server's own, which start with a field's path."""
+    return re.findall(r'299 - "(?!spec\.)((?:[^"\\]|\\.)*)"', header)
+
+
+def listener():
+    return socket.create_server(("127.0.0.1", 0))
+
+
+async def mesh(request):
+    """The webhook of a mesh, which puts its init container first and does not ask to be called again."""
+    review = (await request.json())["request"]
+    setup = {"name": "istio-init", "image": "proxy", "args": ["istio-iptables", "-o", "25"]}
+    patch = [
+        {"op": "add", "path": "/spec/initContainers", "value": [setup, *review["object"]["spec"].get("initContainers", ())]},
+        {"op": "add", "path": "/spec/containers/-", "value": {"name": "istio-proxy", "image": "proxy"}},
+    ]  # fmt: skip
+    answer = {"uid": review["uid"], "allowed": True, "patchType": "JSONPatch"}
+    answer["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
+    return web.json_response({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": answer})
+
+
+@contextlib.contextmanager
+def serving(app, context):
+    loop, runner, sock = asyncio.new_event_loop(), web.AppRunner(app), listener()
+    loop.run_until_complete(runner.setup())
+    loop.run_until_complete(web.SockSite(runner, sock, ssl_context=context).start())
+    (thread := threading.Thread(target=loop.run_forever)).start()
+    try:
+        yield f"https://127.0.0.1:{sock.getsockname()[1]}"
+    finally:
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.run_until_complete(runner.cleanup())
+        loop.close()
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    folder, authority = tmp_path_factory.mktemp("apiserver"), trustme.CA()
+    certificate = authority.issue_cert("127.0.0.1")
+    certificate.private_key_and_cert_chain_pem.write_to_path(folder / "server.pem")
+    (folder / "tokens").write_text(
+        "admin,admin,1,system:masters\ncontrol,system:serviceaccount:raftsafe:safe-control,2\n"
+    )
+    with listener() as one, listener() as two, listener() as three:
+        etcd, peer, port = (each.getsockname()[1] for each in (one, two, three))
+    commands = [
+        f"""{ETCD} --data-dir=etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:{etcd}
+            --advertise-client-urls=http://127.0.0.1:{etcd} --listen-peer-urls=http://127.0.0.1:{peer}""",
+        f"""{API_SERVER} --etcd-servers=http://127.0.0.1:{etcd} --bind-address=127.0.0.1 --secure-port={port}
+            --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24
+            --tls-cert-file=server.pem --tls-private-key-file=server.pem --token-auth-file=tokens
+            --service-account-key-file=server.pem --service-account-signing-key-file=server.pem
+            --service-account-issuer=test --authorization-mode=RBAC --disable-admission-plugins=ServiceAccount""",
+    ]
+    with contextlib.ExitStack() as stack:
+        log = stack.enter_context((folder / "log").open("wb"))
+        for command in commands:
+            process = stack.enter_context(subprocess.Popen(bound(command.split()), cwd=folder, stdout=log, stderr=log))
+            stack.callback(process.kill)
+        cluster = Cluster(port, authority)
+        until(lambda: cluster.request("GET", "/readyz").status == 200)
+        control = Api(Endpoint(cluster.url, lambda: Login("Bearer control"), authority=cluster.authority))
+        app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(control))
+        app.router.add_post("/mesh", mesh)
+        certificate.configure_cert(context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+        cluster.webhook = stack.enter_context(serving(app, context))
+        stack.enter_context(pytest.MonkeyPatch.context()).setattr("statefulset.injector.policies.TIMEOUT_SECONDS", 20)
+        for each in manifests.load():
+            if each["kind"].startswith("ClusterRole") and each["metadata"]["name"] == "raftsafe-control":
+                cluster.create(f"/apis/rbac.authorization.k8s.io/v1/{each['kind'].lower()}s", each)
+            elif each["kind"].endswith("WebhookConfiguration"):
+                cluster.register(each)
+        cluster.wait_for("raftsafe-sidecar", "default", INJECT)
+        until(lambda: cluster.workload_warnings("Deployment", "default", plain(), SIGNAL))
+        yield cluster
+
+
+def plain():
+    return {"containers": [{"name": "web", "image": "web", "command": ["/web"]}]}
+
+
+# -- resources -------------------------------------------------------------------------------------------------------
+AMOUNTS = {"cpu": ["10m", "50m", "200m", "300m", "1", "2"], "memory": ["16Mi", "64Mi", "200Mi", "256Mi", "1.2Gi", "2G"]}
+WISHES = ["limits.memory=30Mi", "limits.cpu=0", "limits.memory=0,requests.cpu=100m", "requests.memory=1Gi,limits.cpu=4"]
+
+
+def random_resources(dice, kind):
+    out = {"requests": {}, "limits": {}}
+    for name, amounts in AMOUNTS.items() if kind != "none" else ():
+        low, high = (amounts[each] for each in sorted(dice.choices(range(1, 5), k=2)))
+        if kind == "equal" or dice.random() < 0.8:
+            out["requests"][name] = high if kind == "equal" else low
+        if kind == "equal" or dice.random() < 0.7:
+            out["limits"][name] = high
+        if kind == "mixed" and dice.random() < 0.05:
+            out["requests"][name] = out["limits"][name] = "0"
+    return out
+
+
+def random_spec(dice):
+    kind = dice.choice(["none", "equal", "equal", "mixed", "mixed", "mixed"])
+
+    def some(name, count, **more):
+        return [
+            {"name": f"{name}{n}", "image": "i", "resources": random_resources(dice, kind), **more}
+            for n in range(count)
+        ]
+
+    inits = some("init", dice.random() < 0.3) + some("side", dice.random() < 0.2, restartPolicy="Always")
+    spec = {"containers": some("app", dice.choice([1, 1, 2])), "initContainers": dice.sample(inits, len(inits))}
+    if dice.random() < 0.35:
+        spec["resources"] = random_resources(dice, dice.choice(["equal", "mixed"]))
+    return spec
+
+
+def create_quota(api, namespace, **spec):
+    path = f"/api/v1/namespaces/{namespace}/resourcequotas"
+    quota = api.create(path, {"metadata": {"name": "quota"}, "spec": spec})
+    quota["status"] = {"hard": spec["hard"], "used": dict.fromkeys(spec["hard"], "0")}  # as the controller would
+    api.create(f"{path}/quota/status", quota, "PUT")
+
+
+def random_namespace(api, dice, name):
+    """Creates it. Returns whether it sets a floor for each container, and whether it caps the pod. Both together may
+    leave no room for another container."""
+    inside = f"/api/v1/namespaces/{name}"
+    api.create("/api/v1/namespaces", {"metadata": {"name": name}})
+
+    if name.endswith(("0", "5")):
+        return False, False
+
+    def pick(chance, low, high):
+        return {what: dice.choice(amounts[low:high]) for what, amounts in AMOUNTS.items() if dice.random() < chance}
+
+    def ratios(chance):
+        return {what: dice.choice(["1", "1.5", "4"]) for what in AMOUNTS if dice.random() < chance}
+
+    container = {"min": pick(0.3, 0, 3), "max": pick(0.3, 1, 6), "default": pick(0.2, 2, 5), "maxLimitRequestRatio": ratios(0.2)}  # fmt: skip
+    whole = {"min": pick(0.15, 1, 3), "max": pick(0.25, 3, 5), "maxLimitRequestRatio": ratios(0.15)}
+    for kind, item in (("Container", container), ("Pod", whole)):
+        body = {"metadata": {"name": kind.lower()}, "spec": {"limits": [{"type": kind, **item}]}}
+        if api.request("POST", f"{inside}/limitranges", body).status != 201:  # it contradicts itself
+            item.clear()
+    hard = {f"{kind}.{what}": text for kind in ("requests", "limits") for what, text in pick(0.2, 3, 6).items()}
+    if hard:
+        create_quota(api, name, hard=hard, scopes=dice.choice([[], [], ["NotBestEffort"]]))
+    return bool(container.get("min") or container.get("maxLimitRequestRatio")), bool(
+        whole.get("max") or whole.get("maxLimitRequestRatio") or hard
+    )
+
+
+def test_a_valid_pod_stays_valid_and_a_change_of_its_qos_class_is_reported(api):
+    dice, outcomes = random.Random(1), collections.Counter()
+    namespaces = {f"n{number}": random_namespace(api, dice, f"n{number}") for number in range(NAMESPACES)}
+    for namespace, (floor, cap) in namespaces.items():
+        for _ in range(20):
+            spec, wish = random_spec(dice), dice.choice(WISHES) if dice.random() < 0.2 else ""
+            given = {**INJECT, "raftsafe.io/mode": dice.choice(["native", "native", "init", "classic"])}
+            given |= {"raftsafe.io/resources": wish} if wish else {}
+            if not (before := api.dry_run(namespace, spec, {})[0]):
+                continue
+            after, said = api.dry_run(namespace, spec, given)
+            if not after and floor and cap and "leaves no" in said:
+                outcomes["no room"] += 1
+                continue
+            assert after, f"{said}\n{spec} {given}\n{api.policies(namespace)}"
+            assert "raftsafe.io/injected" in after["metadata"]["labels"] and "leaves no" not in said
+            predicted = api.workload_warnings("Deployment", namespace, spec, given)
+            assert webhook_warnings(predicted) == webhook_warnings(said), f"{spec} {given}\n{api.policies(namespace)}"
+            old, new = (each["status"]["qosClass"] for each in (before, after))
+            assert old == new or wish or ((cap or old == "Guaranteed") and f"is not {old}" in said), (
+                f"{said}\n{spec} {given}\n{api.policies(namespace)}"
+            )
+            outcomes[old if old == new else "another class"] += 1
+            outcomes["pod-level"] += "resources" in spec
+    print(dict(outcomes))
+    assert all(outcomes[each] for each in ("BestEffort", "Burstable", "another class", "pod-level")), outcomes
+
+
+def test_replicas_that_fit_a_quota_with_the_sidecar_of_0_2_0_still_do(api):
+    """That one requests 5m and 32Mi. If the first pods took more, the last ones would not fit."""
+    api.create("/api/v1/namespaces", {"metadata": {"name": "tight"}})
+    create_quota(api, "tight", hard={"requests.cpu": "420m", "requests.memory": "640Mi"})
+    spec = {**plain(), "serviceAccountName": "a"}
+    spec["containers"][0]["resources"] = {"limits": {"cpu": "100m", "memory": "128Mi"}}
+    for number in range(4):
+        pod = {"metadata": {"name": f"web-{number}", "annotations": INJECT}, "spec": spec}
+        assert "raftsafe-sidecar" in str(api.create("/api/v1/namespaces/tight/pods", pod))
+
+
+@pytest.mark.parametrize(
+    "scope",
+    [
+        {"scopes": ["BestEffort"]},
+        {"scopeSelector": {"matchExpressions": [{"scopeName": "BestEffort", "operator": "Exists"}]}},
+    ],
+)
+def test_a_pod_that_only_the_sidecar_makes_burstable_is_admitted_as_in_0_2_0(api, scope):
+    namespace = next(iter(scope)).lower()
+    api.create("/api/v1/namespaces", {"metadata": {"name": namespace}})
+    create_quota(api, namespace, hard={"pods": "0"}, **scope)
+    until(lambda: "exceeded quota" in api.dry_run(namespace, plain(), {})[1])
+    pod, said = api.dry_run(namespace, plain(), INJECT)
+    assert pod and pod["status"]["qosClass"] == "Burstable", said
+
+
+# -- workloads -------------------------------------------------------------------------------------------------------
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"])
+def test_a_workload_is_admitted_with_the_warnings_of_its_pods(api, kind):
+    def warnings(annotations):
+        return api.workload_warnings(kind, "default", plain(), annotations)
+
+    assert "shareProcessNamespace: true" in warnings(SIGNAL)
+    assert "would deny the pods" in warnings({**INJECT, "raftsafe.io/secret": "db"})
+    assert ("is not restarted" in warnings({**INJECT, "raftsafe.io/notify": "restart"})) == kind.endswith("Job")
+    assert warnings(INJECT) == warnings({}) == ""
+
+
+# -- other webhooks, and the new volume ------------------------------------------------------------------------------
+@pytest.mark.parametrize("name", ["before", "then"], ids=["the mesh first", "ours first"])
+def test_the_mesh_is_bypassed_whichever_webhook_runs_first(api, name):
+    """The API server calls them in the order of their configurations' names."""
+    hook = {
+        "name": "mesh.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"path": "/mesh"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
+    }
+    api.create("/api/v1/namespaces", {"metadata": {"name": name}})
+    api.register({"kind": "MutatingWebhookConfiguration", "metadata": {"name": name}, "webhooks": [hook]})
+    api.wait_for("istio-proxy", name, {})
+    key = "traffic.sidecar.istio.io/excludeOutboundPorts"
+    given = {**INJECT, key: "25", "raftsafe.io/env": "db:*", "raftsafe.io/render": "a=template:configmap/a.b:c.j2"}
+    pod, said = api.dry_run(name, plain(), given)
+    assert pod and not said and pod["metadata"]["annotations"][key] == "25,8400"
+    inits = {each["name"]: each["args"] for each in pod["spec"]["initContainers"]}
+    assert inits["istio-init"] == ["istio-iptables", "-o", "25,8400"]
+    assert (next(iter(inits)) == "istio-init") == (name == "then")

@@ -1,0 +1,170 @@
+"""A new value meets one pod first: a bad one is undone before any other pod has seen it, a good one reaches all although
+the leader dies. Five sidecars, whose applications are asked by HTTP to take their new files."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import re
+import shlex
+import threading
+import time
+from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from statefulset.dev.harness import DevCluster, Options
+from statefulset.dev.processes import Program
+
+pytestmark = pytest.mark.slow
+
+Until = Callable[..., bool]
+PATH = "/v1/secrets/demo/db"
+PODS = 5
+PAGE = Path(__file__).parents[3] / "docs" / "canary.md"
+
+
+class Applications:
+    """Of all pods. Each says 500 to a bad password, is not well with a wrong one, and hangs over a doubtful one."""
+
+    def __init__(self) -> None:
+        applications = self
+        self.mounts: dict[str, Path] = {}
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                while applications.password(self.path[1:]) == b"doubtful":
+                    time.sleep(0.05)
+                bad = applications.password(self.path[1:]).startswith(b"bad")
+                self.send_response(500 if bad else 200)
+                self.end_headers()
+
+            def do_GET(self) -> None:
+                self.send_response(503 if applications.password(self.path[1:]) == b"wrong" else 200)
+                self.end_headers()
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def password(self, pod: str) -> bytes:
+        with contextlib.suppress(OSError, KeyError):
+            return (self.mounts[pod] / "db").read_bytes()
+        return b""
+
+
+class Watcher:
+    """Looks at the files of all pods all the time: `seen` is each value that a pod has ever had."""
+
+    def __init__(self, applications: Applications) -> None:
+        self.seen: dict[str, set[bytes]] = {pod: set() for pod in applications.mounts}
+        self._applications, self._stop = applications, threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self._thread.start()
+
+    def _run(self) -> None:
+        while not self._stop.is_set():
+            for pod, seen in self.seen.items():
+                seen.add(self._applications.password(pod))
+            time.sleep(0.002)
+
+    def end(self) -> None:
+        self._stop.set()
+        self._thread.join()
+
+    def having(self, value: bytes) -> list[str]:
+        return [pod for pod, seen in self.seen.items() if value in seen]
+
+
+class Cluster(DevCluster):
+    def __init__(self, options: Options, applications: Applications) -> None:
+        super().__init__(options)
+        self._applications = applications
+
+    def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
+        if (pod := env.get("SAFE_POD")) is not None:
+            self._applications.mounts[pod] = Path(env["SAFE_TARGET"])
+            port = self._applications.server.server_address[1]
+            env = {**env, "SAFE_NOTIFY": f"http POST http://127.0.0.1:{port}/{pod} retries=0 debounce=0.1 timeout=60"}
+            env["SAFE_VERIFY"] = f"http GET http://127.0.0.1:{port}/{pod} within=2 delay=0 timeout=60"
+        return super()._program(name, argv, env, cwd)
+
+
+@pytest.fixture(scope="module")
+def applications() -> Iterator[Applications]:
+    made = Applications()
+    yield made
+    made.server.shutdown()
+    made.server.server_close()
+
+
+@pytest.fixture(scope="module")
+def cluster(applications: Applications) -> Iterator[Cluster]:
+    with Cluster(Options(port=0, private=True, restart=False, workloads=PODS), applications) as made:
+        put(made, b"good one", grants=["demo/*"])
+        yield made
+
+
+@pytest.fixture
+def watcher(cluster: Cluster, applications: Applications, until: Until) -> Iterator[Watcher]:
+    assert until(lambda: {applications.password(pod) for pod in applications.mounts} == {b"good one"})
+    made = Watcher(applications)
+    yield made
+    made.end()
+
+
+def put(cluster: Cluster, value: bytes, **more: Any) -> None:
+    body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
+    cluster.client(20.0).change("PUT", PATH, body=body)
+
+
+def canary(cluster: Cluster) -> Any:
+    return cluster.client(20.0).read(PATH).data["canary"]
+
+
+def alike(text: str) -> str:
+    """Without what differs from run to run: addresses, times, which pod and which node."""
+    return " ".join(re.sub(r"http://\S+|\S+T\S+Z|\bweb(-\d)?|safe-\d", "*", text).split())
+
+
+def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+    """Each file holds its own name. A command that only looks is typed again until the pods have got so far."""
+    steps = re.findall(r"^\$ safe (.+?)(?: < (\w+)\.txt)?\n((?:[^$`].*\n)*)", PAGE.read_text("utf-8"), re.MULTILINE)
+    assert len(steps) == 6
+    for line, value, shown in steps:
+        answers: list[str] = []
+
+        def typed(line=line, value=value, shown=shown, answers=answers) -> bool:
+            done = cluster.safe(*shlex.split(line), stdin=value.encode())
+            answers.append(done.out + done.err)
+            return alike(answers[-1]).startswith(alike(shown))
+
+        assert until(typed) if line.startswith(("rollout status", "history")) else typed(), answers[-1]
+    assert len(watcher.having(b"wrong")) == len(watcher.having(b"doubtful")) == 1
+
+
+def test_a_bad_value_is_undone_and_no_other_pod_has_seen_it(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+    put(cluster, b"bad", canary=True)
+    assert until(lambda: canary(cluster)["state"] == "undone")
+    first = watcher.having(b"bad")
+    assert len(first) == 1 and f"demo/{first[0]}: " in canary(cluster)["why"] and "500" in canary(cluster)["why"]
+    assert until(lambda: watcher._applications.password(first[0]) == b"good one")
+    assert watcher.having(b"bad") == first and {value for seen in watcher.seen.values() for value in seen} == {
+        b"bad",
+        b"good one",
+    }
+
+
+def test_a_good_value_reaches_all_although_the_leader_dies(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+    put(cluster, b"good two", canary=True)
+    assert until(lambda: watcher.having(b"good two"))
+    leader = cluster.leader()
+    assert len(watcher.having(b"good two")) == 1
+    cluster.kill(leader)
+    assert until(lambda: canary(cluster) is None)
+    assert until(lambda: len(watcher.having(b"good two")) == PODS)

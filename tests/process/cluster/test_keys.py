@@ -1,0 +1,201 @@
+"""Every key of a store is turned while it is written and read, and nodes are killed in the middle."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import re
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from node.crypto import identity
+from node.crypto.envelope import FileKeys
+from node.crypto.rootkey import RootKey, wrapped_by
+from node.raft import snapshot
+from node.raft.files import Folder
+from node.raft.wal import Wal
+from node.store.levels import NEWEST
+from node.store.store import Store
+from statefulset.client.errors import ClientError
+from statefulset.dev import programs
+from statefulset.dev.harness import DevCluster, Options
+
+from ...fakes.folders import contents
+
+pytestmark = pytest.mark.slow
+
+Until = Callable[..., bool]
+KINDS = ("root", "data", "sealing", "peer-ca", "server-ca")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[DevCluster]:
+    settings = {"SAFE_LEVEL_AFTER": "1", "SAFE_RETIRE_AFTER": "3"}
+    with DevCluster(Options(port=0, private=True, restart=False, settings=settings)) as made:
+        yield made
+
+
+class Writer:
+    """Puts one value after the other; `last` is the newest that was acknowledged."""
+
+    def __init__(self, cluster: DevCluster) -> None:
+        self._client = cluster.client(30.0)
+        self._stop = threading.Event()
+        self.last = 0
+        self.errors: list[str] = []
+        self._thread = threading.Thread(target=self._run)
+        self._thread.start()
+
+    def _run(self) -> None:
+        for number in itertools.count(1):
+            if self._stop.is_set():
+                return
+            value = base64.b64encode(b"%d" % number).decode()
+            try:
+                self._client.change("PUT", "/v1/secrets/demo/busy", body={"fields": {"value": value}})
+                self.last = number
+            except ClientError as error:
+                self.errors.append(str(error))
+
+    def end(self) -> int:
+        self._stop.set()
+        self._thread.join()
+        assert self.errors == []
+        return self.last
+
+
+def rings(cluster: DevCluster) -> dict[str, Any]:
+    return {ring["kind"]: ring for ring in json.loads(cluster.safe("keys", "status", "--json").out)["keys"]}
+
+
+def test_it_waits_for_all_nodes_to_know_how(cluster: DevCluster, until: Until) -> None:
+    assert until(lambda: cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}"))
+    text = cluster.safe("keys", "status").out
+    assert [line.split()[0] for line in text.splitlines()[1:]] == list(KINDS)
+    assert (cluster.folders.identity / "root.key").read_bytes().hex() not in text
+
+
+def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster, until: Until) -> None:
+    web, before, writer = cluster.workloads["web"], rings(cluster), Writer(cluster)
+    assert cluster.safe("put", "demo/kept", "--for", "demo/web", stdin=b"kept").code == 0
+    for kind in KINDS:
+        begun = cluster.safe("keys", "rotate", kind, "--no-wait")
+        assert begun.code == 0, begun.err
+    leader = cluster.leader()
+    cluster.kill(leader)
+    assert until(lambda: cluster.leader() != leader)
+    cluster.restart(leader)
+    assert until(lambda: all(ring["id"] != before[kind]["id"] for kind, ring in rings(cluster).items()))
+    for kind in KINDS:
+        if kind == "sealing":
+            assert "old sealing keys are kept" in cluster.safe("keys", "retire", kind).err
+        else:
+            assert until(lambda kind=kind: cluster.safe("keys", "retire", kind).code == 0)
+    last = writer.end()
+    cluster.kill_all()
+    cluster.restart(*cluster.names)
+    cluster.wait_ready(cluster.names)
+    assert {kind for kind, ring in rings(cluster).items() if ring["older"]} == {"sealing"}
+    assert cluster.safe("get", "demo/busy", "--reveal").out == str(last)
+    # A sidecar that was there all the time goes on.
+    assert Path(web.mount, "kept").read_bytes() == b"kept"
+    assert cluster.safe("put", "demo/kept", stdin=b"new").code == 0
+    assert until(lambda: Path(web.mount, "kept").read_bytes() == b"new")
+
+
+def test_nothing_on_the_disks_needs_the_first_root_key(cluster: DevCluster) -> None:
+    used = rings(cluster)["root"]["id"]
+    for name in cluster.names:
+        files = contents(cluster.folders.node_data(name))
+        assert {wrapped_by(data[10:]) for file, data in files.items() if file.endswith((".seg", ".rss"))} == {used}
+
+
+def test_a_node_without_its_root_key_names_it_and_touches_nothing(cluster: DevCluster, until: Until) -> None:
+    name, used = cluster.names[-1], rings(cluster)["root"]["id"]
+    data, log = cluster.folders.node_data(name), cluster.folders.logs / f"{name}.log"
+    cluster.kill(name)
+    identity = cluster.folders.identity
+    kept = contents(identity)
+    before = contents(data)
+    (identity / "keys.json").unlink()
+    (identity / "root.key").write_bytes(b"x" * 32)
+    cluster.restart(name)
+    assert until(lambda: f"the data was encrypted with root key {used}, but the mounted key is " in log.read_text())
+    assert contents(data) == before
+    for file, content in kept.items():
+        (identity / file).write_bytes(content)
+    assert until(lambda: not cluster.node(name).alive)
+    cluster.restart(name)
+    cluster.wait_ready(cluster.names)
+    assert not re.search(kept["root.key"].hex(), log.read_text())
+
+
+def file_keys(cluster: DevCluster) -> FileKeys:
+    return FileKeys(RootKey(*identity.load(cluster.folders.identity).private("root")), programs.CLUSTER)
+
+
+def on_the_volume(cluster: DevCluster, name: str, copy: Path) -> bytes:
+    """All log entries and snapshots of a node, opened with today's root key."""
+    copy.mkdir()
+    for file, data in contents(cluster.folders.node_data(name)).items():
+        (copy / file).write_bytes(data)
+    keys = file_keys(cluster)
+    wal = Wal(Folder(copy), keys)
+    found = [data for data, _, _ in wal.load("reader").entries]
+    wal.close()
+    for path in copy.glob("*.rss"):
+        found += snapshot.read(path, keys, SimpleNamespace(load=list))[1]
+    return b"".join(found)
+
+
+def test_a_node_that_is_away_holds_a_retirement_up_until_it_has_erased_the_key(
+    cluster: DevCluster, until: Until, tmp_path: Path
+) -> None:
+    client, away, old = cluster.client(), cluster.names[-1], int(rings(cluster)["data"]["id"])
+    client.change("POST", "/v1/keys", body={"key": "data", "action": "rotate"})
+    cluster.wait_applied()
+    for node in (cluster.client(30.0, [name]) for name in cluster.names):  # each decides by itself
+        assert until(lambda node=node: node.read("/v1/keys").data["keys"][1]["waits_for"] == [])
+    cluster.kill(away)
+    held = on_the_volume(cluster, away, tmp_path / "before")
+    state = snapshot.read(max((tmp_path / "before").glob("*.rss")), file_keys(cluster), Store())[1]
+    key = state.keys[old]
+    assert len(key) > 16 and key in held
+
+    def names_it() -> bool:
+        """The short timeout may end before any node has answered, as during an election."""
+        refused = cluster.safe("keys", "retire", "data", "--timeout", "2")
+        assert refused.code == 3, refused
+        return f"{away} is not connected" in refused.err
+
+    assert until(names_it)
+    assert f"{away} is not connected" in cluster.safe("keys", "status").out
+    cluster.restart(away)
+    assert cluster.safe("keys", "retire", "data", "--timeout", "50").code == 0
+    assert [name for name in cluster.names if key in on_the_volume(cluster, name, tmp_path / name)] == []
+
+
+def test_every_step_has_an_audit_line_with_its_key(cluster: DevCluster) -> None:
+    texts = [(cluster.folders.logs / f"{name}.log").read_text() for name in cluster.names]
+    lines = [json.loads(line) for text in texts for line in text.splitlines() if re.match(r'\{.*"event".*\}$', line)]
+    used = rings(cluster)
+
+    def said(event: str, **fields: Any) -> bool:
+        return any(line["event"] == event and fields.items() <= line.items() for line in lines)
+
+    for kind in KINDS:
+        assert said("admin.keys.turn", key=kind, operation="rotate", new_key_id=used[kind]["id"]), kind
+    assert said("admin.keys.turn", key="data", operation="retire", key_id="2", old_key_ids=["1"])
+    assert said("keys.in_use", key="server-ca", key_id=used["server-ca"]["id"])
+    assert said("keys.rewrapped", key="data", root_key_id=used["root"]["id"])
+    assert said("keys.resealed", key_id="3", old_key_ids=["2"])
+    assert said("keys.added", key_id="3") and said("keys.retired", key_id="2")
+    assert said("cluster.level", level=NEWEST) and said("cluster.members", voters_before=[])
+    assert all(said("volume.erased", node=name) for name in cluster.names)
+    assert sum(line["event"] == "keys.added" and line["key_id"] == "1" for line in lines) == 1, "none for a restart"

@@ -1,0 +1,84 @@
+"""Finds and runs other projects' programs, and the code blocks of the manual."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from statefulset.dev.processes import bound
+
+HOST = "127.0.0.1"
+ROOT = Path(__file__).parents[3]
+PATIENCE = 120.0
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "raftsafe-lab"
+PATH = os.pathsep.join(map(str, (Path(sys.executable).parent, *sorted(CACHE.glob("*/bin")), os.environ["PATH"])))
+
+
+def need(*names: str) -> None:
+    if missing := [name for name in names if not shutil.which(name, path=PATH)]:
+        pytest.skip(f"{', '.join(missing)} not found: run tests/process/integrations/install")
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        return [stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(count)]
+
+
+def wait(condition: Callable[[], object], explain: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, explain()
+        time.sleep(0.2)
+
+
+@contextlib.contextmanager
+def serving(folder: Path, command: list[str], ready: Callable[[], object]) -> Iterator[None]:
+    """Runs a server in `folder`, which also gets its log."""
+    log = folder / f"{Path(command[0]).name}.log"
+    program = shutil.which(command[0], path=PATH)
+    with log.open("wb") as out:
+        process = subprocess.Popen(bound([program, *command[1:]]), cwd=folder, env={}, stdout=out, stderr=out)
+
+    def started() -> object:
+        assert process.poll() is None, log.read_text()[-3000:]
+        return ready()
+
+    try:
+        wait(started, lambda: log.read_text()[-3000:])
+        yield
+    finally:
+        process.kill()
+        process.wait()
+
+
+def shell(script: str, folder: Path, *, check: bool = True, **env: object) -> subprocess.CompletedProcess[str]:
+    """Runs a script that sees none of the user's configuration, nor a `safe dev` that may be running."""
+    clean = {"PATH": PATH, "HOME": folder, "TMPDIR": folder, "SAFE_DEV_MEMORY": folder, **env}
+    done = subprocess.run(
+        ["bash", "-euo", "pipefail", "-c", script],
+        cwd=folder,
+        env={name: str(value) for name, value in clean.items()},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE,
+        check=False,
+    )
+    assert not check or done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+    return done
+
+
+def blocks(page: str, heading: str) -> list[str]:
+    """The code blocks of one section of the manual."""
+    section = (ROOT / "docs" / page).read_text("utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"^```\w+\n(.*?)^```", section, re.MULTILINE | re.DOTALL)

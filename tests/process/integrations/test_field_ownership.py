@@ -1,0 +1,176 @@
+"""Helm, server-side apply and safe-control share objects without conflicts or drift, on a real API server.
+
+There is no kubelet, so the tests call safe-control's webhook keeper themselves.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import shutil
+
+import pytest
+import trustme
+
+from statefulset import VERSION, manifests
+from statefulset.chart.write import write
+from statefulset.controller.webhook import API_GROUP, Webhooks
+from statefulset.doctor import applied
+from statefulset.kube.kubeconfig import KubeconfigUser
+
+from ...lab import host
+from ..upgrade import builds
+from .control_plane import control_plane
+from .programs import need
+
+HOOKS = f"{API_GROUP}/mutatingwebhookconfigurations/raftsafe"
+VALIDATING_HOOKS = f"{API_GROUP}/validatingwebhookconfigurations/raftsafe"
+ARGO = ("--server-side", "--field-manager=argocd-controller")
+CA = trustme.CA().cert_pem.bytes().decode()
+
+
+class Cluster:
+    def __init__(self, kubeconfig):
+        self.env = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
+        self.api = KubeconfigUser(str(kubeconfig), "").api
+        self.webhooks = Webhooks(self.api, "raftsafe", itertools.count(step=2).__next__)
+
+    def kubectl(self, *words, stdin=""):
+        return host.run("kubectl", *words, stdin=stdin, env=self.env)
+
+    def helm(self, major, *words):
+        return host.run(host.HELM[major], *words, "--namespace", "raftsafe", env=self.env)
+
+    def keep(self):
+        """The webhook configuration after safe-control has checked it."""
+        self.webhooks.refresh(CA)
+        found = self.api.get(HOOKS)
+        assert all(each["clientConfig"]["caBundle"] for each in found["webhooks"])
+        return found
+
+    def timeout(self):
+        (hook,) = (hook for hook in self.keep()["webhooks"] if hook["name"] == "inject.raftsafe.io")
+        return hook["timeoutSeconds"]
+
+    def edit(self, manager, seconds):
+        patch = {"webhooks": [{"name": "inject.raftsafe.io", "timeoutSeconds": seconds}]}
+        self.kubectl(
+            "patch", "mutatingwebhookconfiguration/raftsafe", "--field-manager", manager, "-p", json.dumps(patch)
+        )
+
+    def images(self):
+        found = self.kubectl("-n", "raftsafe", "get", "statefulsets,deployments", "-o", "jsonpath={..image}")
+        return {each.rpartition(":")[2] for each in found.split()}
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    need(*map(str, host.HELM.values()))
+    with control_plane(tmp_path) as plane:
+        plane.create("/api/v1/namespaces", metadata={"name": "raftsafe"})
+        yield Cluster(plane.kubeconfig)
+
+
+@pytest.fixture(scope="module")
+def charts(tmp_path_factory):
+    """A folder with today's chart, and a later one that changes the webhook's timeout from 5 to 9."""
+    folder = tmp_path_factory.mktemp("charts")
+    write(folder / "new", manifests.Options())
+    template = shutil.copytree(folder / "new", folder / "later") / "templates" / "raftsafe.yaml"
+    template.write_text(template.read_text().replace("timeoutSeconds: 5", "timeoutSeconds: 9"))
+    return folder
+
+
+@pytest.fixture(scope="module")
+def old_chart(charts):
+    try:
+        safe = builds.of_revision(builds.FIRST_CHART, charts / "build").commands["safe"]
+    except builds.Missing as missing:
+        pytest.skip(str(missing))
+    host.run(*safe, "install", "--chart", charts / "old", "--backup", "@daily")
+    return charts / "old"
+
+
+@pytest.mark.parametrize("major", host.HELM)
+def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, major):
+    cluster.helm(major, "install", "safe", old_chart, "--set", "replicas=5")
+    cluster.keep()
+    # Here the controller runs as an administrator. With the role of 0.2.0, it could not have created this.
+    cluster.api.delete(VALIDATING_HOOKS)
+    for chart, seconds in (("new", 5), ("later", 9)):
+        assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reuse-values")
+        assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
+        assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
+    pinned = ("--reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
+    assert "WARNING: images.node pins" in cluster.helm(major, "upgrade", "safe", charts / "new", *pinned)
+    cluster.helm(major, "rollback", "safe", "1")
+    assert cluster.api.get(VALIDATING_HOOKS) is None
+    assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({"0.2.0"}, 5, 1)
+
+
+@pytest.mark.parametrize("tool", [*host.HELM, "server-side apply"])
+def test_edits_by_hand_are_undone_until_another_tool_takes_over(cluster, charts, tool):
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    cluster.edit("kubectl-edit", 7)
+    assert applied.changed_objects({"hooks": cluster.api.get(HOOKS)}) and cluster.timeout() == 5
+    if tool in host.HELM:
+        flags = ["--take-ownership", *(["--force-conflicts"] if tool > 3 else [])]
+        for chart in ("new", "later"):
+            cluster.helm(tool, "upgrade", "--install", "safe", charts / chart, *flags)
+    else:
+        later = cluster.helm(4, "template", charts / "later")
+        cluster.kubectl("apply", *ARGO, "--force-conflicts", "-f", "-", stdin=later)
+    assert cluster.timeout() == 9 and not applied.changed_objects({"hooks": cluster.keep()})
+
+
+def test_the_edit_of_another_controller_is_not_fought(cluster):
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    cluster.edit("admissionsenforcer", 7)
+    assert cluster.timeout() == 7
+
+
+def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cluster):
+    documents = manifests.install(manifests.load(), manifests.Options(namespace="other"))
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(documents))
+    old = manifests.webhook("raftsafe")
+    old["metadata"]["annotations"], old["webhooks"] = {"raftsafe.io/store": "other"}, old["webhooks"][1:2]
+    cluster.api.patch(HOOKS, old, "apply", fieldManager="safe-control")
+    cluster.webhooks = Webhooks(cluster.api, "other")
+    upgraded = cluster.keep()
+    assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 4
+    cluster.webhooks = Webhooks(cluster.api, "other")
+    assert cluster.keep() == upgraded, "a restart changes nothing"
+    cluster.edit("kubectl-edit", 7)
+    assert cluster.timeout() == 5
+
+
+def test_server_side_apply_shows_no_drift_and_meets_no_conflict(cluster, charts):
+    def apply(chart):
+        """After a check by safe-control, applying it again must change nothing."""
+        text = cluster.helm(4, "template", charts / chart, "--set", "backup.schedule=@daily,restartWorkloads=true")
+        for _ in range(2):  # the API server rewrites a new PVC once, without a change
+            cluster.kubectl("apply", *ARGO, "-f", "-", stdin=text)
+        cluster.keep()
+        before = cluster.kubectl("get", "-f", "-", "-o", "yaml", stdin=text)
+        cluster.kubectl("diff", *ARGO, "-f", "-", stdin=text)
+        cluster.kubectl("apply", *ARGO, "-f", "-", stdin=text)
+        cluster.keep()
+        assert cluster.kubectl("get", "-f", "-", "-o", "yaml", stdin=text) == before
+
+    apply("new")
+    cluster.api.patch(HOOKS, {"metadata": {"finalizers": ["example.com/other"]}})
+    cluster.webhooks.refresh(CA * 2)
+    assert cluster.keep()["metadata"]["finalizers"] == ["example.com/other"]
+    cluster.api.patch(HOOKS, {"metadata": {"finalizers": None}})
+
+    cluster.api.delete(HOOKS)
+    cluster.keep()
+    apply("later")
+    assert cluster.timeout() == 9
+
+    # 0.2.0 owned every field of a configuration that it had recreated.
+    cluster.api.delete(HOOKS)
+    cluster.api.patch(HOOKS, manifests.webhook("raftsafe"), "apply", fieldManager="safe-control")
+    cluster.keep()
+    apply("later")
+    assert cluster.timeout() == 9

@@ -1,0 +1,125 @@
+"""What a real API server allows while safe-control is down, also after an upgrade from 0.4.0 and the way back.
+
+No controller runs, so the tests create the pods themselves, and impersonate the StatefulSet controller.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from statefulset import manifests
+from statefulset.chart.write import write
+from statefulset.installation import NODE_LABELS, pod_names
+
+from ...lab import host
+from ..upgrade import builds
+from .control_plane import Store, control_plane
+from .programs import need, wait
+from .test_field_ownership import ARGO, Cluster
+
+PODS = "/api/v1/namespaces/raftsafe/pods"
+CONTROLLER = {"Impersonate-User": "system:serviceaccount:kube-system:statefulset-controller"}
+RUNNING, CRASHING = {"running": {}}, {"waiting": {"reason": "CrashLoopBackOff"}}
+
+
+@pytest.fixture
+def plane(tmp_path):
+    need(*map(str, host.HELM.values()))
+    # With this flag, a Service without endpoints fails at once, and its cluster IP is never dialed.
+    with control_plane(tmp_path, "--enable-aggregator-routing") as started:
+        started.create("/api/v1/namespaces", metadata={"name": "raftsafe"})
+        yield started
+
+
+@pytest.fixture(scope="module")
+def releases(tmp_path_factory):
+    """A folder with the charts `old` (0.4.0) and `new`, and the manifests `old.yaml` and `new.yaml`."""
+    folder = tmp_path_factory.mktemp("releases")
+    try:
+        safe = builds.of_revision("6b76f071", folder / "build").commands["safe"]
+    except builds.Missing as missing:
+        pytest.skip(str(missing))
+    host.run(*safe, "install", "--chart", folder / "old")
+    (folder / "old.yaml").write_text(host.run(*safe, "install"))
+    write(folder / "new", manifests.Options())
+    (folder / "new.yaml").write_text(manifests.render(manifests.load()))
+    return folder
+
+
+def create_member(plane, name, state, *, ready=False, **metadata):
+    (owner,) = (each for each in manifests.load() if each["kind"] == "StatefulSet")
+    spec = owner["spec"]["template"]["spec"]
+    spec["volumes"].append({"name": "data", "emptyDir": {}})
+    pod = plane.create(PODS, metadata={"name": name, "labels": NODE_LABELS, **metadata}, spec=spec)
+    conditions, containers = [{"type": "Ready", "status": str(ready)}], [{"name": "node", "state": state}]
+    pod["status"] = {"phase": "Running", "conditions": conditions, "containerStatuses": containers}
+    assert plane.http.put(f"{PODS}/{name}/status", json=pod).is_success
+
+
+def delete(plane, name, headers=CONTROLLER):
+    return plane.http.delete(f"{PODS}/{name}", params={"dryRun": "All"}, headers=headers)
+
+
+def wait_for_deletion(plane, name, *, allowed):
+    wait(lambda: delete(plane, name).is_success == allowed, lambda: delete(plane, name).text)
+
+
+def test_without_safe_control_only_the_update_of_a_running_member_waits(plane):
+    cluster = Cluster(plane.kubeconfig)
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    create_member(plane, "safe-0", RUNNING)
+    create_member(plane, "safe-1", CRASHING)
+    wait_for_deletion(plane, "safe-0", allowed=False)
+    assert 'failed calling webhook \\"updates.raftsafe.io\\"' in delete(plane, "safe-0").text
+    assert delete(plane, "safe-1").is_success and delete(plane, "safe-0", {}).is_success
+
+    cluster.kubectl("-n", "raftsafe", "delete", "pdb/safe")  # no controller computes its status
+    plane.create(f"{PODS}/safe-0/eviction", apiVersion="policy/v1", kind="Eviction", metadata={"name": "safe-0"})
+    create_member(plane, "safe-2", RUNNING)
+    assert plane.http.delete(PODS).is_success and plane.http.get(PODS).json()["items"] == []
+
+
+class StoreInPods(Store):
+    """Nodes that know their namespace, as they do in a pod."""
+
+    def settings_of(self, name):
+        return {"SAFE_NAMESPACE": "raftsafe"}
+
+
+def test_without_safe_control_a_store_that_is_scaled_to_zero_stops(plane):
+    cluster = Cluster(plane.kubeconfig)
+    cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    uid = cluster.kubectl("-n", "raftsafe", "get", "statefulset/safe", "-o", "jsonpath={.metadata.uid}")
+    owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "safe", "uid": uid, "controller": True}
+    for name in pod_names(3):
+        create_member(plane, name, RUNNING, ready=True, ownerReferences=[owner])
+    create_member(plane, "safe-debug", RUNNING)
+
+    def pods():
+        return [pod["metadata"]["name"] for pod in plane.http.get(PODS).json()["items"]]
+
+    with StoreInPods(plane):
+        wait_for_deletion(plane, "safe-0", allowed=False)
+        cluster.kubectl("-n", "raftsafe", "scale", "statefulset/safe", "--replicas", "0")
+        wait(lambda: pods() == ["safe-debug"], pods)
+
+
+@pytest.mark.parametrize("tool", [*host.HELM, "apply", "server-side apply"])
+def test_the_guard_comes_with_the_upgrade_and_goes_on_the_way_back(plane, releases, tool):
+    cluster = Cluster(plane.kubeconfig)
+
+    def install(release):
+        if tool in host.HELM:
+            cluster.helm(tool, "upgrade", "--install", "safe", releases / release)
+        else:
+            cluster.kubectl("apply", *(() if tool == "apply" else ARGO), "-f", releases / f"{release}.yaml")
+        cluster.keep()
+
+    install("old")
+    create_member(plane, "safe-0", RUNNING, ready=True)
+    wait_for_deletion(plane, "safe-0", allowed=True)
+    install("new")
+    wait_for_deletion(plane, "safe-0", allowed=False)
+    install("old")
+    wait_for_deletion(plane, "safe-0", allowed=True)
+    assert "updates.raftsafe.io" not in [hook["name"] for hook in cluster.keep()["webhooks"]]

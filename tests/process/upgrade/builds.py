@@ -1,0 +1,84 @@
+"""The programs of this checkout, and those of an older revision, made from the history of this repository."""
+
+from __future__ import annotations
+
+import dataclasses
+import subprocess
+import sys
+import tomllib
+import venv
+from pathlib import Path
+from typing import Final
+
+ROOT: Final = Path(__file__).parents[3]
+FIRST: Final = "c4a5339"
+"""The first release."""
+FIRST_CHART: Final = "da1cc55"
+"""0.2.0, the first release with a Helm chart."""
+PLACES: Final = frozenset({"site-packages", "dist-packages"})
+SCRIPT: Final = "import sys\nfrom {module} import {function}\nsys.exit({function}())\n"
+
+
+class Missing(Exception):
+    """The revision cannot be had here. One line that says why."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Build:
+    """`name` stands in tables. `commands`: program -> how it is started."""
+
+    name: str
+    commands: dict[str, tuple[str, ...]] = dataclasses.field(repr=False, hash=False)
+
+
+def unpacked(revision: str, folder: Path) -> Path:
+    """`folder`, made with the files of `revision` in it. Raises Missing."""
+    archive = _git("archive", "--format=tar", _commit(revision))
+    folder.mkdir(parents=True)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive, check=True)
+    return folder
+
+
+def of_revision(revision: str, folder: Path) -> Build:
+    """`revision`, unpacked into `folder`, with an interpreter of its own for it.
+
+    The interpreter finds that code first and then the packages of this one, also in processes that the programs start
+    themselves. So both versions run on the same dependencies. Raises Missing."""
+    source, home = unpacked(revision, folder / "source"), folder / "venv"
+    venv.create(home, with_pip=False, symlinks=True)
+    python = home / "bin" / "python"
+    packages = next((home / "lib").glob("python*/site-packages"))
+    ours = [place for place in sys.path if Path(place).name in PLACES]
+    first = f"import sys; sys.path.insert(0, {str(source)!r})"  # also before a PYTHONPATH that names this checkout
+    (packages / "upgrade.pth").write_text("".join(f"{line}\n" for line in (first, *ours)), "utf-8")
+    subprocess.run([str(python), "-m", "compileall", "-q", "-j0", str(source)], check=True, stdout=subprocess.DEVNULL)
+    project = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
+    scripts = {name: _script(home / "bin" / name, python, entry) for name, entry in project["scripts"].items()}
+    return Build("old", scripts)
+
+
+def _commit(revision: str) -> str:
+    """Its full id. Raises Missing."""
+    shallow = _git("rev-parse", "--is-shallow-repository").strip() == b"true"
+    try:
+        return _git("rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}").decode().strip()
+    except Missing:
+        why = ": this clone is shallow, `git fetch --unshallow` brings the rest" if shallow else ""
+        raise Missing(f"the history here has no revision {revision}{why}") from None
+
+
+def _git(*arguments: str) -> bytes:
+    """Raises Missing with git's own words."""
+    try:
+        done = subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, check=False)
+    except FileNotFoundError:
+        raise Missing("git is not installed") from None
+    if done.returncode != 0:
+        raise Missing(done.stderr.decode("utf-8", "replace").strip().replace("\n", " "))
+    return done.stdout
+
+
+def _script(path: Path, python: Path, entry: str) -> tuple[str, ...]:
+    module, _, function = entry.partition(":")
+    path.write_text(SCRIPT.format(module=module, function=function), "utf-8")
+    return str(python), str(path)

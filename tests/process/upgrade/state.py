@@ -1,0 +1,41 @@
+"""python -m tests.process.upgrade.state IDENTITY CLUSTER FOLDER: what a stopped node has on its disk, as one line: index and digest of its state.
+
+The canonical state is no part of the API. So this program reads a data folder as a node does at its start.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+from pathlib import Path
+
+# All that these tests know of the node's modules.
+from node.crypto.envelope import FileKeys
+from node.crypto.rootkey import RootKey
+from node.raft.files import Folder
+from node.raft.snapshot import SnapshotFolder
+from node.raft.wal import Wal
+from node.store.store import Store
+
+COMMAND = b"\0"
+"""First byte of a log entry."""
+
+
+def main() -> None:
+    identity, cluster, folder = Path(sys.argv[1]), sys.argv[2], Path(sys.argv[3])
+    keys, store = FileKeys(RootKey.load(identity), cluster), Store()
+    wal = Wal(Folder(folder), keys)
+    log = wal.load("no-disk")
+    snapshots = SnapshotFolder(folder, keys)
+    snapshots.load(store, log.base_index)
+    latest = snapshots.latest()
+    log.align(latest)
+    for data, index, _ in log.entries:
+        if data[:1] == COMMAND and (latest is None or index > latest.index):
+            store.apply(index, data[1:])
+    print(store.index, hashlib.sha256(b"".join(store.capture())).hexdigest())
+    wal.close()
+
+
+if __name__ == "__main__":
+    main()
