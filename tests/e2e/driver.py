@@ -25,6 +25,7 @@ from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.kubeconfig import KubeconfigUser
 from statefulset.transport.stream import Stream
 
+from ..waiting import poll
 from . import ahead, state, storage
 from .documents import APP, IMAGES, LAB, SAFE, STORE, folder, installation, is_ready, labels
 from .storage import MARK
@@ -114,7 +115,7 @@ class Driver:
         self.make({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
         account = f"/api/v1/namespaces/{APP}/serviceaccounts/default"
         try:
-            self.until("the new namespace has a service account", lambda: self.api.get(account), seconds=60)
+            self.until(lambda: self.api.get(account), "the new namespace has a service account", seconds=60)
         except AssertionError:
             return ["a new namespace gets no service account `default`: is kube-controller-manager running?"]
         return ahead.lacking(self, IMAGES, APP) or self.returned() or self._chosen()
@@ -142,7 +143,7 @@ class Driver:
         for each, _ in sorted(there, key=lambda one: one[0]["kind"] != "Namespace"):
             self.remove(each)  # the definition of SafeSecrets stays while a store's namespace does
         if there:
-            self.until("it is gone", lambda: not any(self.find(each) for each, _ in there))
+            self.until(lambda: not any(self.find(each) for each, _ in there), "it is gone")
         return ""
 
     def _chosen(self) -> list[str]:
@@ -157,7 +158,7 @@ class Driver:
 
     def returned(self) -> list[str]:
         """Makes volumes whose claims of the store are gone as they were before. What is wrong."""
-        self.until("volumes of claims that are gone are let go", self._settled)
+        self.until(self._settled, "volumes of claims that are gone are let go")
         used = list(storage.left_by_us(self.api.items(VOLUME), STORE))
         if problems := self._kept(used):
             return problems
@@ -169,7 +170,7 @@ class Driver:
             return names <= {each["metadata"]["name"] for each in self.api.items(VOLUME) if storage.free(each)}
 
         if names:
-            self.until(f"volumes {', '.join(sorted(names))} are unbound", unbound)
+            self.until(unbound, f"volumes {', '.join(sorted(names))} are unbound")
         return []
 
     def end(self) -> list[str]:
@@ -205,7 +206,7 @@ class Driver:
                 why = "it holds data of a store: empty it" if found == "data" else found
                 problems.append(f"the folder {storage.folder_of(volume)} of volume {name} cannot be used: {why}")
         if pods:
-            self.until("the folders are let go", lambda: not any(self.find(pod) for pod in pods))
+            self.until(lambda: not any(self.find(pod) for pod in pods), "the folders are let go")
         return problems
 
     def install(self, documents: list[Document]) -> None:
@@ -225,35 +226,36 @@ class Driver:
     # -- waiting -----------------------------------------------------------------------------------------------------
 
     def until(
-        self,
-        what: str,
-        condition: Callable[[], Any],
-        why: Callable[[], str] = lambda: "",
-        seconds: float = 0,
+        self, condition: Callable[[], Any], what: str, why: Callable[[], str] = lambda: "", seconds: float = 0
     ) -> Any:
-        """The first true answer. An API server or kubelet that fails for a moment is a reason to ask again. `why`: what
-        it may be waiting for, said when it changes."""
+        """Return the first true result of `condition`, and retry if the API server or a kubelet fails.
+
+        Prints progress, including the result of `why` whenever that changes."""
         said(f"waiting: {what} ")
-        began, shown, told, found = time.monotonic(), time.monotonic(), "", None
-        seconds = seconds or PATIENCE
-        while time.monotonic() - began < seconds:
+        began = shown_at = time.monotonic()
+        shown, last, seconds = "", None, seconds or PATIENCE
+
+        def attempt() -> Any:
+            nonlocal shown, shown_at, last
             try:
-                found = condition()
-                if found:
-                    print(f"[{time.monotonic() - began:.1f} s]", end="", flush=True)
-                    return found
+                if last := condition():
+                    return last
             except (UnavailableError, ApiException) as error:
                 if isinstance(error, ApiException) and 0 < (error.status or 0) < 500:
                     raise
-                found = error
-            if time.monotonic() - shown > 10:
-                shown, now = time.monotonic(), why()
-                if now != told:
-                    said(f"  {now}")
-                told = now
+                last = error
+            if time.monotonic() - shown_at > 10:
+                shown_at, reason = time.monotonic(), why()
+                if reason != shown:
+                    said(f"  {reason}")
+                shown = reason
                 print(".", end="", flush=True)
-            time.sleep(0.25)
-        raise AssertionError(f"not within {seconds:g} s: {what}; last seen: {found}; {why()}")
+            return None
+
+        if not (found := poll(attempt, seconds=seconds, pause=0.25)):
+            raise AssertionError(f"not within {seconds:g} s: {what}; last seen: {last}; {why()}")
+        print(f"[{time.monotonic() - began:.1f} s]", end="", flush=True)
+        return found
 
     # -- documents ---------------------------------------------------------------------------------------------------
 
@@ -298,7 +300,7 @@ class Driver:
             waiting = {name: pod_status.problem(pod) for name, pod in self.pods().items() if not is_ready(pod)}
             return "; ".join(f"{name}: {text}" for name, text in waiting.items() if text)
 
-        self.until(f"{count} nodes are ready", lambda: self.ready(count, without), why)
+        self.until(lambda: self.ready(count, without), f"{count} nodes are ready", why)
 
     def _safe(
         self, *arguments: str, stdin: bytes = b"", seconds: float = 2 * PATIENCE, account: str = f"{APP}/admin"
@@ -381,7 +383,7 @@ class Driver:
                     return str(each["metadata"]["name"])
             return ""
 
-        return str(self.until(f"a pod of {app} is ready", running))
+        return str(self.until(running, f"a pod of {app} is ready"))
 
     def file(self, pod: str, name: str) -> str:
         """The file of a secret as the application sees it; "" if there is none."""
@@ -389,7 +391,7 @@ class Driver:
         return self.execute(APP, pod, "app", "python3", "-c", code)
 
     def arrives(self, pod: str, name: str, value: str) -> None:
-        self.until(f"{name} in the files of {pod}", lambda: self.file(pod, name) == value)
+        self.until(lambda: self.file(pod, name) == value, f"{name} in the files of {pod}")
 
     # -- what went wrong ---------------------------------------------------------------------------------------------
 

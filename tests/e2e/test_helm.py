@@ -69,7 +69,7 @@ def runs(driver: Driver, version: str) -> None:
 
 def uninstall(driver: Driver, major: int, *flags: str) -> None:
     helm(major, "uninstall", *flags)
-    driver.until("the pods are gone", lambda: not driver.api.items(f"/api/v1/namespaces/{STORE}/pods"))
+    driver.until(lambda: not driver.api.items(f"/api/v1/namespaces/{STORE}/pods"), "the pods are gone")
     assert driver.api.get(HOOKS) is None and driver.api.get(SET) is None
 
 
@@ -89,7 +89,7 @@ def test_rollback_before_the_level_rises(driver: Driver) -> None:
 def test_uninstall_keeps_the_backups(driver: Driver) -> None:
     uninstall(driver, 4, "--keep-history")
     assert driver.api.delete(BACKUPS)
-    driver.until("their PVC is gone, so that the next one is Pending", lambda: driver.api.get(BACKUPS) is None)
+    driver.until(lambda: driver.api.get(BACKUPS) is None, "their PVC is gone, so that the next one is Pending")
 
 
 def test_as_a_dependency_on_tainted_nodes_with_the_kept_data(driver: Driver, charts: Path) -> None:
@@ -100,7 +100,7 @@ def test_as_a_dependency_on_tainted_nodes_with_the_kept_data(driver: Driver, cha
     runs(driver, VERSION)
     assert driver.api.get(BACKUPS)["status"]["phase"] == "Bound"
     driver.make({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "web", "namespace": APP}})
-    driver.until("the API server reaches the webhook", lambda: injected(driver))
+    driver.until(lambda: injected(driver), "the API server reaches the webhook")
     driver.make(workload("Deployment", "web", WAITS))
     driver.arrives(web := driver.app_pod("web"), "db", "kept")
     assert driver.api.get(f"/api/v1/namespaces/{APP}/pods/{web}")["spec"]["imagePullSecrets"] == [{"name": "registry"}]
@@ -117,20 +117,20 @@ def test_server_side_apply_shows_no_drift(driver: Driver, charts: Path) -> None:
         managers = (driver.api.get(HOOKS) or {"metadata": {}})["metadata"].get("managedFields", ())
         return "raftsafe" in [each["manager"] for each in managers]
 
-    driver.until("safe-control has recreated the webhook configuration", restored)
+    driver.until(restored, "safe-control has recreated the webhook configuration")
     host.run("kubectl", "diff", *ARGO, stdin=text)
     assert uids(driver) == before
 
 
 def test_rollback_after_the_level_has_risen_stops_at_one_node(driver: Driver, charts: Path) -> None:
-    driver.until("the level has risen", lambda: re.search(r"level \d+\n", driver.safe("status", account="")))
+    driver.until(lambda: re.search(r"level \d+\n", driver.safe("status", account="")), "the level has risen")
     helm(3, "rollback", "1")
 
     def refuses() -> bool:
         pod = driver.api.get(f"/api/v1/namespaces/{STORE}/pods/safe-2")
         return bool(pod) and ":0.2.0" in pod["spec"]["containers"][0]["image"] and "level" in driver.log(pod)
 
-    driver.until("the first node of 0.2.0 refuses the data", refuses)
+    driver.until(refuses, "the first node of 0.2.0 refuses the data")
     driver.safe("put", f"{APP}/meanwhile", "--timeout", "120", stdin=b"written", account="")
     assert [name for name, pod in driver.pods().items() if not is_ready(pod)] == ["safe-2"]
     helm(3, "upgrade", charts / "parent", *WAIT)

@@ -121,7 +121,7 @@ def waits_for_the_kms(driver: Driver, name: str) -> None:
         statuses = (driver.pods().get(name, {}).get("status") or {}).get("initContainerStatuses") or ()
         return any(each["name"] == "identity" and "running" in each["state"] for each in statuses)
 
-    driver.until(f"{name} says that it waits for the KMS", lambda: started() and says_why())
+    driver.until(lambda: started() and says_why(), f"{name} says that it waits for the KMS")
 
 
 def turn_on_and_rotate(driver: Driver, file: str) -> None:
@@ -132,12 +132,12 @@ def turn_on_and_rotate(driver: Driver, file: str) -> None:
     steps = [each.split() for each in re.findall(r"^ +safe .*\b(keys \w+ \S+)$", told, re.M)]
     assert len(steps) == 9
     for step in steps:
-        driver.until(" ".join(step), lambda step=step: driver._safe(*step)[0] == 0)
+        driver.until(lambda step=step: driver._safe(*step)[0] == 0, " ".join(step))
 
 
 def stop_the_kms(driver: Driver, vault: vaults.Vault) -> None:
     with vault.stopped():
-        driver.until("doctor names the KMS first", lambda: "the KMS is failing" in driver.trouble().get("what", ""))
+        driver.until(lambda: "the KMS is failing" in driver.trouble().get("what", ""), "doctor names the KMS first")
         before = driver.pods()
         driver.api.patch(SET, {"spec": {"template": {"metadata": {"annotations": {"restarted": "once"}}}}})
         waits_for_the_kms(driver, "safe-2")
@@ -145,7 +145,7 @@ def stop_the_kms(driver: Driver, vault: vaults.Vault) -> None:
         for name in ("safe-0", "safe-1"):
             pod = driver.pods()[name]
             assert is_ready(pod) and pod["metadata"]["uid"] == before[name]["metadata"]["uid"]
-    driver.until("safe-2 starts by itself", lambda: is_ready(driver.pods()["safe-2"]))
+    driver.until(lambda: is_ready(driver.pods()["safe-2"]), "safe-2 starts by itself")
 
 
 def crash_the_plugins(driver: Driver, lab: Lab) -> None:
@@ -156,7 +156,7 @@ def crash_the_plugins(driver: Driver, lab: Lab) -> None:
         socket.mkdir()  # so that it cannot start again
         driver.execute(STORE, name, "kms", "sh", "-c", "kill 1")
     lab.kubectl("-n", STORE, "delete", "pod", "-l", CONTROL_SELECTOR)
-    driver.until("no pod is ready", lambda: not any(map(is_ready, driver.pods().values())))
+    driver.until(lambda: not any(map(is_ready, driver.pods().values())), "no pod is ready")
     driver.make(yaml.safe_load(driver.safe("seal", f"{APP}/git", "--for", f"{APP}/web", stdin=b"sealed")))
     driver.arrives(driver.app_pod("web"), "git", "sealed")
 
@@ -167,7 +167,7 @@ def destroy_the_key_and_restore(driver: Driver, vault: vaults.Vault, folder: Pat
     before = uids(driver)
     for name in driver.pods():
         driver.api.delete(f"{PODS}/{name}")
-    driver.until("no node runs", lambda: not before & uids(driver))
+    driver.until(lambda: not before & uids(driver), "no node runs")
     waits_for_the_kms(driver, "safe-0")
     vault.create()
     block = re.findall(r"^```sh\n(.*?)^```", RUNBOOK.read_text().partition("## The KMS key")[2], re.M | re.S)[1]
@@ -188,9 +188,9 @@ def test_kms(driver: Driver, tmp_path: Path) -> None:
 
         stop_the_kms(driver, vault)
         new = vault.rotate()
-        driver.until("the identity is encrypted with the new KMS key", lambda: kms_key(driver) == new)
+        driver.until(lambda: kms_key(driver) == new, "the identity is encrypted with the new KMS key")
         vault.disable_old_versions()
-        driver.until("three pods exist", lambda: len(driver.pods()) == 3)
+        driver.until(lambda: len(driver.pods()) == 3, "three pods exist")
         delete(driver, *driver.pods())
         rotates(driver, "after all pods restarted")
 

@@ -60,8 +60,8 @@ def begins(driver: Driver, documents: list[Document]) -> None:
     driver.wait_ready(3)
     control = f"/apis/apps/v1/namespaces/{STORE}/deployments/safe-control"
     driver.until(
-        "safe-control is ready",
         lambda: ((driver.api.get(control) or {}).get("status") or {}).get("readyReplicas") == 2,
+        "safe-control is ready",
     )
     for name in ("admin", "web", "batch", "once"):
         driver.make({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name, "namespace": APP}})
@@ -69,7 +69,7 @@ def begins(driver: Driver, documents: list[Document]) -> None:
     who = [{"kind": "ServiceAccount", "name": "admin", "namespace": APP}]
     binding = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": APP}}
     driver.make({**binding, "roleRef": role, "subjects": who})
-    driver.until("the API server reaches the webhook", lambda: injected(driver))
+    driver.until(lambda: injected(driver), "the API server reaches the webhook")
 
 
 def injected(driver: Driver) -> bool:
@@ -132,7 +132,7 @@ def test_an_application_gets_its_own_variable_names_and_a_template_from_a_config
     job["spec"]["template"]["spec"]["serviceAccountName"] = "batch"
     driver.make(job)
     templates = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "templates", "namespace": APP}}
-    driver.until("the doctor names the ConfigMap", lambda: '"templates" not found' in driver.trouble().get("what", ""))
+    driver.until(lambda: '"templates" not found' in driver.trouble().get("what", ""), "the doctor names the ConfigMap")
     driver.make({**templates, "data": {"app.j2": "user={{ secret('names', 'es.user') }}"}})
     printed = printed_by(driver, job).split("\0")
     assert {"TF_VAR_x=1", "es.user=2", "DATABASE_URL=first", "file: user=2\n"} <= set(printed)
@@ -141,7 +141,7 @@ def test_an_application_gets_its_own_variable_names_and_a_template_from_a_config
 def printed_by(driver: Driver, job: Document) -> str:
     """What a Job has written when it is complete."""
     driver.make(job)
-    driver.until("the Job is complete", lambda: ((driver.find(job) or {}).get("status") or {}).get("succeeded") == 1)
+    driver.until(lambda: ((driver.find(job) or {}).get("status") or {}).get("succeeded") == 1, "the Job is complete")
     (pod,) = driver.api.items(f"/api/v1/namespaces/{APP}/pods", labelSelector=f"app={job['metadata']['name']}")
     return driver.api.text(f"/api/v1/namespaces/{APP}/pods/{pod['metadata']['name']}/log", container="app")
 
@@ -173,10 +173,10 @@ def test_each_node_is_deleted(driver: Driver, number: int, grace: int | None) ->
 def test_a_drain_takes_one_node_at_a_time(driver: Driver) -> None:
     """By eviction, as `kubectl drain` does; the disruption budget holds the second one back."""
     before = uids(driver)
-    driver.until("a node may be evicted", lambda: evicted(driver, "safe-2"))
+    driver.until(lambda: evicted(driver, "safe-2"), "a node may be evicted")
     assert not evicted(driver, "safe-0")
     rotates(driver, "while a node is drained")
-    driver.until("another pod is in its place", lambda: len(uids(driver) - before) == 1)
+    driver.until(lambda: len(uids(driver) - before) == 1, "another pod is in its place")
     driver.wait_ready(3)
 
 
@@ -204,7 +204,7 @@ def test_a_deleted_claim_heals(driver: Driver) -> None:
     old = (driver.api.get(claim) or {})["metadata"]["uid"]
     driver.api.delete(claim)  # it goes with the pod that uses it
     delete(driver, "safe-1")
-    found = driver.until("another claim", lambda: driver.api.get(claim))
+    found = driver.until(lambda: driver.api.get(claim), "another claim")
     assert found["metadata"]["uid"] != old
     rotates(driver, "with a new disk")
     assert driver.returned() == []
@@ -216,7 +216,7 @@ def test_scale_to_five_and_back(driver: Driver) -> None:
     for count in (5, 3):
         driver.api.patch(SET, {"spec": {"replicas": count}})
         driver.wait_ready(count)
-        driver.until(f"the store counts {count} nodes", lambda count=count: members(driver) == count)
+        driver.until(lambda count=count: members(driver) == count, f"the store counts {count} nodes")
         rotates(driver, f"with {count} nodes")
 
 
@@ -268,7 +268,7 @@ def test_nodes_that_cannot_reach_the_api_server_go_on(driver: Driver) -> None:
         said("the network plugin does not enforce policies" if "open" in reached else "the API server is out of reach")
         grant = ["put", f"{APP}/db", "--for", f"{APP}/*", "--generate", "value=[a-z]{20}"]
         told = driver.execute(STORE, "safe-0", "node", "safe", *grant)
-        driver.until("the generated value arrives", lambda: driver.file(web, "db") not in ("", before))
+        driver.until(lambda: driver.file(web, "db") not in ("", before), "the generated value arrives")
     finally:
         driver.api.patch(path, {"spec": {"egress": egress}})
     assert "Traceback" not in told and "internal error" not in told
@@ -285,7 +285,7 @@ def test_the_life_of_a_safesecret(driver: Driver) -> None:
 
     web = driver.app_pod("web")
     resource = driver.make(sealed("from git"))
-    driver.until("the SafeSecret is ready", lambda: ready(driver.find(resource)))
+    driver.until(lambda: ready(driver.find(resource)), "the SafeSecret is ready")
     driver.arrives(web, "sealed", "from git")
     path = f"{folder(resource)}/sealed"
     driver.api.patch(path, {"spec": sealed("from git again")["spec"]})
@@ -295,7 +295,7 @@ def test_the_life_of_a_safesecret(driver: Driver) -> None:
     driver.api.patch(path, {"metadata": {"annotations": {"e2e": "look"}}})
     driver.arrives(web, "sealed", "from git again")  # drift is repaired
     driver.remove(resource)
-    driver.until("the SafeSecret is gone", lambda: driver.find(resource) is None)
+    driver.until(lambda: driver.find(resource) is None, "the SafeSecret is gone")
     driver.arrives(web, "sealed", "")
 
 
@@ -317,10 +317,10 @@ def test_the_doctor_names_a_secret_that_a_pod_waits_for(driver: Driver) -> None:
 
 def healed_as_advised(driver: Driver, cause: str) -> None:
     """`safe doctor` says this first, and nothing more after its remedy was typed."""
-    remedy = driver.until(f"the doctor says: {cause}", lambda: driver.advised(cause))
+    remedy = driver.until(lambda: driver.advised(cause), f"the doctor says: {cause}")
     said(f"typed: {remedy}")
     driver.typed(remedy)
-    driver.until("the doctor finds nothing", lambda: driver.advised("") == "")
+    driver.until(lambda: driver.advised("") == "", "the doctor finds nothing")
 
 
 def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:

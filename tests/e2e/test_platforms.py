@@ -83,7 +83,7 @@ def survives_a_lost_pod(driver, grace=0):
     driver.api.delete(f"{PODS}/{name}", grace)
     rotates(driver, f"without {name}")
     driver.wait_ready(3, frozenset({pod["metadata"]["uid"]}))
-    driver.until("doctor finds nothing", lambda: not driver.trouble(), lambda: str(driver.trouble()))
+    driver.until(lambda: not driver.trouble(), "doctor finds nothing", lambda: str(driver.trouble()))
     return name
 
 
@@ -99,7 +99,7 @@ def works_with_its_addresses(driver, documents):
     web = driver.api.get(f"/api/v1/namespaces/{APP}/pods/{driver.app_pod('web')}")
     own = [each["ip"] for each in web["status"]["podIPs"]]
     assert [f"IPv{ipaddress.ip_address(each).version}" for each in own] == FAMILIES
-    audited = driver.until("the delivery is audited", lambda: everywhere(driver, "delivery."))
+    audited = driver.until(lambda: everywhere(driver, "delivery."), "the delivery is audited")
     assert audited <= set(own)
     assert not any(each.startswith("::ffff:") for each in everywhere(driver, ""))
     for pod in driver.pods().values():
@@ -133,7 +133,7 @@ def test_dual(driver, installed):
     works_with_its_addresses(driver, installed)
     count = "import socket; print(len(socket.getaddrinfo('safe-delivery', 1, type=socket.SOCK_STREAM)))"
     driver.until(
-        "DNS has six addresses", lambda: driver.execute(STORE, "safe-0", "node", "python3", "-c", count) == "6\n"
+        lambda: driver.execute(STORE, "safe-0", "node", "python3", "-c", count) == "6\n", "DNS has six addresses"
     )
 
 
@@ -173,8 +173,8 @@ def test_assigned_user(driver, installed, tmp_path):
     driver.api.patch(f"/api/v1/namespaces/{APP}", {"metadata": assigned.metadata(APP_IDS)})
     fixed = workload("Deployment", "web", WAITS)
     web = unassigned(fixed)
-    driver.until("a fixed user is refused", lambda: assigned.REFUSAL in admitted(driver, fixed["spec"]["template"]))
-    driver.until("a user is assigned", lambda: isinstance(admitted(driver, web["spec"]["template"]), dict))
+    driver.until(lambda: assigned.REFUSAL in admitted(driver, fixed["spec"]["template"]), "a fixed user is refused")
+    driver.until(lambda: isinstance(admitted(driver, web["spec"]["template"]), dict), "a user is assigned")
 
     storage = driver.storage.options
     backups = [each.replace("--storage-", "--backup-storage-") for each in storage]
@@ -194,7 +194,7 @@ def test_assigned_user(driver, installed, tmp_path):
     runs_as(driver, STORE, "safe-0", "node", STORE_IDS)
     assert f"{APP}/db" in driver.execute(STORE, "safe-0", "node", "safe", "list")  # through the admin socket
     backup = f"/apis/batch/v1/namespaces/{STORE}/jobs/backup"
-    driver.until("the backup is saved and verified", lambda: driver.api.get(backup)["status"].get("succeeded"))
+    driver.until(lambda: driver.api.get(backup)["status"].get("succeeded"), "the backup is saved and verified")
 
     # A namespace that is restored elsewhere gets another range, and its volumes keep the files of the old user.
     # The kubelet gives a local volume to the new fsGroup only if the old pod has unmounted it, so this waits for that.

@@ -33,7 +33,7 @@ def test_the_hint_for_a_user_behind_a_proxy_works(driver, tmp_path, user, prefix
         assert user in run(*whoami.split()).stdout
         driver.typed(grant.replace("NAME", name).replace("USER", user))
         try:
-            driver.until("the put succeeds", lambda: run(*SAFE, "put", f"{APP}/{user}").returncode == 0)
+            driver.until(lambda: run(*SAFE, "put", f"{APP}/{user}").returncode == 0, "the put succeeds")
             assert f"{user} may not" in run(*SAFE, "put", "elsewhere/db").stderr
         finally:
             driver.typed(f"kubectl delete clusterrolebinding {name}")

@@ -73,7 +73,7 @@ def pod(driver: Driver) -> Iterator[str]:
     for each in made:
         driver.remove(each)
     driver.safe("purge", TILL, "--yes")
-    driver.until("the team is gone", lambda: driver.find(made[0]) is None)
+    driver.until(lambda: driver.find(made[0]) is None, "the team is gone")
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ def test_grants_to_everybody_do_not_crowd_out_own_secrets(driver: Driver, pod: s
     def left_out() -> bool:
         return {each.reason for each in rollouts.ask(lab, f"{LAB}/bulk-16").pods if each.connected} == {"left_out"}
 
-    driver.until("the last one is left out", left_out)
+    driver.until(left_out, "the last one is left out")
     rotates(driver, pod, "own " * (MIB // 4))
 
 
@@ -143,7 +143,7 @@ def test_a_flood_is_held_to_its_share(driver: Driver, pod: str, lab: Client) -> 
     with ThreadPoolExecutor(8) as pool:
         writers = [pool.submit(flood) for _ in range(8)]
         try:
-            driver.until("the flood is held back, and rotations arrive", held_back)
+            driver.until(held_back, "the flood is held back, and rotations arrive")
         finally:
             stop.set()
     assert not any(each.exception() for each in writers)
@@ -175,7 +175,7 @@ def test_a_token_without_a_pod_leaves_a_trace(driver: Driver, pod: str, tmp_path
         lines = (line for line in audit_log(driver).splitlines() if line.startswith('{"event": "delivery.sent"'))
         return [each for each in map(json.loads, lines) if each["secret"] == TILL and not each["pod_bound"]]
 
-    (line,) = driver.until("the delivery is in the audit log", unbound)
+    (line,) = driver.until(unbound, "the delivery is in the audit log")
     assert (line["serviceaccount"], line["pod"], line["version"]) == ("till", None, version)
     (log := tmp_path / "audit.log").write_text(audit_log(driver))
     answer = json.loads(driver.safe("audit", "exposure", "--service-account", TILL, "--json", str(log)))

@@ -27,21 +27,21 @@ EMPTY = "import shutil; shutil.rmtree('/var/lib/raftsafe/node', ignore_errors=Tr
 def noticed(driver: Driver, cause: str) -> None:
     """By the doctor, as the first thing that it says."""
     found = driver.until(
-        f"the doctor says: {cause}", lambda: cause in (line := driver.trouble().get("what", "")) and line
+        lambda: cause in (line := driver.trouble().get("what", "")) and line, f"the doctor says: {cause}"
     )
     said(f"the doctor: {found}")
 
 
 def healed(driver: Driver) -> None:
     """Nothing is wrong, and what is written arrives."""
-    driver.until("the doctor finds nothing", lambda: not driver.trouble(), lambda: driver.trouble().get("what", ""))
+    driver.until(lambda: not driver.trouble(), "the doctor finds nothing", lambda: driver.trouble().get("what", ""))
     rotates(driver, "after a trouble")
 
 
 def stopped(driver: Driver) -> None:
     """No node runs."""
     driver.api.patch(SET, {"spec": {"replicas": 0}})
-    driver.until("all nodes are gone", lambda: not driver.pods())
+    driver.until(lambda: not driver.pods(), "all nodes are gone")
 
 
 def test_volumes_are_emptied_under_running_nodes(driver: Driver) -> None:
@@ -66,14 +66,14 @@ def test_the_key_is_deleted_while_nodes_run(driver: Driver) -> None:
         return bool((driver.api.get(IDENTITY) or {}).get("data") == key)
 
     driver.api.delete(IDENTITY)
-    driver.until("the key is back", back)
+    driver.until(back, "the key is back")
     role = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{STORE}/roles/safe-node"
     rules = driver.api.get(role)["rules"]
     driver.api.patch(role, {"rules": []})
     driver.api.delete(IDENTITY)
     noticed(driver, KEY_GONE)
     driver.api.patch(role, {"rules": rules})
-    driver.until("the key is back", back)
+    driver.until(back, "the key is back")
     healed(driver)
 
 
@@ -97,11 +97,11 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
     needs(driver, 3)
     before = uids(driver)
     driver.api.patch(CONTROL, {"spec": {"replicas": 0}})
-    driver.until("safe-control is gone", lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)))
+    driver.until(lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)), "safe-control is gone")
     broken = driver.pods()["safe-0"]["spec"]["containers"]
     broken[0]["image"] = "localhost/raftsafe/nodd:0.5.0"
     driver.api.patch(f"{PODS}/safe-0", {"spec": {"containers": broken}})
-    driver.until("safe-0 is not ready", lambda: not is_ready(driver.pods()["safe-0"]))
+    driver.until(lambda: not is_ready(driver.pods()["safe-0"]), "safe-0 is not ready")
 
     driver.api.patch(SET, {"spec": {"template": {"metadata": {"annotations": {"raftsafe.io/e2e": min(before)}}}}})
     checks = json.loads(driver.safe("doctor", "--json", code=1))["checks"]
@@ -117,9 +117,9 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
     driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
     owner = driver.api.get(SET)
     driver.until(
-        "an Event says why", lambda: any("quorum: safe-0 is not ready" in each for each in driver.events(owner))
+        lambda: any("quorum: safe-0 is not ready" in each for each in driver.events(owner)), "an Event says why"
     )
-    driver.until("all pods are updated", updated, seconds=600)
+    driver.until(updated, "all pods are updated", seconds=600)
     healed(driver)
 
 
@@ -127,14 +127,14 @@ def test_an_update_waits_for_safe_control_and_then_continues(driver: Driver) -> 
     needs(driver, 3)
     before = uids(driver)
     driver.api.patch(CONTROL, {"spec": {"replicas": 0}})
-    driver.until("safe-control is gone", lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)))
+    driver.until(lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)), "safe-control is gone")
     driver.api.patch(SET, {"spec": {"template": {"metadata": {"annotations": {"raftsafe.io/e2e": min(before)}}}}})
 
     def explained() -> bool:
         checks = json.loads(driver.safe("doctor", "--json", code=1))["checks"]
         return any(each["check"] == "updates" and "has no ready replica" in each["what"] for each in checks)
 
-    driver.until("the doctor says why", explained)
+    driver.until(explained, "the doctor says why")
     rotates(driver, "while the update waits for safe-control")
     assert uids(driver) == before and all(map(pod_status.ready, driver.pods().values()))
     driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
@@ -149,7 +149,7 @@ def test_pods_are_held_in_their_init_container(driver: Driver) -> None:
     stopped(driver)
     driver.api.delete(IDENTITY)
     driver.api.patch(SET, {"spec": {"replicas": 3}})
-    driver.until("a pod is held", lambda: any("hint: " in str(each.get("status")) for each in driver.pods().values()))
+    driver.until(lambda: any("hint: " in str(each.get("status")) for each in driver.pods().values()), "a pod is held")
     noticed(driver, KEY_GONE)
     metadata = {"name": key["metadata"]["name"], "labels": key["metadata"].get("labels") or {}}
     driver.api.create(IDENTITY.rpartition("/")[0], {"metadata": metadata, "data": key["data"]})
@@ -159,7 +159,7 @@ def test_pods_are_held_in_their_init_container(driver: Driver) -> None:
 
 def test_no_machine_takes_the_webhook(driver: Driver) -> None:
     driver.api.patch(CONTROL, {"spec": {"replicas": 0}})
-    driver.until("the webhook is gone", lambda: not driver.api.get(CONTROL)["status"].get("replicas"))
+    driver.until(lambda: not driver.api.get(CONTROL)["status"].get("replicas"), "the webhook is gone")
     template: dict[str, Any] = {"spec": {"nodeSelector": {"raftsafe.io/e2e": "nowhere"}}}
     driver.api.patch(CONTROL, {"spec": {"replicas": 2, "template": template}})
     noticed(driver, "Unschedulable")
@@ -181,14 +181,14 @@ def test_a_second_installation_leaves_the_first_alone(driver: Driver) -> None:
         found = [(driver.find(each) or {}).get("status") or {} for each in sets]
         return [each.get("readyReplicas") for each in found] == [each["spec"]["replicas"] for each in sets]
 
-    driver.until("the second store is ready", ready)
+    driver.until(ready, "the second store is ready")
     healed(driver)
     assert injected(driver)
     for each in second:
         shared = each["kind"] == "CustomResourceDefinition"
         with pytest.raises(ForbiddenError) if shared else contextlib.nullcontext():
             driver.remove(each)
-    driver.until("the second store is gone", lambda: not any(driver.find(each) for each in second[:-1]))
+    driver.until(lambda: not any(driver.find(each) for each in second[:-1]), "the second store is gone")
     healed(driver)
     assert injected(driver)
     assert driver.find(sealed) is not None

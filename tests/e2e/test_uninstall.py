@@ -21,11 +21,11 @@ def test_uninstall_leaves_nothing(driver: Driver) -> None:
     resource = driver.make(yaml.safe_load(driver.safe("seal", f"{APP}/last", "--for", f"{APP}/web", stdin=b"last")))
     driver.arrives(driver.app_pod("web"), "last", "last")
     driver.remove(resource)
-    driver.until("the SafeSecret is gone", lambda: driver.find(resource) is None)
+    driver.until(lambda: driver.find(resource) is None, "the SafeSecret is gone")
     installed = installation(*driver.storage.options)
     for document in installed:
         driver.remove(document)
-    driver.until("nothing of the installation is left", lambda: left(driver, installed) == [])
+    driver.until(lambda: left(driver, installed) == [], "nothing of the installation is left")
     bundles = list(driver.api.items("/api/v1/configmaps", labelSelector=BUNDLES))
     assert [each["metadata"]["namespace"] for each in bundles] == [APP]
     for each in bundles:
@@ -34,7 +34,7 @@ def test_uninstall_leaves_nothing(driver: Driver) -> None:
     assert driver.end() == []
     driver.api.delete(f"/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{APP}")
     driver.api.delete(f"/api/v1/namespaces/{APP}")
-    driver.until("the workloads are gone", lambda: driver.api.get(f"/api/v1/namespaces/{APP}") is None)
+    driver.until(lambda: driver.api.get(f"/api/v1/namespaces/{APP}") is None, "the workloads are gone")
 
 
 def left(driver: Driver, installed: list[Document]) -> list[Any]:

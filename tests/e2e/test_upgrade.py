@@ -110,10 +110,10 @@ def test_a_new_pod_gets_the_new_sidecar(driver: Driver, before: dict[str, Any]) 
         pods = driver.api.items(PODS, labelSelector="app.kubernetes.io/component=control")
         return [image(each, "control") for each in pods if is_ready(each)] == 2 * [IMAGES["control"]]
 
-    driver.until("safe-control is of this version", replaced)
+    driver.until(replaced, "safe-control is of this version")
     name = before["web"]["metadata"]["name"]
     driver.api.delete(f"/api/v1/namespaces/{APP}/pods/{name}")
-    driver.until("another pod is in its place", lambda: driver.app_pod("web") != name)
+    driver.until(lambda: driver.app_pod("web") != name, "another pod is in its place")
     assert image(app(driver), "raftsafe-sidecar") == IMAGES["sidecar"]
     rotates(driver, before["number"] + 2)
 
@@ -129,7 +129,7 @@ def test_what_the_earlier_release_sealed_stays_valid(driver: Driver, before: dic
     driver.safe("put", f"{APP}/sealed", "--for", f"{APP}/web", stdin=b"by hand")
     path = f"{folder(before['sealed'])}/sealed"
     driver.api.patch(path, {"metadata": {"annotations": {"e2e": "look"}}})
-    driver.until("the sealed value is put again", lambda: version() == first + 2)
+    driver.until(lambda: version() == first + 2, "the sealed value is put again")
     driver.arrives(web, "sealed", "sealed before")
 
 
@@ -140,5 +140,5 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
 
 def test_uninstall_leaves_nothing(driver: Driver, before: dict[str, Any]) -> None:
     driver.remove(before["sealed"])
-    driver.until("the SafeSecret is gone", lambda: driver.find(before["sealed"]) is None)
+    driver.until(lambda: driver.find(before["sealed"]) is None, "the SafeSecret is gone")
     test_uninstall.test_uninstall_leaves_nothing(driver)

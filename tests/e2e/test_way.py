@@ -129,20 +129,20 @@ def test_the_way_of_the_readme_and_a_power_cut(shell: Shell) -> None:
         victim.off()
         try:
             shell("safe put demo/db", "third")
-            until("Kubernetes notices", lambda: "NotReady" in lab.kubectl("get", "node", victim.name), pause=5)
-            until("doctor names the machine", lambda: victim.name in store.diagnosis(), pause=2)
+            until(lambda: "NotReady" in lab.kubectl("get", "node", victim.name), "Kubernetes notices", pause=5)
+            until(lambda: victim.name in store.diagnosis(), "doctor names the machine", pause=2)
             # It needs the webhook, and its sidecar has to find the nodes that are left.
             old = [each["metadata"]["name"] for each in lab.get("-n", "demo", "pods")["items"]]
             shell("kubectl -n demo delete pods --all --wait=false")
-            until("a new pod has the value", lambda: shown(lab, old) == "third", pause=2)
+            until(lambda: shown(lab, old) == "third", "a new pod has the value", pause=2)
         finally:
             victim.on()
         said(f"{victim.name} is on again")
-        until("three healthy voters", store.healthy, pause=3)
+        until(store.healthy, "three healthy voters", pause=3)
         shell("safe put demo/db", "fourth")
-        until("the pod has the value", lambda: shown(lab, old) == "fourth", pause=2)
+        until(lambda: shown(lab, old) == "fourth", "the pod has the value", pause=2)
         for name in NODES:
-            until(f"{name} has all writes", lambda name=name: store.copy(name, "demo/db")["version"] == 4, pause=2)
+            until(lambda name=name: store.copy(name, "demo/db")["version"] == 4, f"{name} has all writes", pause=2)
     except (AssertionError, LabError):
         said(store.report())
         raise

@@ -109,7 +109,7 @@ def stopped(hub: Namespaces, program: str) -> Iterator[None]:
     try:
         yield
     finally:
-        until(f"{program} ends", lambda: not process.exists(), pause=0.1)
+        until(lambda: not process.exists(), f"{program} ends", pause=0.1)
         hub.start(hub.folder / f"{program}.log", *words)
 
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
+
+from .. import waiting
 
 HERE: Final = Path(__file__).parent
 ROOT: Final = HERE.parents[1]
@@ -43,18 +45,7 @@ def run(*command: str | Path, stdin: str = "", env: dict[str, str] | None = None
     return done.stdout
 
 
-def until(what: str, condition: Callable[[], Any], seconds: float = PATIENCE, pause: float = 0.5) -> Any:
-    """The first true result. A LabError counts as "not yet"."""
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            if found := condition():
-                return found
-        except LabError as error:
-            found = error
-        if time.monotonic() > deadline:
-            raise LabError(f"not within {seconds:g} s: {what}; last seen: {found}")
-        time.sleep(pause)
+until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.5, ignore=LabError, error=LabError)
 
 
 def missing_packages() -> list[str]:

@@ -98,7 +98,7 @@ class Lab:
                 with contextlib.suppress(LabError):  # the kernel would remove it too, but minutes later
                     self.hub.run("ip", "link", "del", "host")
                 os.kill(pid, signal.SIGKILL)
-                until("the lab's processes end", lambda: not self._pid(), pause=0.1)
+                until(lambda: not self._pid(), "the lab's processes end", pause=0.1)
             if self._first is not None:
                 self._first.communicate()
                 self._first = None
@@ -167,7 +167,7 @@ class Lab:
         control_plane.make_credentials(self.folder, families, self._connect(families))
         control_plane.start(self.hub, control_plane.API, families, flags)
         pause = images.static(self.folder / "pause.tar", PAUSE, "pause", (host.HERE / "pause.c").read_text())
-        until("the API server is ready", lambda: self.kubectl("get", "--raw", "/readyz"), pause=1)
+        until(lambda: self.kubectl("get", "--raw", "/readyz"), "the API server is ready", pause=1)
         control_plane.start(self.hub, control_plane.CLIENTS, families, flags)
         self.kubectl("create", "-f", "-", stdin=json.dumps(control_plane.STORAGE_CLASS))
         roomy = host.available_memory() > (count + 1) * MEMORY
@@ -179,7 +179,7 @@ class Lab:
             machine.on()
         self.load(pause)
         self.wait_ready(*(each.name for each in self.machines))
-        until("the controllers run", lambda: self.kubectl("get", "serviceaccount", "default"), pause=1)
+        until(lambda: self.kubectl("get", "serviceaccount", "default"), "the controllers run", pause=1)
 
     # -- use -----------------------------------------------------------------------------------------------------------
 
@@ -225,7 +225,7 @@ class Lab:
             return conditions.get("Ready") == "True" and not taints & {"not-ready", "unreachable"}
 
         for name in machines:
-            until(f"{name} is Ready", lambda name=name: ready(self.get("node", name)), pause=1)
+            until(lambda name=name: ready(self.get("node", name)), f"{name} is Ready", pause=1)
 
     def load(self, *archives: Path) -> None:
         """Images, onto every machine that is on."""

@@ -105,7 +105,7 @@ class Machine:
         new = ["unshare", "--net", "--mount", "--uts", "--pid", "--fork"]
         provisioner = [sys.executable, "-I", HERE / "provisioner.py", self.name]
         self._hub.start(self.folder / "log/boot.log", *new, HERE / "boot", self.folder, str(self.number), *provisioner)
-        until(f"{self.name} boots", lambda: self.is_on and (self.folder / "pid").read_text(), pause=0.1)
+        until(lambda: self.is_on and (self.folder / "pid").read_text(), f"{self.name} boots", pause=0.1)
 
     def off(self) -> None:
         """Pulls the plug: no connection is closed, and the volumes lose what was not synced."""
@@ -122,9 +122,9 @@ class Machine:
             for each in volumes:
                 fcntl.ioctl(each, EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH)
         (self.folder / "pid").unlink()
-        until(f"the processes of {self.name} end", lambda: not first.exists(), pause=0.1)
+        until(lambda: not first.exists(), f"the processes of {self.name} end", pause=0.1)
         for disk in self.folder.glob("lib/volumes/*.disk"):
-            until(f"{disk.name} is detached", lambda disk=disk: not run("losetup", "--associated", disk), pause=0.1)
+            until(lambda disk=disk: not run("losetup", "--associated", disk), f"{disk.name} is detached", pause=0.1)
         remove_groups(self._group)
 
     def cut(self) -> None:
@@ -141,6 +141,6 @@ class Machine:
         (directory / "ca.crt").write_bytes((self._hub.folder / "ca.crt").read_bytes())
 
     def load(self, *archives: Path) -> None:
-        until(f"containerd runs on {self.name}", lambda: self.inside.run("ctr", "version"))
+        until(lambda: self.inside.run("ctr", "version"), f"containerd runs on {self.name}")
         for each in archives:
             self.inside.run("ctr", "-n", "k8s.io", "images", "import", each.resolve())

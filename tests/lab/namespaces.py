@@ -73,4 +73,4 @@ def remove_groups(pattern: str) -> None:
                     os.rmdir(folder)
         return not there
 
-    until(f"the control groups {pattern} are removed", removed, pause=0.1)
+    until(removed, f"the control groups {pattern} are removed", pause=0.1)

@@ -79,7 +79,7 @@ class Case(abc.ABC):
         return self.shared.safe("put", self.secret, *options, stdin=self.program.value_format.format(token))
 
     def wait(self, what: str, condition: Callable[[], Any], pause: float = 2) -> Any:
-        return until(what, condition, self.shared.patience_seconds, pause)
+        return until(condition, what, seconds=self.shared.patience_seconds, pause=pause)
 
     def wait_for_verdict(self) -> Any:
         """Return the secret once its canary has ended."""

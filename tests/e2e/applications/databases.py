@@ -96,7 +96,7 @@ class Database(GeneratedExample):
             return [pod["spec"].get("nodeName") for pod in pods] == [None]
 
         select_nodes({"no-such": "node"})
-        until("the applier is Pending", is_pending, self.patience_seconds, pause=1)
+        until(is_pending, "the applier is Pending", seconds=self.patience_seconds, pause=1)
         yield
         select_nodes(None)
 

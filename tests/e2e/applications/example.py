@@ -94,8 +94,8 @@ class Example(abc.ABC):
             self.install()
             self.address = self.store.lab.get("-n", self.namespace, "service", "web")["spec"]["clusterIP"]
             self.replicas = self.store.lab.get("-n", self.namespace, "deployment", "web")["spec"]["replicas"]
-            until("the pods are Ready", lambda: self.pods.are_ready(self.replicas), self.patience_seconds)
-            until("the Service responds", self.responds, self.patience_seconds)
+            until(lambda: self.pods.are_ready(self.replicas), "the pods are Ready", seconds=self.patience_seconds)
+            until(self.responds, "the Service responds", seconds=self.patience_seconds)
             self.say("installed")
             with repeating(self._count_request, REQUEST_PAUSE_SECONDS):
                 yield
@@ -176,7 +176,7 @@ class Example(abc.ABC):
     def wait(self, what: str, condition: Callable[[], Any], pause: float = 0.3) -> Any:
         """Wait for something that must happen without a person. If it does not, that counts as a manual step."""
         try:
-            return until(what, condition, self.patience_seconds, pause)
+            return until(condition, what, seconds=self.patience_seconds, pause=pause)
         except LabError:
             self.row.manual_steps += 1
             raise

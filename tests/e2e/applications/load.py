@@ -86,4 +86,4 @@ class StoreDisruption:
         say(f"deleting the store pod {name}")
         self.deleted += 1
         self._store.lab.kubectl("-n", NAMESPACE, "delete", "pod", name)
-        until("three healthy voters", self._store.healthy, pause=3)
+        until(self._store.healthy, "three healthy voters", pause=3)

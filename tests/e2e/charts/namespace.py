@@ -70,7 +70,7 @@ class Namespace:
         self.safe(command, f"{self.name}/{secret}", f"{self.name}/{ACCOUNT}")
 
     def wait(self, what: str, condition: Callable[[], Any], pause: float = 0.3) -> Any:
-        return until(what, condition, self.patience_seconds, pause)
+        return until(condition, what, seconds=self.patience_seconds, pause=pause)
 
     def pod(self, name: str) -> Pod:
         """Return a pod, once it is scheduled."""

@@ -90,7 +90,7 @@ class ApiDown(Activity):
         with control_plane.stopped(self.lab.hub, "kube-apiserver"):
             say("killed the API server")
             self.scene.wait_for_end()
-        until("the API server is ready", lambda: self.lab.kubectl("get", "--raw", "/readyz"), pause=1)
+        until(lambda: self.lab.kubectl("get", "--raw", "/readyz"), "the API server is ready", pause=1)
         say("the API server is ready")
 
 

@@ -46,7 +46,7 @@ def run_pair(store: Store, load: Load, pair: Pair, patience: float) -> Result:
 
 def spread_members(store: Store, patience: float) -> None:
     """Give each member its own machine, which scaling or a replacement during an outage can have changed."""
-    until("the store is healthy", lambda: is_healthy(store), patience, pause=2)
+    until(lambda: is_healthy(store), "the store is healthy", seconds=patience, pause=2)
     for index, name in enumerate(NODES):
         if store.machine(name) in map(store.machine, NODES[:index]):
             say(f"moving {name} to a free machine")
@@ -72,7 +72,7 @@ def _measure(scene: Scene, load: Load, first: Activity, second: Activity) -> Non
         time.sleep(CALM_SECONDS)
         began = time.monotonic()
         _run_together(scene, first, second)
-        until("the store is healthy", lambda: is_healthy(scene.store), scene.patience, pause=2)
+        until(lambda: is_healthy(scene.store), "the store is healthy", seconds=scene.patience, pause=2)
         scene.result.healthy_after = time.monotonic() - began
         say("the store is healthy")
         time.sleep(CALM_SECONDS)

@@ -57,7 +57,7 @@ class Scene:
                     say(f"not yet: {what}: {message}")
                 raise
 
-        outcome = until(what, attempt_once, self.seconds_left + self.patience, pause=2)
+        outcome = until(attempt_once, what, seconds=self.seconds_left + self.patience, pause=2)
         say(what)
         return outcome
 

@@ -46,7 +46,7 @@ def row(store: Store, load: Load, record: Record, patience: float) -> None:
 
         def seconds(what: str, condition: Callable[[], Any]) -> float | None:
             try:
-                found = until(what, condition, patience, pause=1)
+                found = until(condition, what, seconds=patience, pause=1)
             except LabError as error:
                 return said(str(error))
             said(f"{what} after {time.monotonic() - began:.0f} s{f': {found}' if isinstance(found, str) else ''}")
@@ -84,7 +84,7 @@ def rows(lab: Lab, waiting: list[str], asked: argparse.Namespace, records: list[
     while waiting:
         records.append(record := Record(*waiting.pop(0).split("-")))
         try:
-            until("doctor finds nothing", lambda: not store.diagnosis(), pause=3)
+            until(lambda: not store.diagnosis(), "doctor finds nothing", pause=3)
             row(store, load, record, asked.patience)
         except LabError as error:
             record.wrong(str(error))

@@ -26,7 +26,7 @@ class Fault(abc.ABC):
     def __init__(self, store: Store, name: str) -> None:
         self.store, self.name = store, name
         self.machine = store.lab[store.machine(name)]
-        self.before = until("three healthy voters", store.healthy, pause=2)[name]
+        self.before = until(store.healthy, "three healthy voters", pause=2)[name]
 
     @abc.abstractmethod
     def begin(self) -> None: ...
@@ -60,7 +60,7 @@ class Off(Fault):
 
     def end(self) -> list[str]:
         def replacement() -> tuple[str, str, int]:
-            member = until("three healthy voters", self.store.healthy, pause=2)[self.name]["member"]
+            member = until(self.store.healthy, "three healthy voters", pause=2)[self.name]["member"]
             pod = self.store.pod(self.name)
             return member, pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"]
 
@@ -97,7 +97,7 @@ class Flip(Fault):
 
     def end(self) -> list[str]:
         self.store.lab.kubectl("-n", NAMESPACE, "delete", "pod", self.name, "--grace-period=1")
-        member = until("three healthy voters", self.store.healthy, pause=2)[self.name]["member"]
+        member = until(self.store.healthy, "three healthy voters", pause=2)[self.name]["member"]
         return [] if member == self.before["member"] else ["the node could not start from its repaired files"]
 
 
@@ -120,9 +120,9 @@ class Full(Fault):
             done = self.store.safe(*command.split(), "--timeout", "120", stdin=secrets.token_hex(SIZE // 2))
             if done.returncode != 0:
                 wrong.append(f"safe {command}: {done.stderr.strip()}")
-        until("three healthy voters on the full volume", self.store.healthy, pause=2)
+        until(self.store.healthy, "three healthy voters on the full volume", pause=2)
         self.store.volume(self.name).unfill()
-        until("the node has room again", lambda: (now := self.store.healthy()) and not self.is_healed(now[self.name]))
+        until(lambda: (now := self.store.healthy()) and not self.is_healed(now[self.name]), "the node has room again")
         return wrong
 
 

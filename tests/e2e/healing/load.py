@@ -59,7 +59,7 @@ class Load:
                 return len(shown) == len(self._store.lab.machines) and min(shown) >= self.acks[-1].number
             return False
 
-        until("every pod has the last value", delivered, pause=1)
+        until(delivered, "every pod has the last value", pause=1)
 
     @contextlib.contextmanager
     def running(self, record: Record, without: Collection[str]) -> Iterator[None]:
@@ -68,7 +68,7 @@ class Load:
         with _repeated(lambda: record.read(files, time.time()), READ_PAUSE):
             with _repeated(lambda: self._write(record), WRITE_PAUSE):
                 yield
-            until("the pods that are read have the last value", record.delivered)
+            until(record.delivered, "the pods that are read have the last value")
 
     def copy_errors(self) -> list[str]:
         """Compare each node's own copy with the acknowledged writes."""
@@ -81,7 +81,7 @@ class Load:
                 return final_version_errors(self.acks, {SECRET: self.tried}, final) + missing
 
             with contextlib.suppress(LabError):
-                until(f"{name} has caught up", lambda: not wrong(), seconds=60)
+                until(lambda: not wrong(), f"{name} has caught up", seconds=60)
             out += [f"{name}: {each}" for each in wrong()]
         return out
 

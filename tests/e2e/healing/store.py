@@ -46,7 +46,7 @@ class Store:
         self.lab.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(documents))
         for each in ("statefulset/safe", "deployment/safe-control"):
             self.lab.kubectl("-n", NAMESPACE, "rollout", "status", each, "--timeout=10m")
-        until("three healthy voters", self.healthy, pause=2)
+        until(self.healthy, "three healthy voters", pause=2)
 
     def healthy(self) -> dict[str, Any]:
         """The status of each node by its name, if all three are ready, can write and vote; otherwise empty."""
@@ -61,7 +61,7 @@ class Store:
 
     def member(self, role: str) -> str:
         """The name of the leader or of a follower, once the store is healthy."""
-        nodes = until("three healthy voters", self.healthy, pause=2)
+        nodes = until(self.healthy, "three healthy voters", pause=2)
         return next(name for name in NODES if nodes[name]["state"] == role)
 
     def diagnosis(self) -> str:

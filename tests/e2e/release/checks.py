@@ -157,7 +157,7 @@ def _deliver_secret(site: Site, output: Output, registry: str) -> None:
     run(*SAFE, "put", "demo/db", "--for", "demo/web", stdin="rehearsed", env=lab.env)
     lab.kubectl("apply", "-f", "-", stdin=(ROOT / "docs/demo.yaml").read_text().replace("localhost/raftsafe", registry))
     read = ("-n", "demo", "exec", "deploy/web", "--", "cat", "/run/secrets/raftsafe/db")
-    until("the pod has its secret", lambda: lab.kubectl(*read) == "rehearsed", seconds=300, pause=2)
+    until(lambda: lab.kubectl(*read) == "rehearsed", "the pod has its secret", seconds=300, pause=2)
     _check_images(site, output, registry, "demo")
 
 

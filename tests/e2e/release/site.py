@@ -63,7 +63,7 @@ class Site:
         self.lab.hub.start(folder / f"{name}.log", TOOLS[0] / "docker-registry", "serve", config)
         for machine in self.lab.machines:
             machine.trust_registry(endpoint)
-        until(f"the {name} answers", lambda: self.run("oras", "repo", "ls", endpoint) == "", seconds=60)
+        until(lambda: self.run("oras", "repo", "ls", endpoint) == "", f"the {name} answers", seconds=60)
 
     def run(self, *command: str | Path, env: dict[str, str] | None = None) -> str:
         """Run a command in the hub's network, which has no route to anything outside the lab."""

@@ -91,7 +91,7 @@ class Vault:
         """Until it listens on the socket `path`."""
         path.unlink(missing_ok=True)
         with process(sys.executable, plugin.__file__, path, key, log=path.with_suffix(".log"), **self.env) as started:
-            host.until("the plugin listens", path.exists, 60, 0.02)
+            host.until(path.exists, "the plugin listens", seconds=60, pause=0.02)
             yield started
 
 

@@ -14,6 +14,7 @@ from statefulset.injector.patch import InjectorSettings, patch
 
 from ...fakes.programs import build, variables
 from ...unit.sidecar.conftest import FakeNode, make_token
+from ...waiting import eventually
 from .conftest import install
 from .runtime import Pod, protected_links
 
@@ -47,20 +48,21 @@ async def made(given, spec, roots):
         await node.kill()
 
 
-async def until(pod, name, command, answer):
-    for _ in range(300):
-        told = await asyncio.to_thread(pod.run, name, *command)
-        if told == (0, answer):
-            return
-        await asyncio.sleep(0.1)
-    raise AssertionError(f"{told}; {pod.log(SIDECAR)}")
+async def wait_for_output(pod, name, command, expected):
+    results = []
+
+    async def has_output():
+        results.append(await asyncio.to_thread(pod.run, name, *command))
+        return results[-1] == (0, expected)
+
+    await eventually(has_output, lambda: f"{results[-1]}; {pod.log(SIDECAR)}", seconds=30, pause=0.1)
 
 
 async def opened(pod, document):
     """The gate of the sidecar, which the application waits for."""
     pod.start(SIDECAR)
     (gate,) = (each["startupProbe"]["exec"]["command"] for each in document["spec"]["initContainers"])
-    await until(pod, SIDECAR, gate, "")
+    await wait_for_output(pod, SIDECAR, gate, "")
 
 
 @pytest.mark.parametrize(
@@ -84,16 +86,16 @@ async def test_an_injected_pod_has_its_files(images, links, general, own):
     async with made(given, {"containers": [web], "securityContext": general}, roots) as (node, pod, document):
         await opened(pod, document)
         pod.start("web")
-        await until(pod, "web", shown, "firstfirst!")
+        await wait_for_output(pod, "web", shown, "firstfirst!")
         node.put("shop/db", 2, {"value": b"second"})
-        await until(pod, "web", shown, "secondsecond!")
+        await wait_for_output(pod, "web", shown, "secondsecond!")
         assert await asyncio.to_thread(pod.stop, SIDECAR) == 0
         pod.start(SIDECAR)
         node.put("shop/db", 3, {"value": b"third"})
-        await until(pod, "web", shown, "thirdthird!")
+        await wait_for_output(pod, "web", shown, "thirdthird!")
         await asyncio.to_thread(pod.stop, "web", "KILL")
         pod.start("web")
-        await until(pod, "web", shown, "thirdthird!")
+        await wait_for_output(pod, "web", shown, "thirdthird!")
 
 
 @pytest.mark.parametrize("own", [{"runAsUser": 1000, "readOnlyRootFilesystem": True}, {"runAsUser": 0}, {}])
@@ -112,6 +114,6 @@ async def test_an_image_with_one_program_gets_its_variables(images, links, tmp_p
         assert await asyncio.to_thread(pod.start("web").wait, 60) == 0, pod.log("web")
         assert variables(pod.log("web").encode())[b"DB"] == b"first"
         node.put("shop/db", 2, {"value": b"second"})
-        await until(pod, SIDECAR, ["cat", "/run/raftsafe/volume/files/db"], "second")
+        await wait_for_output(pod, SIDECAR, ["cat", "/run/raftsafe/volume/files/db"], "second")
         assert await asyncio.to_thread(pod.start("web").wait, 60) == 0
         assert pod.log("web").count("DB=second") == 1

@@ -7,11 +7,11 @@ import os
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from statefulset.dev import programs
 
+from ...waiting import poll
 from .table import Attack
 from .world import CANARY, PATIENCE, SECRET, World
 
@@ -174,9 +174,8 @@ def audit_filled(world: World) -> str:
     answers = world.raw(one * many, least=many)
     assert [status for status, _ in answers] == [403] * many
     assert world.put("demo/audited", world.admin) == "200"
-    file, deadline = world.cluster.folders.logs / "safe-0.log", time.monotonic() + PATIENCE
-    while b'"secret": "demo/audited"' not in file.read_bytes() and time.monotonic() < deadline:
-        time.sleep(0.1)  # a line is written after the answer
+    file = world.cluster.folders.logs / "safe-0.log"
+    poll(lambda: b'"secret": "demo/audited"' in file.read_bytes(), seconds=PATIENCE)  # written after the response
     log = file.read_text("utf-8", "replace").splitlines()
     refused = sum('"subject": "system:serviceaccount:people:nobody"' in line for line in log)
     done = sum('"secret": "demo/audited"' in line for line in log)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -18,6 +18,7 @@ import pytest
 from statefulset.dev import claims, programs
 from statefulset.dev.harness import DevCluster, Options
 
+from ... import waiting
 from ...fakes.own_ports import own_ports  # noqa: F401  (an automatic fixture)
 
 PATIENCE = 90.0
@@ -147,16 +148,4 @@ def dev(memory: Path) -> Iterator[Callable[..., Dev]]:
             one.signal(signal.SIGTERM)
 
 
-def until(condition: Callable[[], object], timeout: float = PATIENCE) -> bool:
-    deadline = time.monotonic() + timeout
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.05)
-    return True
-
-
-@pytest.fixture(name="until", scope="session")
-def until_fixture() -> Callable[..., bool]:
-    """Polls a condition with a generous deadline; whether it became true."""
-    return until
+poll = functools.partial(waiting.poll, seconds=PATIENCE)

@@ -8,6 +8,7 @@ import base64
 import collections
 import contextlib
 import copy
+import functools
 import json
 import os
 import random
@@ -17,7 +18,6 @@ import socket
 import ssl
 import subprocess
 import threading
-import time
 
 import pytest
 import trustme
@@ -32,6 +32,7 @@ from statefulset.injector.server import application
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 
+from ... import waiting
 from ...lab.host import PATH
 
 ETCD, API_SERVER = (shutil.which(name, path=PATH) for name in ("etcd", "kube-apiserver"))
@@ -102,14 +103,7 @@ class Cluster:
         self.create(f"{HOOKS}/{configuration['kind'].lower()}s", configuration)
 
 
-def until(condition):
-    deadline = time.monotonic() + 120
-    while True:
-        with contextlib.suppress(urllib3.exceptions.HTTPError):
-            if found := condition():
-                return found
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
+until = functools.partial(waiting.until, seconds=120, pause=0.2, ignore=urllib3.exceptions.HTTPError)
 
 
 def webhook_warnings(header):

@@ -12,6 +12,7 @@ import pytest
 
 from statefulset.dev.harness import Options
 
+from .conftest import poll
 from .test_restore import lose_everything
 from .test_rotation import Cluster
 
@@ -72,7 +73,7 @@ def database() -> Iterator[Database]:
     database.server.server_close()
 
 
-def test_application_always_has_a_password_that_the_database_accepts(database, until, tmp_path):
+def test_application_always_has_a_password_that_the_database_accepts(database, tmp_path):
     with WithApplier(database) as cluster:
         database.read_files = lambda: cluster.held("db", "applier")
 
@@ -83,28 +84,28 @@ def test_application_always_has_a_password_that_the_database_accepts(database, u
             return database.passwords == {fields.get("password")} and not cluster.waiting()
 
         cluster.run("put", NAME, *SETTINGS, "--applier", "demo/applier", "--for", "demo/*")
-        assert until(lambda: cluster.waiting().get("cause") == "absent") and not cluster.held("db")
+        assert poll(lambda: cluster.waiting().get("cause") == "absent") and not cluster.held("db")
         assert "has no running pod" in cluster.safe("doctor").out
         cluster.start_applier()
-        assert until(is_settled)
+        assert poll(is_settled)
 
         first, database.is_down = cluster.held("db"), True
         cluster.run("rotate", NAME)
-        assert until(lambda: cluster.waiting().get("cause") == "unhealthy") and cluster.held("db") == first
+        assert poll(lambda: cluster.waiting().get("cause") == "unhealthy") and cluster.held("db") == first
         leader = cluster.leader()
         cluster.supervisor.end(leader, signal.SIGKILL)
         database.is_down = False
-        assert until(lambda: is_settled() and cluster.held("db") != first, 90)
+        assert poll(lambda: is_settled() and cluster.held("db") != first, seconds=90)
         cluster.restart(leader)
 
         second = cluster.held("db")
         cluster.run("put", NAME, *SETTINGS, "--canary")
-        assert until(lambda: is_settled() and cluster.held("db") != second, 90)
+        assert poll(lambda: is_settled() and cluster.held("db") != second, seconds=90)
 
         saved = cluster.held("db")
         cluster.run("backup", "keygen", str(tmp_path / "recovery.key"))
         cluster.run("backup", "save", str(tmp_path / "backup"))
         lose_everything(cluster)
         cluster.run("backup", "restore", str(tmp_path / "backup"))
-        assert until(is_settled) and cluster.held("db") == saved
+        assert poll(is_settled) and cluster.held("db") == saved
         assert json.loads(cluster.run("get", NAME, "--json"))["applier"] == "demo/applier"

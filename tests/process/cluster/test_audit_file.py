@@ -9,7 +9,7 @@ import json
 import os
 import signal
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,8 @@ from statefulset.dev import programs
 from statefulset.dev.check.plaintext import needles
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
+
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
@@ -69,7 +71,7 @@ def audited() -> Iterator[Audited]:
         yield made
 
 
-def changes(cluster: Audited, until: Callable[..., bool]) -> None:
+def changes(cluster: Audited) -> None:
     """The value through every listener of every node: given, refused, revealed, delivered."""
     encoded = base64.b64encode(VALUE).decode()
     for number, server in enumerate(cluster.servers()):
@@ -82,11 +84,11 @@ def changes(cluster: Audited, until: Callable[..., bool]) -> None:
             client.change("PUT", f"/v1/secrets/{name}", body={"fields": {f"{encoded}/": encoded}})
         assert encoded not in str(refused.value)
     mount = cluster.workloads["web"].mount
-    assert until(lambda: [(mount / f"audited-{n}" / "second").is_file() for n in range(3)] == [True] * 3)
+    assert poll(lambda: [(mount / f"audited-{n}" / "second").is_file() for n in range(3)] == [True] * 3)
 
 
-def test_after_sigterm_the_audit_file_is_whole_and_ended(audited: Audited, until: Callable[..., bool]) -> None:
-    changes(audited, until)
+def test_after_sigterm_the_audit_file_is_whole_and_ended(audited: Audited) -> None:
+    changes(audited)
     scraped = {name: audited.metrics(name) for name in audited.names}
     stopped, killed, _ = audited.names
     audited.supervisor.end(stopped, signal.SIGTERM)

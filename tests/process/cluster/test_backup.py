@@ -6,7 +6,6 @@ import base64
 import os
 import subprocess
 import threading
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -14,9 +13,9 @@ import pytest
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 
-pytestmark = pytest.mark.slow
+from .conftest import poll
 
-Until = Callable[..., bool]
+pytestmark = pytest.mark.slow
 
 
 def put(cluster: DevCluster, name: str, value: bytes) -> int:
@@ -24,7 +23,7 @@ def put(cluster: DevCluster, name: str, value: bytes) -> int:
     return int(cluster.client(20.0).change("PUT", f"/v1/secrets/{name}", body=body).data["version"])
 
 
-def test_a_backup_is_whole_whatever_happens_meanwhile(cluster: DevCluster, tmp_path: Path, until: Until) -> None:
+def test_a_backup_is_whole_whatever_happens_meanwhile(cluster: DevCluster, tmp_path: Path) -> None:
     key, stop = tmp_path / "recovery.key", threading.Event()
     assert "no recovery key" in cluster.safe("backup", "save", str(tmp_path / "early")).err
     assert cluster.safe("backup", "keygen", str(key)).code == 0 and key.stat().st_mode & 0o777 == 0o600
@@ -40,11 +39,11 @@ def test_a_backup_is_whole_whatever_happens_meanwhile(cluster: DevCluster, tmp_p
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        assert until(lambda: acknowledged > 3)
+        assert poll(lambda: acknowledged > 3)
         before, file = acknowledged, tmp_path / "backup0"
         saving = threading.Thread(target=lambda: cluster.safe("backup", "save", str(file)))
         saving.start()
-        until(lambda: list(tmp_path.glob(".backup0.*.part")))
+        poll(lambda: list(tmp_path.glob(".backup0.*.part")))
         cluster.kill("safe-0")  # the one that is asked first
         saving.join()
         found = cluster.safe("backup", "verify", str(file))

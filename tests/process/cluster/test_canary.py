@@ -9,7 +9,7 @@ import re
 import shlex
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -19,9 +19,10 @@ import pytest
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 
+from .conftest import poll
+
 pytestmark = pytest.mark.slow
 
-Until = Callable[..., bool]
 PATH = "/v1/secrets/demo/db"
 PODS = 5
 PAGE = Path(__file__).parents[3] / "docs" / "canary.md"
@@ -111,8 +112,8 @@ def cluster(applications: Applications) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def watcher(cluster: Cluster, applications: Applications, until: Until) -> Iterator[Watcher]:
-    assert until(lambda: {applications.password(pod) for pod in applications.mounts} == {b"good one"})
+def watcher(cluster: Cluster, applications: Applications) -> Iterator[Watcher]:
+    assert poll(lambda: {applications.password(pod) for pod in applications.mounts} == {b"good one"})
     made = Watcher(applications)
     yield made
     made.end()
@@ -132,7 +133,7 @@ def alike(text: str) -> str:
     return " ".join(re.sub(r"http://\S+|\S+T\S+Z|\bweb(-\d)?|safe-\d", "*", text).split())
 
 
-def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher) -> None:
     """Each file holds its own name. A command that only looks is typed again until the pods have got so far."""
     steps = re.findall(r"^\$ safe (.+?)(?: < (\w+)\.txt)?\n((?:[^$`].*\n)*)", PAGE.read_text("utf-8"), re.MULTILINE)
     assert len(steps) == 6
@@ -144,27 +145,27 @@ def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher, until: Unti
             answers.append(done.out + done.err)
             return alike(answers[-1]).startswith(alike(shown))
 
-        assert until(typed) if line.startswith(("rollout status", "history")) else typed(), answers[-1]
+        assert poll(typed) if line.startswith(("rollout status", "history")) else typed(), answers[-1]
     assert len(watcher.having(b"wrong")) == len(watcher.having(b"doubtful")) == 1
 
 
-def test_a_bad_value_is_undone_and_no_other_pod_has_seen_it(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+def test_a_bad_value_is_undone_and_no_other_pod_has_seen_it(cluster: Cluster, watcher: Watcher) -> None:
     put(cluster, b"bad", canary=True)
-    assert until(lambda: canary(cluster)["state"] == "undone")
+    assert poll(lambda: canary(cluster)["state"] == "undone")
     first = watcher.having(b"bad")
     assert len(first) == 1 and f"demo/{first[0]}: " in canary(cluster)["why"] and "500" in canary(cluster)["why"]
-    assert until(lambda: watcher._applications.password(first[0]) == b"good one")
+    assert poll(lambda: watcher._applications.password(first[0]) == b"good one")
     assert watcher.having(b"bad") == first and {value for seen in watcher.seen.values() for value in seen} == {
         b"bad",
         b"good one",
     }
 
 
-def test_a_good_value_reaches_all_although_the_leader_dies(cluster: Cluster, watcher: Watcher, until: Until) -> None:
+def test_a_good_value_reaches_all_although_the_leader_dies(cluster: Cluster, watcher: Watcher) -> None:
     put(cluster, b"good two", canary=True)
-    assert until(lambda: watcher.having(b"good two"))
+    assert poll(lambda: watcher.having(b"good two"))
     leader = cluster.leader()
     assert len(watcher.having(b"good two")) == 1
     cluster.kill(leader)
-    assert until(lambda: canary(cluster) is None)
-    assert until(lambda: len(watcher.having(b"good two")) == PODS)
+    assert poll(lambda: canary(cluster) is None)
+    assert poll(lambda: len(watcher.having(b"good two")) == PODS)

@@ -9,7 +9,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -28,6 +27,7 @@ from ...fakes.apiserver import ApiServer
 from ...fakes.chaos_run import OWN, install, rights, use_kubeconfig
 from ...fakes.cluster import Cluster, Document
 from ...fakes.kubelet import Kubelet, admitted, command, process
+from ...waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -63,13 +63,13 @@ class Machine:
 
     def start_node(self, name: str) -> None:
         self._starter.submit(self._cluster.restart, name).result(60)
-        client, deadline = self._cluster.client(2.0, [name]), time.monotonic() + 60
-        while True:
+        client = self._cluster.client(2.0, [name])
+
+        def is_ready() -> bool:
             (found,) = client.ask_each("/v1/status")
-            if getattr(found, "data", {}).get("ready"):
-                return
-            assert time.monotonic() < deadline, f"{name} is not ready"
-            time.sleep(0.1)
+            return getattr(found, "data", {}).get("ready")
+
+        until(is_ready, f"{name} is ready", pause=0.1)
 
     def end_node(self, name: str, force: bool) -> None:
         self._cluster.supervisor.end(name, signal.SIGKILL if force else signal.SIGTERM)

@@ -14,6 +14,8 @@ import pytest
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
+from .conftest import poll
+
 pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[3] / "docs" / "compromise.md"
@@ -30,7 +32,7 @@ def sent(cluster):
     return {(line["pod"] or line["claimed_pod"], line["secret"], line["version"]) for line in lines}
 
 
-def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path, until):
+def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path):
     with DevCluster(Options(workloads=0, port=0, private=True, restart=False)) as cluster:
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         env = programs.clean(os.environ) | cluster.client_env() | {"PATH": path}
@@ -53,7 +55,7 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path, until):
         job = cluster.issuer.token("payments", "job", audience="raftsafe", pod="job-1", machine="worker-4")
         assert cluster.init_sidecar("job-1", job, cluster.folders.mount("job-1")).code == 0
         first = {(pod, name, 1) for pod in ("api-1", "api-2") for name in ("payments/db", "payments/api-key")}
-        assert until(lambda: sent(cluster) == first | {("job-1", "payments/elsewhere", 1)})
+        assert poll(lambda: sent(cluster) == first | {("job-1", "payments/elsewhere", 1)})
 
         save, cut_off, (ask,), rotate, check = (
             block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```", PAGE.read_text(), re.M | re.S)
@@ -68,7 +70,7 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path, until):
         for number, line in enumerate(rotate):
             type_(line, f"fresh-{number}")
         assert (survivor.mount / "db" / "password").read_text() == "fresh-1"
-        assert until(lambda: ("api-2", "payments/db", 2) in sent(cluster))
+        assert poll(lambda: ("api-2", "payments/db", 2) in sent(cluster))
         said = [type_(line) for line in check][-1]
         assert "Every version listed has been replaced" in said and "must be rotated" not in said, said
 
@@ -77,10 +79,10 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path, until):
 
         # The page's last warning, and a token that names neither a pod nor a machine.
         type_("safe rollback payments/api-key --to 1")
-        assert until(lambda: ("api-2", "payments/api-key", 3) in sent(cluster))  # a later line would be a gap
+        assert poll(lambda: ("api-2", "payments/api-key", 3) in sent(cluster))  # a later line would be a gap
         token = cluster.issuer.token("payments", "api", audience="raftsafe")
         assert cluster.init_sidecar("api-2", token, cluster.folders.mount("laptop")).code == 0
-        assert until(lambda: '"claimed_pod": "api-2", "claimed_mode": "init", "secret": "payments/db"' in logs(cluster))
+        assert poll(lambda: '"claimed_pod": "api-2", "claimed_mode": "init", "secret": "payments/db"' in logs(cluster))
         type_(check[0])
         found = json.loads(type_(f"{check[1]} --json"))
         assert found["rotate"] == ["payments/api-key"] and [gap["kind"] for gap in found["gaps"]] == ["machine"]
@@ -89,7 +91,7 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path, until):
         assert "none is missing" in type_("safe audit verify after.log")
 
 
-def test_a_store_can_require_tokens_that_are_bound_to_a_pod(until):
+def test_a_store_can_require_tokens_that_are_bound_to_a_pod():
     settings = {"SAFE_REQUIRE_POD_TOKENS": "true"}
     with DevCluster(Options(nodes=1, workloads=0, port=0, private=True, settings=settings)) as cluster:
         assert cluster.safe("put", "demo/db", "--for", "demo/web", stdin=b"x").code == 0
@@ -99,4 +101,4 @@ def test_a_store_can_require_tokens_that_are_bound_to_a_pod(until):
             results[name] = cluster.init_sidecar(name, token, cluster.folders.mount(name))
         assert results["web-1"].code == 0 and results["laptop"].code != 0
         assert "token_unbound" in results["laptop"].err and "SAFE_REQUIRE_POD_TOKENS" in results["laptop"].err
-        assert until(lambda: sent(cluster) == {("web-1", "demo/db", 1)})
+        assert poll(lambda: sent(cluster) == {("web-1", "demo/db", 1)})

@@ -17,6 +17,7 @@ import pytest
 
 from statefulset.dev.harness import DevCluster, Options
 
+from ... import waiting
 from ...checkout import ROOT
 from ...fakes.namespaces import unshare
 
@@ -70,11 +71,8 @@ def status(pod):
 
 
 def scenario(store):
-    def until(look):
-        deadline = time.monotonic() + 60
-        while not look():
-            assert time.monotonic() < deadline, [store.safe("sidecars").out[-1500:], *map(str, map(status, pods))]
-            time.sleep(0.05)
+    def until(condition):
+        waiting.until(condition, lambda: [store.safe("sidecars").out[-1500:], *map(str, map(status, pods))])
 
     def rotate(name, value):
         began = time.monotonic()

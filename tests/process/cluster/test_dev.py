@@ -19,11 +19,11 @@ from statefulset.dev import claims, programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.statuses import statuses
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
 Start = Callable[..., Any]
-Until = Callable[..., bool]
 Born = Callable[[int], str]
 
 
@@ -45,12 +45,12 @@ def holds(file: Path, value: bytes) -> bool:
     return file.exists() and file.read_bytes() == value
 
 
-def test_ctrl_c_leaves_nothing_behind_also_when_a_child_died_before(dev: Start, until: Until, born: Born) -> None:
+def test_ctrl_c_leaves_nothing_behind_also_when_a_child_died_before(dev: Start, born: Born) -> None:
     running = dev("--port", "0").ready()
     put = running.safe("put", "demo/db", "--for", "demo/web", stdin=b"\x00value\n")
     assert put.returncode == 0, put.stderr
     file = running.folders / "mounts" / "web" / "db"
-    assert until(lambda: holds(file, b"\x00value\n"))
+    assert poll(lambda: holds(file, b"\x00value\n"))
     data, children = running.data_folder(), running.children()
     assert len(children) == 4
     starts = {pid: born(pid) for pid in children}
@@ -62,19 +62,19 @@ def test_ctrl_c_leaves_nothing_behind_also_when_a_child_died_before(dev: Start, 
     assert list(running.memory.iterdir()) == []
 
 
-def test_five_nodes_deliver_to_three_workloads(dev: Start, until: Until) -> None:
+def test_five_nodes_deliver_to_three_workloads(dev: Start) -> None:
     running = dev("--nodes", "5", "--workloads", "3", "--port", "0").ready()
     put = running.safe("put", "demo/db", "--for", "demo/*", stdin=b"for all of them")
     assert put.returncode == 0, put.stderr
     for workload in ("web", "web-2", "web-3"):
         file = running.folders / "mounts" / workload / "db"
-        assert until(functools.partial(holds, file, b"for all of them")), running.text
+        assert poll(functools.partial(holds, file, b"for all of them")), running.text
     assert sum("safe-node" in line for line in running.children().values()) == 5
     assert running.signal(signal.SIGHUP) == 0, running.text
     assert list(running.memory.iterdir()) == []
 
 
-def test_a_second_one_is_refused_and_what_dies_is_started_again(dev: Start, until: Until, memory: Path) -> None:
+def test_a_second_one_is_refused_and_what_dies_is_started_again(dev: Start, memory: Path) -> None:
     running = dev("--port", "0").ready()
     refusal = one_line(run(memory, "--port", "0"))
     assert "this user already has a `safe dev` running" in refusal
@@ -84,20 +84,20 @@ def test_a_second_one_is_refused_and_what_dies_is_started_again(dev: Start, unti
     os.kill(victim, signal.SIGKILL)
     running.wait_for("was terminated by SIGKILL; restarting it in 1 s")
     running.wait_for("was restarted")
-    assert until(lambda: len(running.children()) == len(before) and victim not in running.children())
+    assert poll(lambda: len(running.children()) == len(before) and victim not in running.children())
     put = running.safe("put", "demo/db", "--for", "demo/web", stdin=b"after")
     assert put.returncode == 0, put.stderr
     assert running.signal(signal.SIGTERM) == 0
     assert list(memory.iterdir()) == []
 
 
-def test_kill_9_leaves_no_process_and_the_next_one_removes_the_files(dev: Start, until: Until, born: Born) -> None:
+def test_kill_9_leaves_no_process_and_the_next_one_removes_the_files(dev: Start, born: Born) -> None:
     running = dev("--port", "0").ready()
     starts = {pid: born(pid) for pid in running.children()}
     assert len(starts) == 4
     data = running.data_folder()
     running.signal(signal.SIGKILL)
-    assert until(lambda: not [pid for pid, start in starts.items() if born(pid) == start])
+    assert poll(lambda: not [pid for pid, start in starts.items() if born(pid) == start])
     assert data.exists()
     following = dev("--port", "0").ready()
     assert not data.exists()
@@ -105,7 +105,7 @@ def test_kill_9_leaves_no_process_and_the_next_one_removes_the_files(dev: Start,
     assert list(running.memory.iterdir()) == []
 
 
-def test_what_dir_keeps_is_there_the_next_time(dev: Start, until: Until, memory: Path, tmp_path: Path) -> None:
+def test_what_dir_keeps_is_there_the_next_time(dev: Start, memory: Path, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     first = dev("--port", "0", "--dir", str(kept)).ready()
     assert first.safe("put", "demo/db", "--for", "demo/web", stdin=b"kept value").returncode == 0
@@ -114,7 +114,7 @@ def test_what_dir_keeps_is_there_the_next_time(dev: Start, until: Until, memory:
     assert "contains a cluster of 3 nodes" in one_line(run(memory, "--port", "0", "--nodes", "5", "--dir", str(kept)))
     second = dev("--port", "0", "--dir", str(kept)).ready()
     file = second.folders / "mounts" / "web" / "db"
-    assert until(lambda: holds(file, b"kept value")), second.text
+    assert poll(lambda: holds(file, b"kept value")), second.text
     assert second.signal(signal.SIGINT) == 0
 
 
@@ -166,7 +166,7 @@ def test_no_tmpfs_is_one_line(tmp_path: Path) -> None:
     assert "there is no tmpfs to write secrets to" in one_line(run(tmp_path, "--port", "0"))
 
 
-def test_a_wiped_volume_heals_itself(until: Until) -> None:
+def test_a_wiped_volume_heals_itself() -> None:
     with DevCluster(Options(port=0, private=True)) as cluster:
         assert cluster.safe("put", "demo/db", "--for", "demo/web", stdin=b"before").code == 0
         cluster.wait_applied()
@@ -182,11 +182,11 @@ def test_a_wiped_volume_heals_itself(until: Until) -> None:
             joined = mine.get("member") != member and mine.get("state") == "follower" and mine.get("ready")
             return bool(joined and victim in its.get("voters", ()) and not its["learners"])
 
-        assert until(healed), cluster.error_with_logs([victim], "").details
+        assert poll(healed), cluster.error_with_logs([victim], "").details
         assert cluster.node(victim).pid != pid
         cluster.kill(next(name for name in cluster.names if name not in (leader, victim)))
         assert cluster.safe("put", "demo/db", stdin=b"after").code == 0, "its vote does not count"
-        assert until(lambda: holds(cluster.workloads["web"].mount / "db", b"after"))
+        assert poll(lambda: holds(cluster.workloads["web"].mount / "db", b"after"))
         cluster.wait_applied()
         assert statuses(cluster)[victim]["secrets"] == 1
 

@@ -25,10 +25,10 @@ from statefulset.doctor.gather import path_of
 from ...fakes import clock
 from ...fakes.apiserver import ApiServer, parse_path
 from ...fakes.installation import installation, placed
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
-Until = Callable[..., bool]
 POLICIES = ("networking.k8s.io", "networkpolicies")
 DAY = 86_400
 
@@ -95,40 +95,40 @@ def applied(api: ApiServer, remedy: str) -> None:
 
 
 def test_a_policy_that_is_gone_cuts_the_nodes_from_each_other(
-    cluster: Machines, api: ApiServer, trouble: Callable[[], str], until: Until
+    cluster: Machines, api: ApiServer, trouble: Callable[[], str]
 ) -> None:
     api.cluster.delete((*POLICIES, "raftsafe", "safe-node"))
     cluster.part(cluster.names, silent=True, deaf=True)
-    assert until(lambda: trouble().startswith("network: safe-0, safe-1, safe-2 are running, but"), 60), trouble()
+    assert poll(lambda: trouble().startswith("network: safe-0, safe-1, safe-2 are running, but"), seconds=60), trouble()
     said = trouble()
     applied(api, said)
     assert api.cluster.get((*POLICIES, "raftsafe", "safe-node"))
     cluster.mend()
-    assert until(lambda: not trouble(), 60), trouble()
+    assert poll(lambda: not trouble(), seconds=60), trouble()
 
 
-def test_one_node_is_cut_off(cluster: Machines, trouble: Callable[[], str], until: Until) -> None:
+def test_one_node_is_cut_off(cluster: Machines, trouble: Callable[[], str]) -> None:
     """By something that the API server does not know."""
     cluster.part(["safe-2"], silent=True, deaf=True)
-    assert until(lambda: trouble().startswith("network: safe-2 and the other nodes are running"), 30), trouble()
+    assert poll(lambda: trouble().startswith("network: safe-2 and the other nodes are running"), seconds=30), trouble()
     assert "get networkpolicies,pods -o wide`" in trouble()
     cluster.mend()
-    assert until(lambda: not trouble(), 60), trouble()
+    assert poll(lambda: not trouble(), seconds=60), trouble()
 
 
 @pytest.mark.parametrize("seconds", [60, 1200], ids=["a minute", "longer than a token lasts"])
-def test_a_clock_that_is_ahead(cluster: Machines, trouble: Callable[[], str], until: Until, seconds: int) -> None:
+def test_a_clock_that_is_ahead(cluster: Machines, trouble: Callable[[], str], seconds: int) -> None:
     cluster.set_clock("safe-1", seconds)
     found = re.match(r"clocks: the clock of safe-1 is ([\d.]+) s ahead of the other nodes' -> ", said := trouble())
     assert found is not None and abs(float(found[1]) - seconds) < 5, said
     assert "`kubectl --context test -n raftsafe get pod safe-1 -o wide`" in said and "timedatectl" in said
     assert said.endswith("the node uses the others' time meanwhile")
     cluster.set_clock("safe-1", 0)
-    assert until(lambda: not trouble(), 60), trouble()
+    assert poll(lambda: not trouble(), seconds=60), trouble()
 
 
 def test_a_node_that_starts_two_days_behind_serves_with_the_time_of_the_others(
-    cluster: Machines, trouble: Callable[[], str], until: Until
+    cluster: Machines, trouble: Callable[[], str]
 ) -> None:
     """Its first certificates have expired before they are made."""
     cluster.set_clock("safe-2", -2 * DAY)
@@ -141,11 +141,11 @@ def test_a_node_that_starts_two_days_behind_serves_with_the_time_of_the_others(
     assert "ERROR node.clock the clock of this node's host" in (cluster.folders.logs / "safe-2.log").read_text()
     assert trouble().startswith("clocks: the clock of safe-2")
     cluster.set_clock("safe-2", 0)
-    assert until(lambda: not trouble(), 60), trouble()
+    assert poll(lambda: not trouble(), seconds=60), trouble()
 
 
 def test_no_pod_loses_a_secret_or_gets_one_early_because_of_one_clock(
-    cluster: Machines, trouble: Callable[[], str], until: Until
+    cluster: Machines, trouble: Callable[[], str]
 ) -> None:
     """Each node in turn, so the pod's own and the leader are among them. Each is off by another amount: the others may
     not have heard yet that the one before is right again."""
@@ -156,10 +156,10 @@ def test_no_pod_loses_a_secret_or_gets_one_early_because_of_one_clock(
     for number, (name, seconds) in enumerate(itertools.product(cluster.names, (300, -300))):
         cluster.set_clock(name, seconds * (1 + number))
         cluster.client(nodes=[name]).change("PUT", f"/v1/secrets/demo/valid-{number}", body=valid)
-        assert until((mount / f"valid-{number}").exists, 30) and not (mount / "early").exists()
+        assert poll((mount / f"valid-{number}").exists, seconds=30) and not (mount / "early").exists()
         cluster.set_clock(name, 0)
     cluster.end_workload("web")
-    assert until(lambda: not trouble(), 60), trouble()
+    assert poll(lambda: not trouble(), seconds=60), trouble()
 
 
 def test_the_definition_of_safesecrets_is_deleted(api: ApiServer, trouble: Callable[[], str]) -> None:

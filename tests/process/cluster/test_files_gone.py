@@ -17,11 +17,11 @@ from statefulset.client.errors import ClientError
 from statefulset.dev.harness import DevCluster
 
 from ...fakes.statuses import statuses
+from .conftest import poll
 from .workload import first_finding
 
 pytestmark = pytest.mark.slow
 
-Until = Callable[..., bool]
 SOON = 20.0
 """Seconds. One or two where the processor is free."""
 
@@ -92,21 +92,21 @@ def writer(cluster: DevCluster) -> Iterator[Writer]:
 
 @pytest.mark.parametrize("damages", [(emptied, emptied), (without_snapshot, without_log, moved)], ids=["two", "all"])
 def test_deleted_files_are_there_again_before_all_restart(
-    cluster: DevCluster, until: Until, writer: Writer, damages: Sequence[Callable[[Path], None]]
+    cluster: DevCluster, writer: Writer, damages: Sequence[Callable[[Path], None]]
 ) -> None:
     """The first run leaves a snapshot for the second."""
-    assert until(lambda: len(writer.acknowledged) > 5)
+    assert poll(lambda: len(writer.acknowledged) > 5)
     before, victims = losses(cluster), dict(zip(cluster.names, damages, strict=False))
     began = time.monotonic()
     for name, damage in victims.items():
         damage(cluster.folders.node_data(name))
-    assert until(lambda: all(losses(cluster).get(name, 0) > before[name] for name in victims), SOON)
+    assert poll(lambda: all(losses(cluster).get(name, 0) > before[name] for name in victims), seconds=SOON)
     noticed = time.monotonic()
-    assert until(lambda: healthy(cluster), SOON)
+    assert poll(lambda: healthy(cluster), seconds=SOON)
     healed = time.monotonic()
     assert "files were deleted from the volume of safe-0, safe-1" in first_finding(cluster)
     written = len(writer.acknowledged)
-    assert until(lambda: len(writer.acknowledged) >= min(50, written + 5))
+    assert poll(lambda: len(writer.acknowledged) >= min(50, written + 5))
     acknowledged = writer.stop()
     cluster.kill_all()
     cluster.restart(*cluster.names)

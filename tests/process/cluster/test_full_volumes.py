@@ -9,7 +9,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 
 import pytest
 
@@ -18,6 +17,7 @@ from statefulset.dev.harness import DevCluster, Options
 
 from ...checkout import ROOT
 from ...fakes.namespaces import unshare
+from ...waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -34,11 +34,12 @@ class Small(DevCluster):
             self._closing.callback(subprocess.run, ["umount", "--lazy", folder])
         return {}
 
-    def until(self, key, expected):
-        deadline = time.monotonic() + 150  # a purge right after a snapshot has made room waits the usual minute
-        while (found := [status["disk"][key] for _, status in sorted(self.status().items())]) != expected:
-            assert time.monotonic() < deadline, (key, found)
-            time.sleep(0.1)
+    def wait_for_disks(self, key, expected):
+        def values():
+            return [status["disk"][key] for _, status in sorted(self.status().items())]
+
+        # A purge right after a snapshot has made room waits for the usual minute.
+        until(lambda: values() == expected, lambda: (key, values()), seconds=150, pause=0.1)
 
     def fill(self, name):
         with contextlib.suppress(OSError), (self.folders.node_data(name) / "foreign").open("ab", buffering=0) as file:
@@ -62,8 +63,8 @@ def way_out(store):
         for number in numbers:
             client.change("POST", f"/v1/secrets/demo/s{number}/purge")
         store.wait_applied()
-        store.until("erasing", [False] * 3)
-        store.until("full", [False] * 3)
+        store.wait_for_disks("erasing", [False] * 3)
+        store.wait_for_disks("full", [False] * 3)
 
     # The store outgrows its volumes. An earlier refusal ends when a snapshot has made room.
     count = 0
@@ -78,7 +79,9 @@ def way_out(store):
         client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA" * 100_000}})
         client.change("POST", "/v1/secrets/demo/small/purge")
         store.wait_applied()
-        store.until("erasing", [False] * 3)  # otherwise the log can outgrow the reserve before a snapshot removes it
+        store.wait_for_disks(
+            "erasing", [False] * 3
+        )  # otherwise the log can outgrow the reserve before a snapshot removes it
     assert store.client(60.0, ["safe-1"]).read("/v1/status", patient=True).data["ready"]
 
     # The store outgrows that reserve. The member reports that it cannot erase, and erases once it has space.
@@ -87,26 +90,26 @@ def way_out(store):
         assert not refused(f"extra{number}")
     client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA"}})
     client.change("POST", "/v1/secrets/demo/small/purge")
-    store.until("snapshot_error", ["", os.strerror(errno.ENOSPC), ""])
-    store.until("erasing", [False, True, False])
+    store.wait_for_disks("snapshot_error", ["", os.strerror(errno.ENOSPC), ""])
+    store.wait_for_disks("erasing", [False, True, False])
     (store.folders.node_data("safe-1") / "foreign").unlink()
-    store.until("erasing", [False] * 3)
+    store.wait_for_disks("erasing", [False] * 3)
     for number in range(3):
         client.change("POST", f"/v1/secrets/demo/extra{number}/purge")
     store.wait_applied()
 
     # And all of them, to the last byte.
-    store.until("erasing", [False] * 3)
+    store.wait_for_disks("erasing", [False] * 3)
     store.kill_all()
     for name in store.names:
         store.fill(name)
     store.restart(*store.names)
     store.wait_ready(store.names)
     store.wait_applied()
-    store.until("erasing", [False] * 3)
+    store.wait_for_disks("erasing", [False] * 3)
     for name in store.names:  # a start frees the unused end of the log
         store.fill(name)
-    store.until("full", [True] * 3)
+    store.wait_for_disks("full", [True] * 3)
     assert store.safe("status").out.count(" full ") == 3
     assert "FAIL storage" in store.safe("doctor").out and refused("small", 1)
     client.change("POST", "/v1/secrets/demo/s0/grants", body={"remove": ["demo/web"]})
@@ -123,12 +126,6 @@ def left_behind(store):
         body = {"fields": {"value": base64.b64encode(value).decode()}, "grants": grants}
         client.change("PUT", f"/v1/secrets/demo/{name}", body=body)
 
-    def wait(condition, what):
-        deadline = time.monotonic() + 60
-        while not condition():
-            assert time.monotonic() < deadline, what
-            time.sleep(0.1)
-
     def node():
         with contextlib.suppress(FileNotFoundError):
             return json.loads((mount / "..status.json").read_text())["node"]
@@ -136,14 +133,14 @@ def left_behind(store):
     put("db", b"old", ["demo/web"])
     put("revoked", b"leaked", ["demo/web"])
     mount = store.add_workload("web").mount
-    wait(lambda: (mount / "revoked").exists() and node(), "the pod has no files")
+    until(lambda: (mount / "revoked").exists() and node(), "the pod has no files")
     store.fill(full := node())
     for number in range(32):  # more than the reserve and the leader's window together
         put(f"s{number}", os.urandom(MIB // 2))
     client.change("POST", "/v1/secrets/demo/revoked/grants", body={"remove": ["demo/web"]})
     put("db", b"new", ["demo/web"])
-    wait(lambda: not (mount / "revoked").exists(), f"the pod stays with {full}, and keeps a revoked secret")
-    wait(lambda: (mount / "db").read_bytes() == b"new" and node() != full, "the pod misses a rotation")
+    until(lambda: not (mount / "revoked").exists(), f"the pod stays with {full}, and keeps a revoked secret")
+    until(lambda: (mount / "db").read_bytes() == b"new" and node() != full, "the pod misses a rotation")
 
 
 SCENARIOS = {"way-out": (way_out, "16m"), "left-behind": (left_behind, "64m")}

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from statefulset.dev.harness import DevCluster
+
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +42,7 @@ def test_a_role_in_a_namespace_is_that_and_no_more(cluster: DevCluster, editor: 
         assert "hint: " in done.err and "raftsafe-" in done.err
 
 
-def test_the_socket_needs_no_token_and_is_written_down(cluster: DevCluster, until: Callable[..., bool]) -> None:
+def test_the_socket_needs_no_token_and_is_written_down(cluster: DevCluster) -> None:
     path = cluster.sockets()[0]
     env = {"SAFE_SERVER": "", "SAFE_TOKEN_FILE": "", "SAFE_CA_FILE": "", "SAFE_ADMIN_SOCKET": str(path)}
     cluster.issuer.api.switches.away = True
@@ -51,19 +52,19 @@ def test_the_socket_needs_no_token_and_is_written_down(cluster: DevCluster, unti
         cluster.issuer.api.switches.away = False
     assert done.code == 0, done.err
     log = cluster.folders.logs / f"{cluster.names[0]}.log"
-    assert until(lambda: '"pay/emergency"' in log.read_text())
+    assert poll(lambda: '"pay/emergency"' in log.read_text())
     (line,) = [json.loads(line) for line in log.read_text().splitlines() if '"pay/emergency"' in line]
     assert re.fullmatch(r"socket:safe-0:uid:\d+", line["subject"]) and line["event"] == "admin.secret.put"
 
 
-def test_a_deleted_pods_stream_ends_and_its_files_stay(cluster: DevCluster, until: Callable[..., bool]) -> None:
+def test_a_deleted_pods_stream_ends_and_its_files_stay(cluster: DevCluster) -> None:
     web = cluster.workloads["web"]
     assert cluster.safe("put", "demo/kept", "--for", "demo/web", stdin=b"kept").code == 0
     placed = Path(web.mount, "kept")
-    assert until(lambda: placed.exists() and placed.read_bytes() == b"kept")
+    assert poll(lambda: placed.exists() and placed.read_bytes() == b"kept")
     cluster.issuer.api.delete_pod(cluster.issuer.pod_uid("demo", "web", "web"))
     log = cluster.folders.logs / f"{web.process}.log"
-    assert until(lambda: "(token_revoked)" in log.read_text())
+    assert poll(lambda: "(token_revoked)" in log.read_text())
     assert placed.read_bytes() == b"kept"
     once = cluster.init_sidecar(
         "late", web.token_file.read_text(), cluster.folders.mount("late"), want=("demo/kept",), deadline=3.0

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -15,9 +15,9 @@ from node.model import routes
 from statefulset.dev import harness
 from statefulset.dev.harness import DevCluster, Options
 
-pytestmark = pytest.mark.slow
+from .conftest import poll
 
-Until = Callable[..., bool]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -41,22 +41,22 @@ def renewals(cluster: DevCluster, pod: str) -> int:
     return len(re.findall("token renewed on the open stream", log))
 
 
-def put(cluster: DevCluster, value: bytes, until: Until, *pods: str) -> None:
+def put(cluster: DevCluster, value: bytes, *pods: str) -> None:
     done = cluster.safe("put", "demo/db", "--file", "-", *(f"--for=demo/{pod}" for pod in pods), stdin=value)
     assert done.code == 0, done.err
     files = [cluster.workloads[pod].mount / "db" for pod in pods]
-    assert until(lambda: all(file.exists() and file.read_bytes() == value for file in files)), files
+    assert poll(lambda: all(file.exists() and file.read_bytes() == value for file in files)), files
 
 
-def test_pods_come_and_stay_while_the_issuer_changes(cluster: DevCluster, until: Until) -> None:
-    put(cluster, b"1", until, "web")
+def test_pods_come_and_stay_while_the_issuer_changes(cluster: DevCluster) -> None:
+    put(cluster, b"1", "web")
     began = stream(cluster, "web")
     cluster.issuer.names.insert(0, "https://new.example")
 
     cluster.add_workload("early")  # its token is of the new issuer, the nodes' own are still of the old one
-    put(cluster, b"2", until, "web", "early")
+    put(cluster, b"2", "web", "early")
     so_far = renewals(cluster, "web")
-    assert until(lambda: renewals(cluster, "web") > so_far + 1), "its tokens are of the new issuer by now"
+    assert poll(lambda: renewals(cluster, "web") > so_far + 1), "its tokens are of the new issuer by now"
     assert began and stream(cluster, "web") == began, "and its stream is the same"
 
     cluster.issuer.renew_node_token()
@@ -67,6 +67,6 @@ def test_pods_come_and_stay_while_the_issuer_changes(cluster: DevCluster, until:
     cluster.issuer.names.reverse()
     cluster.add_workload("old")
     cluster.issuer.names.reverse()
-    put(cluster, b"3", until, "web", "early", "old")
+    put(cluster, b"3", "web", "early", "old")
     for pod in cluster.workloads:
         assert "token_" not in "\n".join(cluster.supervisor[f"sidecar-{pod}"].tail(1000)), "none was refused"

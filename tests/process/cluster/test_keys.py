@@ -7,7 +7,7 @@ import itertools
 import json
 import re
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -27,10 +27,10 @@ from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.folders import contents
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
-Until = Callable[..., bool]
 KINDS = ("root", "data", "sealing", "peer-ca", "server-ca")
 
 
@@ -74,14 +74,14 @@ def rings(cluster: DevCluster) -> dict[str, Any]:
     return {ring["kind"]: ring for ring in json.loads(cluster.safe("keys", "status", "--json").out)["keys"]}
 
 
-def test_it_waits_for_all_nodes_to_know_how(cluster: DevCluster, until: Until) -> None:
-    assert until(lambda: cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}"))
+def test_it_waits_for_all_nodes_to_know_how(cluster: DevCluster) -> None:
+    assert poll(lambda: cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}"))
     text = cluster.safe("keys", "status").out
     assert [line.split()[0] for line in text.splitlines()[1:]] == list(KINDS)
     assert (cluster.folders.identity / "root.key").read_bytes().hex() not in text
 
 
-def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster, until: Until) -> None:
+def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster) -> None:
     web, before, writer = cluster.workloads["web"], rings(cluster), Writer(cluster)
     assert cluster.safe("put", "demo/kept", "--for", "demo/web", stdin=b"kept").code == 0
     for kind in KINDS:
@@ -89,14 +89,14 @@ def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster, until: Until
         assert begun.code == 0, begun.err
     leader = cluster.leader()
     cluster.kill(leader)
-    assert until(lambda: cluster.leader() != leader)
+    assert poll(lambda: cluster.leader() != leader)
     cluster.restart(leader)
-    assert until(lambda: all(ring["id"] != before[kind]["id"] for kind, ring in rings(cluster).items()))
+    assert poll(lambda: all(ring["id"] != before[kind]["id"] for kind, ring in rings(cluster).items()))
     for kind in KINDS:
         if kind == "sealing":
             assert "old sealing keys are kept" in cluster.safe("keys", "retire", kind).err
         else:
-            assert until(lambda kind=kind: cluster.safe("keys", "retire", kind).code == 0)
+            assert poll(lambda kind=kind: cluster.safe("keys", "retire", kind).code == 0)
     last = writer.end()
     cluster.kill_all()
     cluster.restart(*cluster.names)
@@ -106,7 +106,7 @@ def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster, until: Until
     # A sidecar that was there all the time goes on.
     assert Path(web.mount, "kept").read_bytes() == b"kept"
     assert cluster.safe("put", "demo/kept", stdin=b"new").code == 0
-    assert until(lambda: Path(web.mount, "kept").read_bytes() == b"new")
+    assert poll(lambda: Path(web.mount, "kept").read_bytes() == b"new")
 
 
 def test_nothing_on_the_disks_needs_the_first_root_key(cluster: DevCluster) -> None:
@@ -116,7 +116,7 @@ def test_nothing_on_the_disks_needs_the_first_root_key(cluster: DevCluster) -> N
         assert {wrapped_by(data[10:]) for file, data in files.items() if file.endswith((".seg", ".rss"))} == {used}
 
 
-def test_a_node_without_its_root_key_names_it_and_touches_nothing(cluster: DevCluster, until: Until) -> None:
+def test_a_node_without_its_root_key_names_it_and_touches_nothing(cluster: DevCluster) -> None:
     name, used = cluster.names[-1], rings(cluster)["root"]["id"]
     data, log = cluster.folders.node_data(name), cluster.folders.logs / f"{name}.log"
     cluster.kill(name)
@@ -126,11 +126,11 @@ def test_a_node_without_its_root_key_names_it_and_touches_nothing(cluster: DevCl
     (identity / "keys.json").unlink()
     (identity / "root.key").write_bytes(b"x" * 32)
     cluster.restart(name)
-    assert until(lambda: f"the data was encrypted with root key {used}, but the mounted key is " in log.read_text())
+    assert poll(lambda: f"the data was encrypted with root key {used}, but the mounted key is " in log.read_text())
     assert contents(data) == before
     for file, content in kept.items():
         (identity / file).write_bytes(content)
-    assert until(lambda: not cluster.node(name).alive)
+    assert poll(lambda: not cluster.node(name).alive)
     cluster.restart(name)
     cluster.wait_ready(cluster.names)
     assert not re.search(kept["root.key"].hex(), log.read_text())
@@ -155,13 +155,13 @@ def on_the_volume(cluster: DevCluster, name: str, copy: Path) -> bytes:
 
 
 def test_a_node_that_is_away_holds_a_retirement_up_until_it_has_erased_the_key(
-    cluster: DevCluster, until: Until, tmp_path: Path
+    cluster: DevCluster, tmp_path: Path
 ) -> None:
     client, away, old = cluster.client(), cluster.names[-1], int(rings(cluster)["data"]["id"])
     client.change("POST", "/v1/keys", body={"key": "data", "action": "rotate"})
     cluster.wait_applied()
     for node in (cluster.client(30.0, [name]) for name in cluster.names):  # each decides by itself
-        assert until(lambda node=node: node.read("/v1/keys").data["keys"][1]["waits_for"] == [])
+        assert poll(lambda node=node: node.read("/v1/keys").data["keys"][1]["waits_for"] == [])
     cluster.kill(away)
     held = on_the_volume(cluster, away, tmp_path / "before")
     state = snapshot.read(max((tmp_path / "before").glob("*.rss")), file_keys(cluster), Store())[1]
@@ -174,7 +174,7 @@ def test_a_node_that_is_away_holds_a_retirement_up_until_it_has_erased_the_key(
         assert refused.code == 3, refused
         return f"{away} is not connected" in refused.err
 
-    assert until(names_it)
+    assert poll(names_it)
     assert f"{away} is not connected" in cluster.safe("keys", "status").out
     cluster.restart(away)
     assert cluster.safe("keys", "retire", "data", "--timeout", "50").code == 0

@@ -22,7 +22,7 @@ from ...fakes.statuses import from_all
 from ...lab.kms import vault as vaults
 from ...lab.kms.search import keys_in
 from ...lab.kms.store import MARK, SECRET, KmsCluster
-from .conftest import until
+from .conftest import poll
 from .test_recovery_page import chapters
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not vaults.PROGRAM, reason=vaults.MISSING)]
@@ -76,7 +76,7 @@ def works(store: KmsCluster) -> None:
     assert safe(store, "get demo/db --reveal") == "kept"
     for value in (b"moved", b"kept"):
         safe(store, "put demo/db", value)
-        assert until(lambda value=value: file.read_bytes() == value)
+        assert poll(lambda value=value: file.read_bytes() == value)
 
 
 def test_a_plugin_is_added_and_a_wrong_one_changes_nothing(store: KmsCluster) -> None:
@@ -84,7 +84,7 @@ def test_a_plugin_is_added_and_a_wrong_one_changes_nothing(store: KmsCluster) ->
     assert re.search(r"safe-\d has no KMS plugin", safe(store, "keys kms on", code=1))
     before, store.with_plugin = store.secret(), True
     store.roll()
-    assert until(lambda: "is not encrypted" in str(doctor(store)))
+    assert poll(lambda: "is not encrypted" in str(doctor(store)))
     store.vault.create("other")
     store.run_plugin("safe-2", "other")
     assert re.search(r"stays off: .*cannot decrypt what the plugin of", safe(store, "keys kms on", code=1))
@@ -92,7 +92,7 @@ def test_a_plugin_is_added_and_a_wrong_one_changes_nothing(store: KmsCluster) ->
     with store.vault.stopped():
         assert "did not respond to Status within 3 s" in safe(store, "keys kms on --timeout 30", code=1)
     assert store.secret() == before
-    assert until(lambda: not any(each.trouble or each.waits_for for each in states(store)))
+    assert poll(lambda: not any(each.trouble or each.waits_for for each in states(store)))
 
 
 def test_it_is_turned_on_and_leads_through_the_rotation(store: KmsCluster) -> None:
@@ -106,11 +106,11 @@ def test_it_is_turned_on_and_leads_through_the_rotation(store: KmsCluster) -> No
     steps = re.findall(r"safe (keys (?:rotate|retire) \S+)", said)
     assert len(steps) == 9
     for step in steps:
-        assert until(lambda step=step: forking().run(step.split(), b"", store.client_env())[0] == 0), step
+        assert poll(lambda step=step: forking().run(step.split(), b"", store.client_env())[0] == 0), step
         if step == "keys rotate data":
-            assert until(lambda: re.findall(r"safe (keys \w+ [\w-]+)(?= safe| When| Read)", status()) == steps[2:])
+            assert poll(lambda: re.findall(r"safe (keys \w+ [\w-]+)(?= safe| When| Read)", status()) == steps[2:])
     store._status_client = None  # it trusts the retired CA
-    assert until(lambda: doctor(store) == [("ok", "the identity is encrypted with KMS key raftsafe/v1")])
+    assert poll(lambda: doctor(store) == [("ok", "the identity is encrypted with KMS key raftsafe/v1")])
     now = contents(store.identity_of("safe-0"))
     assert keys_in(old.values(), now) == {"sealing"}, "an old sealing key is kept for manifests in Git"
     assert exposed_keys(store) == set()
@@ -120,14 +120,14 @@ def test_it_is_turned_on_and_leads_through_the_rotation(store: KmsCluster) -> No
 def test_while_the_kms_is_away_nodes_work_and_a_new_pod_waits(store: KmsCluster, caplog) -> None:
     with store.vault.stopped():
         works(store)
-        assert until(lambda: all(each.trouble for each in states(store)))
+        assert poll(lambda: all(each.trouble for each in states(store)))
         assert doctor(store)[0][0] == "FAIL" and "did not respond" in doctor(store)[0][1]
         with httpx.Client(transport=httpx.HTTPTransport(uds=str(store.sockets()[0]))) as node:
             assert "raftsafe_kms_healthy 0.0" in node.get("http://node/metrics").text
         before = store.secret()
         assert "the KMS plugin did not respond" in safe(store, "keys rotate root", code=1)
         store.objects.delete(SECRET)
-        assert until(lambda: store.secret() == before)
+        assert poll(lambda: store.secret() == before)
         store.kill("safe-2")
         assert store.init("safe-2") == start.UNAVAILABLE
         assert "waiting for the KMS: the identity cannot be decrypted with KMS key 'raftsafe/v1'" in caplog.text
@@ -139,24 +139,24 @@ def test_while_the_kms_is_away_nodes_work_and_a_new_pod_waits(store: KmsCluster,
 
 def test_a_new_kms_key_is_used_while_a_member_is_dead_and_its_replacement_starts(store: KmsCluster) -> None:
     key_id = store.vault.rotate()
-    assert until(lambda: uses(store, key_id))
+    assert poll(lambda: uses(store, key_id))
     store.vault.disable_old_versions()
     shutil.rmtree(store.folders.node_data("safe-2"))
     store.restart("safe-2")
     store.wait_ready(store.names)
-    assert until(lambda: uses(store, key_id))
+    assert poll(lambda: uses(store, key_id))
     works(store)
 
 
 def test_running_nodes_take_another_key_when_theirs_is_lost(store: KmsCluster) -> None:
     store.vault.destroy()
-    assert until(lambda: all(each.trouble for each in states(store)))
+    assert poll(lambda: all(each.trouble for each in states(store)))
     store.vault.create()
-    assert until(lambda: uses(store, "raftsafe/v1"))
+    assert poll(lambda: uses(store, "raftsafe/v1"))
     before = store.secret()
     store.vault.destroy()
     store.vault.create()  # with the same ID
-    assert until(lambda: store.secret() != before and uses(store, "raftsafe/v1"))
+    assert poll(lambda: store.secret() != before and uses(store, "raftsafe/v1"))
     store.kill_all()
     store.restart(*store.names)
     store.wait_ready(store.names)
@@ -197,7 +197,7 @@ def test_the_runbook_for_a_lost_key(store: KmsCluster) -> None:
     works(store)
 
     store.vault.create()
-    assert until(lambda: not any(each.trouble for each in states(store)))
+    assert poll(lambda: not any(each.trouble for each in states(store)))
     safe(store, "keys kms on")
     store.kill_all()
     store.vault.destroy()
@@ -207,4 +207,4 @@ def test_the_runbook_for_a_lost_key(store: KmsCluster) -> None:
     follow(afterwards)
     works(store)
     assert all(set(each["data"]) == {"kms.json"} for *_, key, each in store.objects.history[since:] if key == SECRET)
-    assert until(lambda: [level for level, _ in doctor(store)] == ["ok"]), "a new store has nothing to rotate"
+    assert poll(lambda: [level for level, _ in doctor(store)] == ["ok"]), "a new store has nothing to rotate"

@@ -37,7 +37,7 @@ def etcd(memory: Path):
         f"--listen-peer-urls={peer}",
     ]
     with vaults.process(ETCD, "--data-dir=etcd", "--unsafe-no-fsync", *flags, log=memory / "etcd.log"):
-        host.until("etcd listens", (memory / "etcd:1").exists, 60, 0.05)
+        host.until((memory / "etcd:1").exists, "etcd listens", seconds=60, pause=0.05)
         yield url
 
 
@@ -76,14 +76,16 @@ async def test_kube_apiserver_accepts_the_plugin_as_its_kms_provider(memory: Pat
 
     with vaults.running(memory) as vault, vault.plugin(memory / "kms.sock"):
         with api_server(memory, etcd, port):
-            host.until("it is ready", lambda: ask("GET", "/healthz/kms-providers"), 100)
-            host.until("it stores", lambda: ask("POST", SECRETS, json={"metadata": {"name": "one"}, "data": data}), 60)
+            host.until(lambda: ask("GET", "/healthz/kms-providers"), "it is ready", seconds=100)
+            host.until(
+                lambda: ask("POST", SECRETS, json={"metadata": {"name": "one"}, "data": data}), "it stores", seconds=60
+            )
         key = base64.b64encode(b"/registry/secrets/default/one").decode()
         (found,) = httpx.post(f"{etcd}/v3/kv/range", json={"key": key}, trust_env=False).json()["kvs"]
         stored = base64.b64decode(found["value"])
         assert stored.startswith(b"k8s:enc:kms:v2:test:") and b"vault:v1:" in stored and value not in stored
         with api_server(memory, etcd, port):  # a new process has to call Decrypt
-            assert host.until("it reads", lambda: ask("GET", f"{SECRETS}/one"), 100).json()["data"] == data
+            assert host.until(lambda: ask("GET", f"{SECRETS}/one"), "it reads", seconds=100).json()["data"] == data
         plugin = GrpcPlugin(memory / "kms.sock")
         assert (await kms.new_key(plugin))[1].key_id == await plugin.status() == "raftsafe/v1"
 

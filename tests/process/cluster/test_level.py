@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -11,10 +11,9 @@ from node.store.levels import NEWEST, RELEASES
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.folders import contents
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
-
-Until = Callable[..., bool]
 
 
 @pytest.fixture(scope="module")
@@ -28,12 +27,12 @@ def put(cluster: DevCluster, name: str) -> None:
     cluster.client(20.0).change("PUT", f"/v1/secrets/demo/{name}", body=body)
 
 
-def test_a_new_store_begins_at_the_newest_level_and_stays(cluster: DevCluster, until: Until) -> None:
+def test_a_new_store_begins_at_the_newest_level_and_stays(cluster: DevCluster) -> None:
     assert cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}")
     put(cluster, "before")
     put(cluster, "after")
     for name in cluster.names:
-        assert until((cluster.folders.node_data(name) / "level").exists)
+        assert poll((cluster.folders.node_data(name) / "level").exists)
         assert (cluster.folders.node_data(name) / "level").read_text() == f"{NEWEST} {RELEASES[NEWEST]}\n"
     cluster.kill_all()
     cluster.restart(*cluster.names)
@@ -43,7 +42,7 @@ def test_a_new_store_begins_at_the_newest_level_and_stays(cluster: DevCluster, u
         assert cluster.safe("get", f"demo/{secret}", "--reveal").out == secret
 
 
-def test_a_version_that_cannot_read_the_store_leaves_it_as_it_is(cluster: DevCluster, until: Until) -> None:
+def test_a_version_that_cannot_read_the_store_leaves_it_as_it_is(cluster: DevCluster) -> None:
     """As if a later version had been here."""
     name = cluster.names[-1]
     data, log = cluster.folders.node_data(name), cluster.folders.logs / f"{name}.log"
@@ -51,7 +50,7 @@ def test_a_version_that_cannot_read_the_store_leaves_it_as_it_is(cluster: DevClu
     (data / "level").write_text("99 7.8.9\n")
     before = contents(data)
     cluster.restart(name)
-    assert until(lambda: "run raftsafe 7.8.9 or newer on this node" in log.read_text())
+    assert poll(lambda: "run raftsafe 7.8.9 or newer on this node" in log.read_text())
     assert contents(data) == before
     put(cluster, "meanwhile")
     (data / "level").unlink()

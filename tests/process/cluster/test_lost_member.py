@@ -5,19 +5,18 @@ from __future__ import annotations
 import json
 import signal
 import time
-from collections.abc import Callable
 
 import pytest
 
 from node.delivery.members import ROUND_SECONDS
 from statefulset.dev.harness import DevCluster
 
+from .conftest import poll
+
 pytestmark = pytest.mark.slow
 
 
-def test_the_pods_of_a_lost_member_are_waited_for_until_they_reconnect(
-    cluster: DevCluster, until: Callable[..., bool]
-) -> None:
+def test_the_pods_of_a_lost_member_are_waited_for_until_they_reconnect(cluster: DevCluster) -> None:
     (workload,) = cluster.workloads.values()
 
     def rollout() -> dict:
@@ -27,19 +26,19 @@ def test_the_pods_of_a_lost_member_are_waited_for_until_they_reconnect(
         assert cluster.safe("put", "demo/lost", "--for", "demo/*", "--timeout", "60", stdin=value).code == 0
 
     put(b"one")
-    assert until(lambda: rollout()["current"] == 1)
+    assert poll(lambda: rollout()["current"] == 1)
     time.sleep(3 * ROUND_SECONDS)  # until its node has announced it
     victim = rollout()["pods"][0]["node"]
     sidecar = cluster.supervisor[workload.process]
     sidecar.signal(signal.SIGSTOP)  # as if it could reach no other node
     cluster.kill(victim)
     put(b"two")
-    assert until(lambda: not rollout()["unaccounted"]), rollout()
+    assert poll(lambda: not rollout()["unaccounted"]), rollout()
     found = rollout()
     assert not found["complete"] and [(pod["pod"], pod["node"]) for pod in found["pods"]] == [(workload.name, victim)]
     assert "has not reconnected" in cluster.safe("history", "demo/lost", "--pods").out
     sidecar.signal(signal.SIGCONT)
     assert cluster.safe("rollout", "status", "demo/lost", "--wait").code == 0
-    assert until(
+    assert poll(
         lambda: "\nnot known: whether demo/web read version 2" in cluster.safe("history", "demo/lost", "--pods").out
     )

@@ -6,12 +6,13 @@ import http.client
 import ssl
 import time
 from collections import Counter
-from collections.abc import Callable
 from urllib.parse import urlsplit
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from statefulset.dev.harness import DevCluster
+
+from .conftest import poll
 
 WRITES = 20
 
@@ -31,14 +32,12 @@ def scraped(cluster: DevCluster) -> Counter[str]:
     return found
 
 
-def test_a_change_is_timed_on_its_whole_way(cluster: DevCluster, until: Callable[..., bool]) -> None:
+def test_a_change_is_timed_on_its_whole_way(cluster: DevCluster) -> None:
     before = scraped(cluster)
     for number in range(WRITES):
         body = {"fields": {"value": "eA=="}, "grants": ["demo/web"]}
         cluster.client(20.0).change("PUT", f"/v1/secrets/demo/timed{number}", body=body)
-    assert until(
-        lambda: scraped(cluster)["raftsafe_delivery_seconds_count"] > before["raftsafe_delivery_seconds_count"]
-    )
+    assert poll(lambda: scraped(cluster)["raftsafe_delivery_seconds_count"] > before["raftsafe_delivery_seconds_count"])
     taken = scraped(cluster)
     taken.subtract(before)
     assert taken["raftsafe_write_seconds_count"] >= WRITES and taken["raftsafe_sync_seconds_count"] >= 2 * WRITES

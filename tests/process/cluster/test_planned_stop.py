@@ -6,16 +6,16 @@ import base64
 import json
 import signal
 import threading
-from collections.abc import Callable
 
 import pytest
 
 from statefulset.dev.harness import DevCluster
 
+from .conftest import poll
+
 pytestmark = pytest.mark.slow
 
 WRITERS = 4
-Until = Callable[..., bool]
 
 
 class Writer(threading.Thread):
@@ -43,10 +43,10 @@ class Writer(threading.Thread):
             raise AssertionError(f"{self.name_} is at version {version} after {self.acknowledged} writes")
 
 
-def progress(writers: list[Writer], until: Until, more: int) -> None:
+def progress(writers: list[Writer], more: int) -> None:
     """Every writer gets `more` further acknowledgements."""
     goals = [writer.acknowledged + more for writer in writers]
-    assert until(
+    assert poll(
         lambda: (
             any(w.problem for w in writers)
             or all(w.acknowledged >= goal for w, goal in zip(writers, goals, strict=True))
@@ -55,23 +55,21 @@ def progress(writers: list[Writer], until: Until, more: int) -> None:
     assert not [w.problem for w in writers if w.problem]
 
 
-def test_sigterm_of_the_leader_under_a_stream_of_puts_loses_none_and_fails_none(
-    cluster: DevCluster, until: Until
-) -> None:
+def test_sigterm_of_the_leader_under_a_stream_of_puts_loses_none_and_fails_none(cluster: DevCluster) -> None:
     stop = threading.Event()
     writers = [Writer(cluster, f"stream-{number}", stop) for number in range(WRITERS)]
     for writer in writers:
         writer.start()
     try:
-        progress(writers, until, 10)
+        progress(writers, 10)
         leader = cluster.leader()
         cluster.supervisor.end(leader, signal.SIGTERM)
         assert cluster.node(leader).code == 0, cluster.node(leader).tail()
-        progress(writers, until, 10)
+        progress(writers, 10)
         assert cluster.leader() != leader
         cluster.restart(leader)
         cluster.wait_ready(cluster.names)
-        progress(writers, until, 10)
+        progress(writers, 10)
     finally:
         stop.set()
         for writer in writers:
@@ -81,5 +79,5 @@ def test_sigterm_of_the_leader_under_a_stream_of_puts_loses_none_and_fails_none(
     versions = {record["name"]: record["version"] for record in listed}
     assert versions == {f"demo/{writer.name_}": writer.acknowledged for writer in writers}
     mount = cluster.workloads["web"].mount
-    assert until(lambda: [(mount / writer.name_).read_bytes() for writer in writers] == [w.last for w in writers])
+    assert poll(lambda: [(mount / writer.name_).read_bytes() for writer in writers] == [w.last for w in writers])
     assert cluster.supervisor.deaths() == []

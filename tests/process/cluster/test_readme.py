@@ -16,7 +16,7 @@ import subprocess
 import threading
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -28,6 +28,7 @@ from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program, bound
 
 from ..integrations.programs import CACHE, HOST, ROOT, blocks, free_ports
+from .conftest import poll
 from .test_transcript import steps
 
 NGINX = shutil.which("nginx", path=f"{CACHE}/applications/nginx/sbin:{os.environ['PATH']}")
@@ -42,7 +43,6 @@ PODS = ("web-1", "web-2", "web-3", "web-4")
 PASSWORD, TYPO = b"correct-horse", b"correct-house"
 OK, UNAUTHORIZED, NO_RESPONSE = 200, 401, 0
 REQUEST_PAUSE_SECONDS = 0.05
-Until = Callable[..., bool]
 
 
 class Backend(BaseHTTPRequestHandler):
@@ -126,16 +126,16 @@ def pods(tmp_path: Path) -> dict[str, Pod]:
 
 
 @pytest.fixture
-def cluster(pods: dict[str, Pod], backend_port: int, until: Until) -> Iterator[Cluster]:
+def cluster(pods: dict[str, Pod], backend_port: int) -> Iterator[Cluster]:
     """A store with the right password, and pods that serve requests with it."""
     with Cluster(pods) as store, contextlib.ExitStack() as servers:
         assert store.safe("put", "demo/password", "--for", "demo/web", stdin=PASSWORD).code == 0
         for name, pod in pods.items():
             mount = store.add_workload(name, serviceaccount="web").mount
-            assert until((mount / "login.conf").exists)
+            assert poll((mount / "login.conf").exists)
             servers.enter_context(pod.running(mount, backend_port))
-        assert until(lambda: all(pod.request() == OK for pod in pods.values()))
-        assert until(lambda: "you can revoke" in store.safe("history", "demo/password", "--pods").out)
+        assert poll(lambda: all(pod.request() == OK for pod in pods.values()))
+        assert poll(lambda: "you can revoke" in store.safe("history", "demo/password", "--pods").out)
         yield store
 
 
@@ -172,13 +172,13 @@ def type_command(cluster: Cluster, line: str) -> list[str]:
     return (result.out + result.err).splitlines()
 
 
-def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: Cluster, pods: dict[str, Pod], until: Until) -> None:
+def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: Cluster, pods: dict[str, Pod]) -> None:
     (put, put_output), (status, status_output) = steps((ROOT / "README.md").read_text("utf-8"), MARKER)
 
     with continuous_requests(pods) as statuses:
         assert type_command(cluster, put) == put_output
-        assert until(lambda: normalized(type_command(cluster, status)) == normalized(status_output))
-        assert until(lambda: all(pod.request() == OK for pod in pods.values()))
+        assert poll(lambda: normalized(type_command(cluster, status)) == normalized(status_output))
+        assert poll(lambda: all(pod.request() == OK for pod in pods.values()))
 
     (first,) = (name for name, seen in statuses.items() if seen != {OK})
     assert UNAUTHORIZED in statuses[first]

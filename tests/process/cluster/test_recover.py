@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,11 +10,10 @@ import pytest
 from statefulset.dev.harness import DevCluster
 
 from ...fakes.statuses import statuses
+from .conftest import poll
 from .workload import files, first_finding, put, status
 
 pytestmark = pytest.mark.slow
-
-Until = Callable[..., bool]
 
 
 def lose(cluster: DevCluster, *names: str, to: Path) -> None:
@@ -46,7 +44,7 @@ def test_a_majority_that_has_just_gone_is_not_taken_for_one(cluster: DevCluster)
     assert not found["quorum"], "`safe recover` would say that nothing is lost"
 
 
-def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_path: Path, until: Until) -> None:
+def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_path: Path) -> None:
     mount = cluster.workloads["web"].mount
     put(cluster, "kept", b"old")
     put(cluster, "changed", b"in time")
@@ -58,30 +56,30 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     cluster.kill("safe-2")
     put(cluster, "changed", b"too late")
     put(cluster, "made", b"too late")
-    assert until(lambda: files(mount) == {"kept": b"old", "changed": b"too late", "made": b"too late"})
+    assert poll(lambda: files(mount) == {"kept": b"old", "changed": b"too late", "made": b"too late"})
     lose(cluster, "safe-0", "safe-1", to=tmp_path)
     cluster.restart("safe-2")
-    assert until(lambda: "safe-2" in cluster.status())
+    assert poll(lambda: "safe-2" in cluster.status())
     waiting = cluster.safe("recover", "--yes", "--timeout", "4")
     assert waiting.code == 1 and "safe-0, safe-1 may still hold the store" in waiting.err, waiting
     assert "wait" in first_finding(cluster)
     cluster.restart("safe-0", "safe-1")
-    assert until(lambda: cluster.status().get("safe-2", {}).get("emptied") == ["safe-0", "safe-1"])
+    assert poll(lambda: cluster.status().get("safe-2", {}).get("emptied") == ["safe-0", "safe-1"])
     assert "safe recover" in first_finding(cluster)
     shown = cluster.safe("recover", "--dry-run")
     assert shown.code == 0 and "safe-2, with 2 secrets" in shown.out and "safe-0, safe-1 (new disks)" in shown.out
-    assert until(lambda: "of the pods have seen changes that safe-2 lacks" in cluster.safe("recover", "--dry-run").err)
+    assert poll(lambda: "of the pods have seen changes that safe-2 lacks" in cluster.safe("recover", "--dry-run").err)
     assert "With an applier, logins then fail" in cluster.safe("recover", "--dry-run").err
     assert cluster.safe("recover").code == 2, "nobody was asked"
     pid = cluster.node("safe-2").pid
     done = cluster.safe("recover", "--yes")
     assert done.code == 0 and cluster.node("safe-2").pid == pid, done
     cluster.wait_ready(cluster.names)
-    assert until(lambda: all(len(each["voters"]) == 3 for each in statuses(cluster).values()))
-    assert until(lambda: files(mount) == {"kept": b"old", "changed": b"in time"}), files(mount)
+    assert poll(lambda: all(len(each["voters"]) == 3 for each in statuses(cluster).values()))
+    assert poll(lambda: files(mount) == {"kept": b"old", "changed": b"in time"}), files(mount)
     assert key_ages(cluster) == ages
     assert '"cluster.recovered"' in (cluster.folders.logs / "safe-2.log").read_text()
-    assert put(cluster, "changed", b"anew") == 2 and until(lambda: files(mount)["changed"] == b"anew")
+    assert put(cluster, "changed", b"anew") == 2 and poll(lambda: files(mount)["changed"] == b"anew")
 
     # An old volume turns up: it gets no vote, and pods take nothing of it.
     cluster.kill("safe-1")
@@ -89,12 +87,12 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     shutil.rmtree(data)
     shutil.copytree(tmp_path / "safe-1", data)
     cluster.restart("safe-1")
-    assert until(lambda: "safe-1" in cluster.status())
-    assert put(cluster, "changed", b"later") == 3 and until(lambda: files(mount)["changed"] == b"later")
+    assert poll(lambda: "safe-1" in cluster.status())
+    assert put(cluster, "changed", b"later") == 3 and poll(lambda: files(mount)["changed"] == b"later")
     assert not statuses(cluster)["safe-1"]["quorum"] and statuses(cluster)["safe-1"]["connected"] == []
     cluster.kill("safe-0")
     cluster.kill("safe-2")
-    assert until(lambda: "safe-1" in status(mount)["trouble"]), status(mount)
+    assert poll(lambda: "safe-1" in status(mount)["trouble"]), status(mount)
     assert files(mount) == {"kept": b"old", "changed": b"later"}, "what the old volume has is no news"
     cluster.restart("safe-0", "safe-2")
     cluster.wait_ready(["safe-0", "safe-2"])

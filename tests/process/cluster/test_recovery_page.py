@@ -21,12 +21,12 @@ from statefulset.dev.harness import DevCluster
 
 from ...fakes import installation as fake
 from ...fakes.statuses import statuses
+from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[3] / "docs" / "recovery.md"
 COPY = "raftsafe-key.yaml"
-Until = Callable[..., bool]
 
 
 def chapters() -> dict[str, list[list[str]]]:
@@ -112,7 +112,7 @@ class Kubectl:
             working.result()
 
 
-def test_the_page_at_night(cluster: DevCluster, tmp_path: Path, until: Until) -> None:
+def test_the_page_at_night(cluster: DevCluster, tmp_path: Path) -> None:
     kubectl, file = Kubectl(cluster, tmp_path), cluster.workloads["web"].mount / "db"
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     env = programs.clean(os.environ) | cluster.client_env() | {"PATH": path}
@@ -129,16 +129,16 @@ def test_the_page_at_night(cluster: DevCluster, tmp_path: Path, until: Until) ->
             kubectl.run(line) if "kubectl " in line else shell(line)
         assert shell("safe get demo/db --reveal") == "kept" and file.read_text() == "kept"
         shell("printf moved | safe put demo/db")
-        assert until(lambda: file.read_text() == "moved"), "pods follow"
+        assert poll(lambda: file.read_text() == "moved"), "pods follow"
         shell("printf kept | safe put demo/db")
-        assert until(lambda: file.read_text() == "kept")
+        assert poll(lambda: file.read_text() == "kept")
         cluster.wait_applied()
 
     shell("printf kept | safe put demo/db --for demo/web")
     shell("safe backup keygen recovery.key && safe backup save newest.backup")
     shutil.copytree(cluster.folders.identity, tmp_path / COPY)
     page = chapters()
-    assert until(file.exists)
+    assert poll(file.exists)
     before = statuses(cluster)["safe-1"]["member"]
     cluster.kill("safe-1")
     ((replace,),) = page.pop("One node")
@@ -153,7 +153,7 @@ def test_the_page_at_night(cluster: DevCluster, tmp_path: Path, until: Until) ->
         assert "safe-1 was replaced" in shell(replace, **settings)
 
     kubectl.with_api_server(one_node)
-    assert until(lambda: cluster.status().get("safe-1", {}).get("member") not in (None, before))
+    assert poll(lambda: cluster.status().get("safe-1", {}).get("member") not in (None, before))
     follow([])
     cluster.kill("safe-0")
     cluster.kill("safe-1")

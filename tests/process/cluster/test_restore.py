@@ -7,7 +7,6 @@ import base64
 import shutil
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +14,10 @@ import pytest
 
 from statefulset.dev.harness import DevCluster
 
+from .conftest import poll
 from .workload import files, put, status
 
 pytestmark = pytest.mark.slow
-
-Until = Callable[..., bool]
 
 
 def lose_everything(cluster: DevCluster) -> None:
@@ -53,35 +51,35 @@ WHOLE = {"changed": b"as in the backup", "same": b"the same", "deleted": b"delet
 
 
 @pytest.mark.parametrize("early", [False, True])
-def test_pods_follow_a_restored_store_at_once(cluster: DevCluster, saved: Path, until: Until, early: bool) -> None:
+def test_pods_follow_a_restored_store_at_once(cluster: DevCluster, saved: Path, early: bool) -> None:
     """`early`: the new store has a secret before it is restored, as a SafeSecret brings it, and pods have taken over."""
     mount = cluster.workloads["web"].mount
     if not early:
         since = {"changed": b"after the backup", "same": b"the same", "made": b"made since"}
-        assert until(lambda: files(mount) == since), files(mount)
+        assert poll(lambda: files(mount) == since), files(mount)
     else:
         put(cluster, "made", b"made since")
-        assert until(lambda: files(mount) == {**WHOLE, "made": b"made since"})
+        assert poll(lambda: files(mount) == {**WHOLE, "made": b"made since"})
     before = status(mount)["store"]
     lose_everything(cluster)
     if early:
         put(cluster, "same", b"the same")
-        assert until(lambda: status(mount)["store"] not in ("", before) and "demo/made" in status(mount)["former"])
+        assert poll(lambda: status(mount)["store"] not in ("", before) and "demo/made" in status(mount)["former"])
     assert files(mount)["made"] == b"made since", "nobody has taken it away yet"
-    assert until(lambda: "from a former store: demo/" in cluster.safe("sidecars").out)
+    assert poll(lambda: "from a former store: demo/" in cluster.safe("sidecars").out)
     said = cluster.safe("doctor", "--json").out
     assert "secrets of a former store" in said and "keygen" not in said, said
     planned = cluster.safe("backup", "restore", str(saved / "backup"), "--dry-run")
     assert planned.code == 0 and "demo/changed" in planned.out and cluster.safe("get", "demo/changed").code == 1
     done = cluster.safe("backup", "restore", str(saved / "backup"))
     assert done.code == 0 and f"{3 if early else 4} secrets are restored" in done.out, done
-    assert until(lambda: files(mount) == WHOLE), files(mount)
-    assert until(lambda: status(mount)["former"] == [] and status(mount)["connected"])
-    assert until(lambda: cluster.safe("rollout", "status", "demo/changed").code == 0)
-    assert until(lambda: "former store" not in cluster.safe("doctor", "--json").out)
+    assert poll(lambda: files(mount) == WHOLE), files(mount)
+    assert poll(lambda: status(mount)["former"] == [] and status(mount)["connected"])
+    assert poll(lambda: cluster.safe("rollout", "status", "demo/changed").code == 0)
+    assert poll(lambda: "former store" not in cluster.safe("doctor", "--json").out)
     assert "keygen" not in cluster.safe("doctor").out, "the recovery key is back"
     assert "0 secrets are restored" in cluster.safe("backup", "restore", str(saved / "backup")).out
-    assert put(cluster, "changed", b"goes on") == 2 and until(lambda: files(mount)["changed"] == b"goes on")
+    assert put(cluster, "changed", b"goes on") == 2 and poll(lambda: files(mount)["changed"] == b"goes on")
     put(cluster, "changed", b"as in the backup")
 
 
@@ -106,17 +104,17 @@ def test_a_node_that_dies_in_the_middle_of_a_restore_loses_nothing(cluster: DevC
     assert "0 secrets are restored" in cluster.safe("backup", "restore", str(saved / "many")).out, "all were there"
 
 
-def test_a_running_store_is_taken_back_and_pods_follow(cluster: DevCluster, saved: Path, until: Until) -> None:
+def test_a_running_store_is_taken_back_and_pods_follow(cluster: DevCluster, saved: Path) -> None:
     mount, backup = cluster.workloads["web"].mount, str(saved / "backup")
     for name, value in WHOLE.items():
         put(cluster, name, value)
     put(cluster, "changed", b"by mistake")
     put(cluster, "made", b"made since")
-    assert until(lambda: files(mount) == {**WHOLE, "changed": b"by mistake", "made": b"made since"}), files(mount)
+    assert poll(lambda: files(mount) == {**WHOLE, "changed": b"by mistake", "made": b"made since"}), files(mount)
     unasked = cluster.safe("backup", "restore", backup, "--replace")
     assert unasked.code == 2 and "--yes" in unasked.err and "1 secret would be replaced\n" in unasked.out, unasked
     one = cluster.safe("backup", "restore", backup, "--replace", "--yes", "--secret", "demo/changed")
     assert one.code == 0 and "1 secret is replaced" in one.out, one
-    assert until(lambda: files(mount) == {**WHOLE, "made": b"made since"}), files(mount)
+    assert poll(lambda: files(mount) == {**WHOLE, "made": b"made since"}), files(mount)
     done = cluster.safe("backup", "restore", backup, "--replace", "--yes", "--namespace", "demo")
-    assert done.code == 0 and "1 secret is deleted" in done.out and until(lambda: files(mount) == WHOLE), done
+    assert done.code == 0 and "1 secret is deleted" in done.out and poll(lambda: files(mount) == WHOLE), done

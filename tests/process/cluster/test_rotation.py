@@ -15,6 +15,7 @@ from node.model import routes
 from statefulset.chaos.links import LinkedCluster
 from statefulset.dev.harness import Options
 
+from .conftest import poll
 from .test_restore import lose_everything
 from .workload import put, status
 
@@ -73,7 +74,7 @@ def alike(text):
     return " ".join(re.sub(r"\S+T\S+Z|\((just now|[^)]* ago)\)", "*", text).split())
 
 
-def test_the_page_as_it_is_typed(cluster, until):
+def test_the_page_as_it_is_typed(cluster):
     """The pod web-2 hangs. `safe get` is typed again until the store has got so far."""
     steps = re.findall(r"^\$ safe (.+)\n((?:[^$`].*\n)*)", PAGE.read_text("utf-8"), re.MULTILINE)
     assert len(steps) == 7
@@ -87,30 +88,30 @@ def test_the_page_as_it_is_typed(cluster, until):
             return all(alike(part) in alike(answers[-1]) for part in shown.split("...\n"))
 
         if line == "rotate demo/cookie":
-            assert until(lambda: cluster.held("cookie", "web-2"))
+            assert poll(lambda: cluster.held("cookie", "web-2"))
             hung.signal(signal.SIGSTOP)
-        assert until(typed) if line.startswith("get") else typed(), answers[-1]
+        assert poll(typed) if line.startswith("get") else typed(), answers[-1]
     hung.signal(signal.SIGCONT)
-    assert until(lambda: cluster.held("cookie", "web-2") == cluster.value("cookie"))
+    assert poll(lambda: cluster.held("cookie", "web-2") == cluster.value("cookie"))
     assert sorted(cluster.held("cookie")) == ["key", "key.next", "key.previous"]
     assert len(set(cluster.value("cookie").values())) == 1
     cluster.run("purge", "demo/cookie", "--yes")
 
 
-def test_the_schedule_goes_on_with_a_dead_leader_and_a_new_data_key(cluster, until):
+def test_the_schedule_goes_on_with_a_dead_leader_and_a_new_data_key(cluster):
     cluster.run("put", "demo/scheduled", *KEY, "--rotate-every", "2s", "--overlap", "1s")
     cluster.run("keys", "rotate", "data")
     cluster.run("keys", "retire", "data", "--timeout", "50")
-    assert until(lambda: cluster.rotation("scheduled").step == "next")
+    assert poll(lambda: cluster.rotation("scheduled").step == "next")
     cluster.kill(leader := cluster.leader())
     seen = set()
-    assert until(lambda: seen.add(cluster.held("scheduled").get("key")) or len(seen - {None}) > 3)
+    assert poll(lambda: seen.add(cluster.held("scheduled").get("key")) or len(seen - {None}) > 3)
     cluster.run("purge", "demo/scheduled", "--yes")
     cluster.restart(leader)
     cluster.wait_ready(cluster.names)
 
 
-def test_a_new_pod_does_not_start_from_a_node_without_quorum_unless_it_finds_no_other(cluster, until):
+def test_a_new_pod_does_not_start_from_a_node_without_quorum_unless_it_finds_no_other(cluster):
     cluster.run("put", "demo/parted", *KEY, "--overlap", "1s")
     cluster.wait_applied()
     old, cut = cluster.value("parted"), next(name for name in cluster.names if name != cluster.leader())
@@ -119,9 +120,9 @@ def test_a_new_pod_does_not_start_from_a_node_without_quorum_unless_it_finds_no_
     cluster.first = cut
     stranded = cluster.add_workload("stranded")
     log = cluster.folders.logs / f"{stranded.process}.log"
-    assert until(lambda: log.exists() and "is lagging, so it may have secrets" in log.read_text())
+    assert poll(lambda: log.exists() and "is lagging, so it may have secrets" in log.read_text())
     assert not cluster.held("parted", "stranded")
-    assert until(lambda: cluster.held("parted", "stranded") == old)
+    assert poll(lambda: cluster.held("parted", "stranded") == old)
     cluster.first = ""
     cluster.mend()
     cluster.end_workload("stranded")
@@ -129,31 +130,31 @@ def test_a_new_pod_does_not_start_from_a_node_without_quorum_unless_it_finds_no_
     cluster.wait_ready(cluster.names)
 
 
-def test_pods_keep_their_value_until_the_restore_brings_it_back(cluster, until, tmp_path):
+def test_pods_keep_their_value_until_the_restore_brings_it_back(cluster, tmp_path):
     cluster.run("apply", "-f", "-", stdin=DECLARED % (b"old", b"old"))
     cluster.run("backup", "keygen", str(tmp_path / "recovery.key"))
     cluster.run("backup", "save", str(tmp_path / "backup"))
     saved, mount = cluster.value("git"), cluster.workloads["web"].mount
-    assert until(lambda: cluster.held("git") == saved)
+    assert poll(lambda: cluster.held("git") == saved)
     lose_everything(cluster)
     cluster.run("apply", "-f", "-", stdin=DECLARED % (b"new", b"new"))
-    assert until(lambda: (mount / "plain").read_bytes() == b"new")
+    assert poll(lambda: (mount / "plain").read_bytes() == b"new")
     cluster.kill_all()  # so the sidecar reconnects, now to a store that it knows
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
     put(cluster, "plain", b"newer")
-    assert until(lambda: (mount / "plain").read_bytes() == b"newer")
+    assert poll(lambda: (mount / "plain").read_bytes() == b"newer")
     assert cluster.held("git") == saved and cluster.value("git")["key"] != saved["key"]
 
     cluster.run("backup", "restore", str(tmp_path / "backup"))
     assert cluster.value("git") == saved | {"user": b"new"}
-    assert until(lambda: cluster.held("git") == saved | {"user": b"new"} and status(mount)["former"] == [])
+    assert poll(lambda: cluster.held("git") == saved | {"user": b"new"} and status(mount)["former"] == [])
     assert "unchanged" in cluster.run("apply", "-f", "-", stdin=DECLARED % (b"new", b"newer")).splitlines()[1]
     cluster.run("rotate", "demo/git")
-    assert until(lambda: cluster.rotation("git").step == "idle" and cluster.held("git")["key"] != saved["key"])
+    assert poll(lambda: cluster.rotation("git").step == "idle" and cluster.held("git")["key"] != saved["key"])
 
 
-def test_a_rotation_goes_through_its_canaries(cluster, until):
+def test_a_rotation_goes_through_its_canaries(cluster):
     cluster.run("put", "demo/tried", *KEY, "--overlap", "1s", "--canary")
     first = cluster.value("tried")
     cluster.run("rotate", "demo/tried")
@@ -161,5 +162,5 @@ def test_a_rotation_goes_through_its_canaries(cluster, until):
     assert (cluster.rotation("tried").failure, cluster.value("tried")) == ("its canary was undone", first)
     assert "the rotation of demo/tried: failed" in cluster.safe("doctor").out
     cluster.run("rotate", "demo/tried")
-    assert until(lambda: cluster.rotation("tried").step == "idle")
+    assert poll(lambda: cluster.rotation("tried").step == "idle")
     assert not cluster.rotation("tried").failure and first["key"] not in cluster.value("tried").values()

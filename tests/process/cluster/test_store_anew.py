@@ -16,9 +16,9 @@ import pytest
 
 from statefulset.dev.harness import DevCluster
 
-pytestmark = pytest.mark.slow
+from .conftest import poll
 
-Until = Callable[..., bool]
+pytestmark = pytest.mark.slow
 
 
 def put(cluster: DevCluster, name: str, value: bytes) -> int:
@@ -57,30 +57,28 @@ def emptied(_: str, data: Path) -> None:
             entry.unlink(missing_ok=True)
 
 
-def test_a_store_built_anew_is_taken_over_from(cluster: DevCluster, until: Until) -> None:
+def test_a_store_built_anew_is_taken_over_from(cluster: DevCluster) -> None:
     mount = cluster.workloads["web"].mount
     for number in range(4):
         put(cluster, "rb", b"old %d" % number)
     put(cluster, "only", b"of the former store")
-    assert until(lambda: (read(mount, "rb"), read(mount, "only")) == (b"old 3", b"of the former store"))
+    assert poll(lambda: (read(mount, "rb"), read(mount, "only")) == (b"old 3", b"of the former store"))
     before = status(mount)
     assert before["store"] and before["former"] == []
     stopped(cluster, emptied)
     assert put(cluster, "rb", b"NEW VALUE") == 1, "the store is a new one"
-    assert until(lambda: read(mount, "rb") == b"NEW VALUE")
-    assert until(lambda: status(mount)["store"] not in ("", before["store"])), "the file follows the receipt"
+    assert poll(lambda: read(mount, "rb") == b"NEW VALUE")
+    assert poll(lambda: status(mount)["store"] not in ("", before["store"])), "the file follows the receipt"
     after = status(mount)
     assert after["index"] < before["index"]
     assert read(mount, "only") == b"of the former store" and "demo/only" in after["former"]
-    assert until(lambda: cluster.safe("rollout", "status", "demo/rb").code == 0)
+    assert poll(lambda: cluster.safe("rollout", "status", "demo/rb").code == 0)
     assert put(cluster, "only", b"its own") == 1
-    assert until(lambda: read(mount, "only") == b"its own")
-    assert until(lambda: "demo/only" not in status(mount)["former"])
+    assert poll(lambda: read(mount, "only") == b"its own")
+    assert poll(lambda: "demo/only" not in status(mount)["former"])
 
 
-def test_a_store_restored_from_an_older_backup_says_whom_it_refuses(
-    cluster: DevCluster, until: Until, tmp_path: Path
-) -> None:
+def test_a_store_restored_from_an_older_backup_says_whom_it_refuses(cluster: DevCluster, tmp_path: Path) -> None:
     mount = cluster.workloads["web"].mount
     put(cluster, "rs", b"in the backup")
 
@@ -90,7 +88,7 @@ def test_a_store_restored_from_an_older_backup_says_whom_it_refuses(
     stopped(cluster, saved)
     for number in range(9):
         last = put(cluster, "rs", b"after it %d" % number)
-    assert until(lambda: read(mount, "rs") == b"after it 8")
+    assert poll(lambda: read(mount, "rs") == b"after it 8")
     store = status(mount)["store"]
 
     def restored(name: str, data: Path) -> None:
@@ -98,7 +96,7 @@ def test_a_store_restored_from_an_older_backup_says_whom_it_refuses(
         shutil.copytree(tmp_path / name, data, dirs_exist_ok=True)
 
     stopped(cluster, restored)
-    assert until(lambda: status(mount)["error"] == "behind")
+    assert poll(lambda: status(mount)["error"] == "behind")
     assert "recreate the pod" in status(mount)["trouble"] and read(mount, "rs") == b"after it 8"
     asked = cluster.safe("rollout", "status", "demo/rs")
     assert asked.code == 3 and "0 of 1" in asked.out and "recreate the pod" in asked.out
@@ -106,7 +104,7 @@ def test_a_store_restored_from_an_older_backup_says_whom_it_refuses(
     assert " newer data than this store: demo/" in cluster.safe("doctor", "--json").out
     for number in range(30):
         put(cluster, "filler", b"%d" % number)
-    assert until(lambda: status(mount)["connected"]), "its index has passed the old one"
+    assert poll(lambda: status(mount)["connected"]), "its index has passed the old one"
     asked = cluster.safe("rollout", "status", "demo/rs")
     assert status(mount)["store"] == store and status(mount)["secrets"]["demo/rs"] == last
     assert asked.code == 3 and "0 of 1" in asked.out and "recreate the pod" in asked.out

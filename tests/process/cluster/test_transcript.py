@@ -15,6 +15,8 @@ from typing import Any
 
 from statefulset.dev import programs
 
+from .conftest import poll
+
 PAGE = Path(__file__).parents[3] / "docs" / "commands.md"
 MARKER = "<!-- tests/process/cluster/test_transcript.py runs this -->"
 MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
@@ -38,7 +40,7 @@ def equal(lines: list[str]) -> list[str]:
     return [re.sub(r" {2,}", "  ", MOMENT.sub("TIME", line)).rstrip() for line in lines]
 
 
-def test_the_first_ten_minutes(dev: Callable[..., Any], tmp_path: Path, until: Callable[..., bool]) -> None:
+def test_the_first_ten_minutes(dev: Callable[..., Any], tmp_path: Path) -> None:
     running = dev("--port", "0").ready()
     exported = dict(line.split()[1].split("=", 1) for line in running.lines if line.startswith("  export "))
     (tmp_path / "safe").write_text(f'#!/bin/sh\nexec {shlex.join(programs.command("safe"))} "$@"\n')
@@ -61,7 +63,7 @@ def test_the_first_ten_minutes(dev: Callable[..., Any], tmp_path: Path, until: C
             return equal(shown) == equal(expected)
 
         looks = command.startswith(("cat ", "wc ", "ls ", "safe rollout"))
-        until(once, 20.0) if looks else once()
+        poll(once, seconds=20.0) if looks else once()
         return shown
 
     for command, expected in found:

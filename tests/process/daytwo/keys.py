@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from node.store.levels import NEWEST
 
+from ...waiting import poll
 from ..upgrade.api import Client
 from ..upgrade.cluster import PATIENCE
 from .scene import COMMAND, Scene, Step
@@ -51,11 +52,8 @@ def _ring(client: Client, kind: str) -> dict[str, Any]:
 
 def _forgets(client: Client, kind: str) -> bool:
     """A node answers with the keys that it has, and hears of a change by another at its next look."""
-    deadline = time.monotonic() + PATIENCE
     with contextlib.closing(client):
-        while (older := _ring(client, kind)["older"]) and time.monotonic() < deadline:
-            time.sleep(0.2)
-    return not older
+        return poll(lambda: not _ring(client, kind)["older"], seconds=PATIENCE, pause=0.2)
 
 
 STEPS: Final = (

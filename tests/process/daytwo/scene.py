@@ -17,6 +17,7 @@ from statefulset.dev.errors import DevError
 from statefulset.dev.harness import CommandResult, DevCluster
 from statefulset.dev.processes import bound
 
+from ...waiting import poll
 from ..upgrade.cluster import NEW, PATIENCE, Cluster
 from ..upgrade.verdict import Phase
 
@@ -105,12 +106,9 @@ class Scene:
             self.problems.append(f"{self.phases[-1].name}: {otherwise}")
 
     def wait(self, condition: Callable[[], object], otherwise: str) -> None:
-        """Until it is true. Raises DevError, which ends the run."""
-        deadline = time.monotonic() + PATIENCE
-        while not condition():
-            if time.monotonic() > deadline:
-                raise self.store.error_with_logs(self.store.names, otherwise)
-            time.sleep(0.05)
+        """Wait for the condition. Raises DevError with the nodes' logs, which ends the run."""
+        if not poll(condition, seconds=PATIENCE):
+            raise self.store.error_with_logs(self.store.names, otherwise)
 
     def safe(self, *arguments: str, code: int = 0) -> CommandResult:
         """`safe` to its end, which is to have this exit code."""

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import re
 import shutil
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from statefulset.dev.processes import bound
+
+from ... import waiting
 
 HOST = "127.0.0.1"
 ROOT = Path(__file__).parents[3]
@@ -34,11 +36,7 @@ def free_ports(count: int) -> list[int]:
         return [stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(count)]
 
 
-def wait(condition: Callable[[], object], explain: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, explain()
-        time.sleep(0.2)
+until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2)
 
 
 @contextlib.contextmanager
@@ -54,7 +52,7 @@ def serving(folder: Path, command: list[str], ready: Callable[[], object]) -> It
         return ready()
 
     try:
-        wait(started, lambda: log.read_text()[-3000:])
+        until(started, lambda: log.read_text()[-3000:])
         yield
     finally:
         process.kill()

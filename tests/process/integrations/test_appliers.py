@@ -22,7 +22,7 @@ import yaml
 from statefulset.dev.harness import Options
 
 from ..cluster.test_rotation import Cluster
-from .programs import CACHE, HOST, PATH, ROOT, free_ports, need, serving, shell, wait
+from .programs import CACHE, HOST, PATH, ROOT, free_ports, need, serving, shell, until
 
 EXAMPLES = ROOT / "docs" / "examples"
 # PostgreSQL and PgBouncer refuse to run as root.
@@ -112,7 +112,7 @@ def database(tmp_path):
         run("psql -U admin -c \"ALTER ROLE applier PASSWORD 'own'\"")
         yield port
         run(" ".join([*UNPRIVILEGED, "pg_ctl stop --no-wait -m immediate -D data"]))
-        wait(lambda: not (tmp_path / "data/postmaster.pid").exists(), lambda: "PostgreSQL does not stop")
+        until(lambda: not (tmp_path / "data/postmaster.pid").exists(), lambda: "PostgreSQL does not stop")
 
 
 @pytest.fixture
@@ -213,7 +213,7 @@ class Shop(Cluster):
         """Complete a rotation, and return the retired user and password."""
         old = self.held("db")
         self.run("rotate", "demo/db", *options)
-        wait(
+        until(
             lambda: old["password"] not in self.held("db").values() and self.rotation("db").step == "idle",
             lambda: self.run("get", "demo/db"),
         )
@@ -266,4 +266,4 @@ def test_lighttpd_behind_pgbouncer_fails_no_request_during_rotations(shop, visit
     print(f"requests by status: {dict(statuses)}")
     assert statuses.keys() == {200}
     assert not accepts(database, *shop.rotate("--now"))
-    wait(lambda: visit() == 200, lambda: "lighttpd does not use the new login")
+    until(lambda: visit() == 200, lambda: "lighttpd does not use the new login")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import yaml
 
 from .control_plane import control_plane
-from .programs import wait
+from .programs import until
 
 CLAIM = "/api/v1/namespaces/other/persistentvolumeclaims/safe-backup"
 CONTROLLER = {"Impersonate-User": "system:serviceaccount:ops:admin"}
@@ -24,7 +24,7 @@ def test_controller_deletes_bound_backup_volume_only_with_its_namespace(tmp_path
         def delete(headers=None):
             return plane.http.delete(f"{CLAIM}?dryRun=All", headers=headers)
 
-        wait(lambda: "would delete the backups" in delete(CONTROLLER).text, lambda: delete(CONTROLLER).text)
+        until(lambda: "would delete the backups" in delete(CONTROLLER).text, lambda: delete(CONTROLLER).text)
         assert delete().is_success
         plane.shell("kubectl delete namespace other --wait=false")
-        wait(lambda: delete(CONTROLLER).is_success, lambda: delete(CONTROLLER).text)
+        until(lambda: delete(CONTROLLER).is_success, lambda: delete(CONTROLLER).text)

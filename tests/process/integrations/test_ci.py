@@ -17,7 +17,7 @@ from statefulset.dev.issuer import ALGORITHM, SigningKey
 
 from .control_plane import Store, control_plane
 from .kubelet import as_pod, tls_server
-from .programs import HOST, blocks, need, shell, wait
+from .programs import HOST, blocks, need, shell, until
 
 CONFIG, RBAC, GITHUB_TOKEN, WRITE = blocks("beside-secrets.md", "Write from CI")
 KEY = SigningKey()
@@ -111,7 +111,7 @@ def ci(tmp_path_factory):
                     "authenticated"
                 )
 
-            wait(lambda: all(map(trusted, CLAIMS)), lambda: (folder / "kube-apiserver.log").read_text()[-3000:])
+            until(lambda: all(map(trusted, CLAIMS)), lambda: (folder / "kube-apiserver.log").read_text()[-3000:])
             with Store(plane) as store, as_pod(store):
                 made = Ci(store, url)
                 first = made.job("github", "first")
@@ -127,7 +127,9 @@ def test_a_job_rotates_the_secret_under_its_own_name(ci, provider):
     assert done.returncode == 0, done.stderr
     assert ci.value() == value and "shop/api" in ci.store.safe("get", "shop/db").out
     log = ci.store.folders.logs / "safe-0.log"
-    wait(lambda: any(USERS[provider] in line and "put" in line for line in log.read_text().splitlines()), log.read_text)
+    until(
+        lambda: any(USERS[provider] in line and "put" in line for line in log.read_text().splitlines()), log.read_text
+    )
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 
 from .control_plane import Store, control_plane
-from .programs import HOST, wait
+from .programs import HOST, until
 
 pytestmark = pytest.mark.slow
 
@@ -47,7 +47,7 @@ def plane(tmp_path_factory):
         (made.folder / "policy.yaml").write_text(yaml.safe_dump_all(policy))
         made.shell("kubectl apply -f policy.yaml")
         made.token("shop", "web")
-        wait(lambda: submit(made, {"generate": {"key": "a"}}, "?dryRun=All").status_code == 422, lambda: "no policy")
+        until(lambda: submit(made, {"generate": {"key": "a"}}, "?dryRun=All").status_code == 422, lambda: "no policy")
         yield made
 
 
@@ -134,10 +134,10 @@ def test_a_safesecret_is_generated_once_and_its_rotation_waits_for_a_pod_that_ex
             add_pod(plane, "not-granted", account="other")
             add_pod(plane, "takes-another", secrets="shop/db")
             assert store.safe("rotate", "shop/key").code == 0
-            wait(lambda: "waiting" in status()["rotation"]["message"], status)
+            until(lambda: "waiting" in status()["rotation"]["message"], status)
             assert status()["rotation"]["message"].endswith("waiting: shop/silent is not connected")
             assert "Next" in plane.shell("kubectl get safesecrets -n shop -o wide").splitlines()[1]
             assert value()["key"] == first["key"]
             plane.shell("kubectl delete pod -n shop silent --force --grace-period=0")
-            wait(lambda: status()["rotation"]["step"] == "Idle", status)
+            until(lambda: status()["rotation"]["step"] == "Idle", status)
             assert (len(value()["key"]), status()["conditions"][0]["status"], status()["version"]) == (32, "True", 4)

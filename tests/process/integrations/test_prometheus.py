@@ -22,7 +22,7 @@ import yaml
 from statefulset import installation
 
 from .control_plane import ControlPlane, Store, control_plane
-from .programs import HOST, blocks, free_ports, need, serving, wait
+from .programs import HOST, blocks, free_ports, need, serving, until
 
 INSTALL, VALUES = blocks("operating.md", "Monitoring")
 MINUTE = 3.0
@@ -108,10 +108,10 @@ class Prometheus:
         }
 
     def expect(self, *names: str) -> None:
-        wait(lambda: self.alerts() == {f"raftsafe/{name}" for name in names}, self.alerts)
+        until(lambda: self.alerts() == {f"raftsafe/{name}" for name in names}, self.alerts)
 
     def healthy(self) -> None:
-        wait(lambda: len(self.query("raftsafe_ready == 1")) == 4, lambda: self.http.get("/targets").text)
+        until(lambda: len(self.query("raftsafe_ready == 1")) == 4, lambda: self.http.get("/targets").text)
         self.expect()
 
     def panels(self) -> dict[str, float | None]:
@@ -173,7 +173,7 @@ def test_every_query_of_the_dashboard_has_data(prometheus, tmp_path):
         shown = prometheus.panels()
         return None not in shown.values() and shown["Connected sidecars A"] == 1 and shown["Backup age A"] < 600
 
-    wait(complete, prometheus.panels)
+    until(complete, prometheus.panels)
     shown = prometheus.panels()
     assert (shown["Quorum A"], shown["Nodes not ready A"], shown["Unhealthy disks A"]) == (1, 0, 0)
     (variable,) = (each for each in prometheus.dashboard["templating"]["list"] if each["name"] == "namespace")
@@ -189,7 +189,7 @@ def test_a_rolling_update_fires_no_alert(prometheus):
         store.supervisor.end(pod, signal.SIGTERM)
         store.restart(pod)
         scraped = f'up{{namespace="raftsafe", pod="{pod}"}}'
-        wait(lambda scraped=scraped: not prometheus.query(scraped), prometheus.alerts)
+        until(lambda scraped=scraped: not prometheus.query(scraped), prometheus.alerts)
         store.wait_ready([pod])
     prometheus.discover(*store.names)
     prometheus.healthy()
@@ -210,7 +210,7 @@ def test_alerts_fire_as_pods_disappear_and_resolve_when_they_return(prometheus):
 
     store.kill("safe-0")
     prometheus.discover()
-    wait(lambda: not prometheus.query('up{namespace="raftsafe"}'), prometheus.alerts)
+    until(lambda: not prometheus.query('up{namespace="raftsafe"}'), prometheus.alerts)
     time.sleep(2 * MINUTE)  # alerts that depend on the lost series resolve
     prometheus.expect("NoQuorum")
     shown = prometheus.panels()

@@ -14,7 +14,7 @@ from statefulset.installation import NODE_LABELS, pod_names
 from ...lab import host
 from ..upgrade import builds
 from .control_plane import Store, control_plane
-from .programs import need, wait
+from .programs import need, until
 from .test_field_ownership import ARGO, Cluster
 
 PODS = "/api/v1/namespaces/raftsafe/pods"
@@ -61,7 +61,7 @@ def delete(plane, name, headers=CONTROLLER):
 
 
 def wait_for_deletion(plane, name, *, allowed):
-    wait(lambda: delete(plane, name).is_success == allowed, lambda: delete(plane, name).text)
+    until(lambda: delete(plane, name).is_success == allowed, lambda: delete(plane, name).text)
 
 
 def test_without_safe_control_only_the_update_of_a_running_member_waits(plane):
@@ -101,7 +101,7 @@ def test_without_safe_control_a_store_that_is_scaled_to_zero_stops(plane):
     with StoreInPods(plane):
         wait_for_deletion(plane, "safe-0", allowed=False)
         cluster.kubectl("-n", "raftsafe", "scale", "statefulset/safe", "--replicas", "0")
-        wait(lambda: pods() == ["safe-debug"], pods)
+        until(lambda: pods() == ["safe-debug"], pods)
 
 
 @pytest.mark.parametrize("tool", [*host.HELM, "apply", "server-side apply"])

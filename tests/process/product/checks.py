@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import time
 
@@ -11,7 +12,7 @@ from statefulset.client.connection import Connection
 from statefulset.client.http import Client
 
 from . import model
-from .world import PATIENCE, require, until
+from .world import PATIENCE, Violation, require, until
 
 OWN = "raftsafe/"
 
@@ -88,11 +89,17 @@ def _due(state, pod):
 
 
 def audit(world, name, old, new, since):
-    """There are lines after the index `since` from which a reader learns how `old` became `new`."""
-    end = time.monotonic() + PATIENCE
-    while missing := _unexplained([one for one in world.audit() if _is_change(one, name, since)], old, new):
-        require(time.monotonic() < end, "audit", f"no line about {name} shows {missing}")
-        time.sleep(0.01)
+    """The audit lines after the index `since` show how `old` became `new`."""
+
+    def missing():
+        return _unexplained([one for one in world.audit() if _is_change(one, name, since)], old, new)
+
+    until(
+        lambda: not missing(),
+        lambda: f"a line about {name} shows {missing()}",
+        pause=0.01,
+        error=functools.partial(Violation, "audit"),
+    )
 
 
 def deliveries(world, files, had):

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import base64
+import functools
 import json
 import os
 import sys
-import time
 from collections import Counter
 from pathlib import Path
 
 from node.model import routes
 from statefulset.dev.harness import DevCluster, Options
 
+from ... import waiting
 from ...checkout import IMPORT_FROM_ROOT
 from ...fakes.forked import forking
 from ...lab.kms.store import KmsCluster
@@ -37,12 +38,7 @@ def require(condition, rule, message):
         raise Violation(rule, message)
 
 
-def until(look, what):
-    end = time.monotonic() + PATIENCE
-    while not (found := look()):
-        require(time.monotonic() < end, "progress", f"waited in vain for {what}")
-        time.sleep(0.02)
-    return found
+until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.02, error=functools.partial(Violation, "progress"))
 
 
 class World(DevCluster):

@@ -48,7 +48,7 @@ class Writes:
             for name, pod in self._cluster.workloads.copy().items()
         }
         for name in self._mounts:
-            until(f"write {number} in {name}", lambda name=name: self._has(name, number), pause=0.1)
+            until(lambda name=name: self._has(name, number), f"write {number} in {name}", pause=0.1)
             yield "deliveries"
 
     def _has(self, name: str, number: int) -> bool:
@@ -80,7 +80,7 @@ class Pods:
         spec = {"serviceAccountName": name, "containers": [{"name": "job", "image": "localhost/job"}]}
         self._control.objects.put("", "pods", self._control.admit({"metadata": metadata, "spec": spec}, turn))
         self._running.append(pod := self._cluster.add_workload(name))
-        data = until(f"the first secret in {name}", lambda: file_of(pod, WRITTEN.name, "user"))
+        data = until(lambda: file_of(pod, WRITTEN.name, "user"), f"the first secret in {name}")
         payload.number_of(f"{WRITTEN.name}/user", data)
         yield "pods"
         if len(self._running) > PASSING_PODS:
@@ -106,9 +106,9 @@ class SafeSecrets:
         secret, key = f"{NAMESPACE}/{name}", ("raftsafe.io", "safesecrets", NAMESPACE, name)
         spec = {"generate": {"key": "bytes:32"}, "grants": [f"{NAMESPACE}/{self._pod.serviceaccount}"]}
         self._objects.create(*key[:3], {"kind": "SafeSecret", "metadata": {"name": name}, "spec": spec})
-        until(f"{secret} to arrive", lambda: file_of(self._pod, secret, "key"))
+        until(lambda: file_of(self._pod, secret, "key"), f"{secret} to arrive")
         self._objects.delete(key)
-        until(f"{secret} to be removed", lambda: not self._objects.read(*key) and not file_of(self._pod, secret, "key"))
+        until(lambda: not self._objects.read(*key) and not file_of(self._pod, secret, "key"), f"{secret} to be removed")
         self._client.send(routes.PURGE, secret)
         yield "SafeSecrets"
 
@@ -128,7 +128,7 @@ class Canaries:
         is_bad = turn % 3 == 2
         value = b"%s %d" % (BAD if is_bad else b"good", turn)
         self._put(value, canary=True)
-        outcome = until(f"the canary of {self._secret} to end", self._outcome, pause=1.0)
+        outcome = until(self._outcome, f"the canary of {self._secret} to end", pause=1.0)
         if outcome != ("undone" if is_bad else "passed"):
             raise Failure(f"the canary of {value.decode()!r} in {self._secret} ended as {outcome}")
         self._good = self._good if is_bad else value
@@ -146,7 +146,7 @@ class Canaries:
         return "untried" if secret.untried else "passed"
 
     def _wait_for_good_value(self) -> None:
-        until(f"the good value of {self._secret}", lambda: file_of(self._pod, self._secret) == self._good)
+        until(lambda: file_of(self._pod, self._secret) == self._good, f"the good value of {self._secret}")
 
 
 class Rotations:
@@ -159,11 +159,11 @@ class Rotations:
         self._client.send(routes.PUT_SECRET, self._secret, body)
 
     def __call__(self, _: int) -> Events:
-        before = until(f"{self._secret} to arrive", self._key)
+        before = until(self._key, f"{self._secret} to arrive")
         last_version = self._version() + ROTATION_STEPS
         self._client.send(routes.ROTATE, self._secret, requests.Rotate())
-        until(f"the rotation of {self._secret} to end", lambda: self._version() == last_version, pause=1.0)
-        until(f"the new value of {self._secret}", lambda: self._key() not in (None, before))
+        until(lambda: self._version() == last_version, f"the rotation of {self._secret} to end", pause=1.0)
+        until(lambda: self._key() not in (None, before), f"the new value of {self._secret}")
         yield "rotations"
 
     def _key(self) -> bytes | None:
@@ -181,11 +181,11 @@ class Keys:
 
     def __call__(self, turn: int) -> Events:
         kind = ROTATED_KEYS[turn % len(ROTATED_KEYS)]
-        before = until("all nodes to list their keys", lambda: self._settled_key(kind, older=0))
+        before = until(lambda: self._settled_key(kind, older=0), "all nodes to list their keys")
         self._client.send(routes.CHANGE_KEY, body=requests.KeyChange(key=kind, action="rotate"))
-        until(f"a new {kind} key", lambda: self._settled_key(kind, older=1) not in (None, before), pause=1.0)
+        until(lambda: self._settled_key(kind, older=1) not in (None, before), f"a new {kind} key", pause=1.0)
         self._client.send(routes.CHANGE_KEY, body=requests.KeyChange(key=kind, action="retire"))
-        until(f"the old {kind} key to be retired", lambda: self._settled_key(kind, older=0), pause=1.0)
+        until(lambda: self._settled_key(kind, older=0), f"the old {kind} key to be retired", pause=1.0)
         yield "key rotations"
         if kind == "peer-ca":
             yield from ["node certificates"] * len(self._cluster.names)
@@ -204,7 +204,7 @@ def elect(cluster: SoakCluster) -> Events:
     cluster.node(leader).signal(signal.SIGSTOP)
     try:
         time.sleep(1.0)
-        until("another leader", lambda: cluster.leader(PATIENCE_SECONDS) != leader)
+        until(lambda: cluster.leader(PATIENCE_SECONDS) != leader, "another leader")
     finally:
         cluster.node(leader).signal(signal.SIGCONT)
     yield "elections"

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import threading
-import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from statefulset.chaos.reader import read
 from statefulset.dev.harness import DevCluster, Options, Workload
 from statefulset.dev.processes import Program
 from statefulset.dev.tokens import TokenFiles
+
+from ... import waiting
 
 NAMESPACE: Final = "demo"
 TOKEN_SECONDS: Final = 60.0
@@ -24,21 +26,12 @@ CHECKED_PREFIX: Final = "checked-"
 """A pod whose name starts with this has a health check, which fails while its secret of the same name is bad."""
 BAD: Final = b"bad"
 
-Result = TypeVar("Result")
-
 
 class Failure(Exception):
     """The product did not do what it promises."""
 
 
-def until(what: str, condition: Callable[[], Result | None], pause: float = 0.25) -> Result:
-    """Return the first true result of `condition`. Raise Failure if there is none in time."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise Failure(f"waited {PATIENCE_SECONDS:g} s for {what}")
-        time.sleep(pause)
-    return result
+until = functools.partial(waiting.until, seconds=PATIENCE_SECONDS, pause=0.25, error=Failure)
 
 
 def file_of(pod: Workload, secret: str, field: str = "") -> bytes | None:

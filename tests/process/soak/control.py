@@ -44,7 +44,7 @@ class Control:
         review = {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request}
         port = self._ports[replica % len(self._ports)]
         with contextlib.closing(http.client.HTTPConnection(SERVICE)) as connection:
-            connection.sock = until("the webhook's certificate to be trusted", lambda: self._connect(port))
+            connection.sock = until(lambda: self._connect(port), "the webhook's certificate to be trusted")
             connection.request("POST", "/mutate", json.dumps(review), {"Content-Type": "application/json"})
             response = json.load(connection.getresponse())["response"]
         if not response["allowed"] or "patch" not in response:
@@ -55,13 +55,13 @@ class Control:
         """Delete the webhook's CA, wait until all replicas serve a certificate of a new one, and return their number."""
         before = self._authority()
         self.objects.delete(("", "secrets", STORE, SECRET))
-        until("the webhook's new CA", lambda: self._authority() != before)
+        until(lambda: self._authority() != before, "the webhook's new CA")
         self._wait_until_trusted()
         return len(self._ports)
 
     def _wait_until_trusted(self) -> None:
         for port in self._ports:
-            until("the webhook's certificate to be trusted", lambda port=port: self._connect(port)).close()
+            until(lambda port=port: self._connect(port), "the webhook's certificate to be trusted").close()
 
     def _authority(self) -> str:
         return base64.b64decode(self.objects.get(WEBHOOK)["webhooks"][0]["clientConfig"]["caBundle"]).decode()

@@ -34,7 +34,7 @@ class Gauges:
         yield "threads", int(status["Threads"])
         counts_file.unlink(missing_ok=True)
         process.signal(signal.SIGRTMIN)
-        until(f"{name} to count its tasks", counts_file.exists, pause=0.02)
+        until(counts_file.exists, f"{name} to count its tasks", pause=0.02)
         tasks, descriptors = map(int, counts_file.read_text().split())
         yield "tasks", tasks
         yield "descriptors", descriptors

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import json
 import shutil
 import signal
@@ -19,6 +20,7 @@ from statefulset.chaos.history import Secret
 from statefulset.dev import programs
 from statefulset.dev.harness import CommandResult, DevCluster, Options
 
+from ...waiting import poll, until
 from .api import Access, Client
 from .builds import Build
 
@@ -119,12 +121,14 @@ class Cluster(DevCluster):
         return [f"{name} {self.supervisor[name].how_it_ended()} by itself" for name in ended]
 
     def wait_level(self, level: int) -> None:
-        """Until every node has the store at that level. Raises DevError."""
-        deadline = time.monotonic() + PATIENCE
-        while any(self.status().get(name, {}).get("level") != level for name in self.names):
-            if time.monotonic() > deadline:
-                raise self.error_with_logs(self.names, f"the store was not at level {level} within {PATIENCE:g} s")
-            time.sleep(0.1)
+        """Wait until every node has the store at that level. Raises DevError."""
+        until(
+            lambda: all(self.status().get(name, {}).get("level") == level for name in self.names),
+            f"the store is at level {level}",
+            seconds=PATIENCE,
+            pause=0.1,
+            error=functools.partial(self.error_with_logs, self.names),
+        )
 
     def stays_out(self, name: str, seconds: float) -> bool:
         """Whether the node was not ready in all that time. It may end by itself."""
@@ -137,12 +141,15 @@ class Cluster(DevCluster):
         return True
 
     def wait_snapshots(self) -> None:
-        """Until every node has one on its disk. Raises DevError."""
-        deadline, missing = time.monotonic() + PATIENCE, list(self.names)
-        while missing := [name for name in missing if not any(self.folders.node_data(name).glob("snapshot-*.rss"))]:
-            if time.monotonic() > deadline:
-                raise self.error_with_logs(missing, f"{missing[0]} has taken no snapshot within {PATIENCE:g} s")
-            time.sleep(0.1)
+        """Wait until every node has had a snapshot on its disk. Raises DevError."""
+        missing = list(self.names)
+
+        def none_is_missing() -> bool:
+            missing[:] = [name for name in missing if not any(self.folders.node_data(name).glob("snapshot-*.rss"))]
+            return not missing
+
+        if not poll(none_is_missing, seconds=PATIENCE, pause=0.1):
+            raise self.error_with_logs(missing, f"{missing[0]} has taken no snapshot within {PATIENCE:g} s")
 
     def filled(self, name: str) -> bool:
         """Whether the node has taken over a snapshot of another one since it started."""

@@ -150,7 +150,7 @@ def test_the_state_of_the_cluster_has_it_all(far: Any, begun: Callable[[], Drive
     event = {"metadata": {"name": "e", "namespace": STORE}, "message": "no space left", "reason": "Failed"}
     api.cluster.put("", "events", event)
     put(api, "persistentvolumes", volume("v", tmp_path / "v", "Released"))
-    found.until("it runs", lambda: found.log({"kind": "Pod", "metadata": {"name": "good", "namespace": APP}}))
+    found.until(lambda: found.log({"kind": "Pod", "metadata": {"name": "good", "namespace": APP}}), "it runs")
     text = found.everything()
     for part in ("a line of its log", "ErrImagePull", "no space left", "volume v: Released", "=== safe doctor"):
         assert part in text, text

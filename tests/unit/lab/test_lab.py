@@ -63,7 +63,7 @@ def test_a_second_start_is_refused_and_a_killed_test_leaves_no_process(tmp_path,
             assert str(lab.hub.proc) == first
         finally:
             test.kill()
-    host.until("the hub ends", lambda: not os.path.exists(first), seconds=120, pause=0.05)
+    host.until(lambda: not os.path.exists(first), "the hub ends", seconds=120, pause=0.05)
     lab.down()
     assert not lab.folder.exists()
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import ssl
-import time
 from collections.abc import Awaitable, Callable
 
 import pytest
 import trustme
+
+from ... import waiting
 
 
 @pytest.fixture(scope="session")
@@ -25,10 +25,5 @@ def contexts() -> tuple[ssl.SSLContext, ssl.SSLContext]:
 
 @pytest.fixture
 def eventually(real_time: None) -> Callable[..., Awaitable[None]]:
-    async def wait(condition: Callable[[], object], seconds: float = 20.0) -> None:
-        end = time.monotonic() + seconds
-        while not condition():
-            assert time.monotonic() < end, "did not come about"
-            await asyncio.sleep(0.01)
-
-    return wait
+    """`waiting.eventually`, which marks the test as `extended`."""
+    return waiting.eventually

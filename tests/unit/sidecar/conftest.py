@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import functools
 import json
 import os
 import shutil
@@ -25,6 +26,8 @@ import trustme
 from sidecar.wire import messages as m
 from sidecar.wire.frames import ProtocolError
 from sidecar.wire.protocol import ServerProtocol, State, negotiate
+
+from ... import waiting
 
 
 def make_token(namespace: str = "shop", account: str = "web", lifetime: float = 3600.0, mark: str = "") -> str:
@@ -235,12 +238,7 @@ class Rig:
         return False
 
 
-async def until(ready: Callable[[], object], seconds: float = 30.0) -> None:
-    """Poll with a deadline far beyond what is needed: only a hang fails by it."""
-    end = time.monotonic() + seconds
-    while not ready():
-        assert time.monotonic() < end, "waited in vain"
-        await asyncio.sleep(0.01)
+eventually = functools.partial(waiting.eventually, seconds=30)
 
 
 @pytest.fixture(scope="session")
@@ -285,7 +283,7 @@ async def rig(memory: Path, authority: trustme.CA, real_time: None) -> AsyncIter
 
 @pytest.fixture
 def wait_until(real_time: None) -> Callable[..., Awaitable[None]]:
-    return until
+    return eventually
 
 
 @pytest.fixture

@@ -336,7 +336,7 @@ async def test_sigterm_stops_the_sidecar_during_an_endless_template(rig, wait_un
     await wait_until(lambda: children(process.pid))
     [child] = children(process.pid)
     assert await stopped(process) == 0
-    await wait_until(lambda: not os.path.exists(f"/proc/{child}"), 10)
+    await wait_until(lambda: not os.path.exists(f"/proc/{child}"), seconds=10)
 
 
 def children(pid):

@@ -7,17 +7,19 @@ for it, if a good one did not reach all, or if a file was missing, torn, mixed, 
 from __future__ import annotations
 
 import argparse
+import functools
 import itertools
 import random
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final
 
 from msgspec import structs
 
 from statefulset.chaos import writer
 
+from .... import waiting
 from ....bench.load import pods
 from .applications import DB, Cluster, Reader
 
@@ -27,11 +29,7 @@ PATIENCE: Final = 180.0
 SHOWN: Final = 12
 
 
-def until(condition: Callable[[], object]) -> bool:
-    deadline = time.monotonic() + PATIENCE
-    while not (met := bool(condition())) and time.monotonic() < deadline:
-        time.sleep(0.2)
-    return met
+poll = functools.partial(waiting.poll, seconds=PATIENCE, pause=0.2)
 
 
 class Rotations:
@@ -49,17 +47,17 @@ class Rotations:
         loads = {pod: len(applications.loaded[pod]) for pod in self._cluster.workloads}
         self._client.change("PUT", PATH, body=structs.replace(writer.body(DB, number), canary=True))
         wave = 1 if bad else self._rng.randint(1, 3)
-        until(lambda: self._over() or (self._reader.had(number) and self._canary().get("wave", 0) >= wave))
+        poll(lambda: self._over() or (self._reader.had(number) and self._canary().get("wave", 0) >= wave))
         time.sleep(self._rng.uniform(0.0, 4.0))
         self._kill(fault)
-        until(self._over)
+        poll(self._over)
         end = self._canary()
         if end.get("state") != ("undone" if bad else None) or (bad and "503" not in end["why"]):
             yield f"write {number} ended as {end or 'good'}"
         if self._client.read(PATH, patient=True).data["untried"]:
             yield f"write {number} lost its evidence, and ended as untried"
         self._good = self._good if end else number
-        if not until(self._settled):
+        if not poll(self._settled):
             yield f"write {number}: not all pods have and use write {self._good}"
         had = self._reader.had(number)
         told = {pod for pod, count in loads.items() if len(applications.loaded[pod]) > count}
@@ -95,7 +93,7 @@ def campaign(cluster: Cluster, rng: random.Random, count: int, rounds: int) -> l
     pods.start(cluster, [f"pod-{number:03}" for number in range(count)])
     reader = Reader(cluster)
     reader.start()
-    wrong = [] if until(lambda: reader.all_have(1)) else ["not all pods have the first write"]
+    wrong = [] if poll(lambda: reader.all_have(1)) else ["not all pods have the first write"]
     rotations, faults = Rotations(cluster, reader, rng), itertools.cycle(rng.sample(FAULTS, len(FAULTS)))
     print("write  value kill -9 of    in wave  had it  reloaded     s  end")
     for number in range(2, 2 + 3 * rounds):

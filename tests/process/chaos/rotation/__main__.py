@@ -8,6 +8,7 @@ Every fifth sidecar is that of 0.2.0, if the Git history has it.
 from __future__ import annotations
 
 import argparse
+import functools
 import itertools
 import json
 import random
@@ -22,6 +23,8 @@ from node.model import requests, routes
 from statefulset.chaos.links import LinkedCluster
 from statefulset.dev.harness import Options
 
+from .... import waiting
+
 HERE = Path(__file__).parent
 NAME = "demo/signing"
 OVERLAP = 2
@@ -31,12 +34,7 @@ STARTING = 6
 PATIENCE = 120.0
 
 
-def until(condition, what):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"FAILED: waited in vain for {what()}")
-        time.sleep(0.2)
+until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2, error=lambda why: SystemExit(f"FAILED: {why}"))
 
 
 class Cluster(LinkedCluster):

@@ -14,6 +14,7 @@ from node.model.requests import MAX_BODY_BYTES
 from node.tokens.reviews import User
 
 from ....fakes.manual_clock import ManualClock
+from ....waiting import eventually
 
 
 def test_concurrent_requests_are_limited():
@@ -75,18 +76,18 @@ async def test_body_without_a_length_is_limited_while_it_is_read(api):
     writer.close()
 
 
-async def until(api, status: int, token: str) -> None:
-    """This caller's PUT of a few bytes is answered so."""
-    async with asyncio.timeout(20):
-        while (await api.call("PUT", "/v1/secrets/a/c", {"fields": {"value": ""}}, token)).status != status:
-            await asyncio.sleep(0.01)
+async def wait_for_status(api, status: int, token: str) -> None:
+    """Wait until a small PUT by this caller gets `status`."""
+
+    async def has_status() -> bool:
+        return (await api.call("PUT", "/v1/secrets/a/c", {"fields": {"value": ""}}, token)).status == status
+
+    await eventually(has_status)
 
 
 async def first(count: int, tasks: list[asyncio.Task]) -> list:
     """The results of as many of them, which are done while the others are not."""
-    async with asyncio.timeout(20):
-        while sum(task.done() for task in tasks) < count:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: sum(task.done() for task in tasks) >= count)
     return [task.result() for task in tasks if task.done()]
 
 
@@ -96,26 +97,26 @@ async def test_total_size_of_concurrent_bodies_is_limited(api, crowd):
     waiting = [
         await send_head(api, MAX_BODY_BYTES, f"user-{number % limits.SUBJECT_LIMIT_DIVISOR}") for number in range(whole)
     ]
-    await until(api, 429, "somebody")
+    await wait_for_status(api, 429, "somebody")
     assert (await api.call("PUT", "/v1/secrets/other/c", {"fields": {"value": ""}}, "somebody")).status == 200
     assert (await api.call("GET", "/v1/secrets", token="somebody")).status == 200
     for _, writer in waiting:
         writer.close()
-    await until(api, 200, "somebody")
+    await wait_for_status(api, 200, "somebody")
 
 
 @pytest.mark.extended
 async def test_stalled_bodies_of_one_caller_do_not_block_others(api, crowd):
     share = limits.MAX_TOTAL_BODY_BYTES // MAX_BODY_BYTES // limits.SUBJECT_LIMIT_DIVISOR
     waiting = [await send_head(api, MAX_BODY_BYTES, "mallory") for _ in range(3 * share)]
-    await until(api, 429, "mallory")
+    await wait_for_status(api, 429, "mallory")
     assert (await api.call("PUT", "/v1/secrets/a/c", {"fields": {"value": ""}}, "alice")).status == 200
     assert (
         await first(2 * share, [asyncio.create_task(status_of(reader)) for reader, _ in waiting]) == [429] * 2 * share
     )
     for _, writer in waiting:
         writer.close()
-    await until(api, 200, "mallory")
+    await wait_for_status(api, 200, "mallory")
 
 
 async def test_concurrency_limit_of_one_caller_does_not_affect_others(api, crowd, monkeypatch):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import io
 import json
 import os
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -16,6 +16,8 @@ from node.audit.chain import Chain, ChainPosition, hash_of
 from node.audit.sink import AppendFile, Output, Sink
 from node.errors import Fatal
 from statefulset.cli.audit_chain import verify_lines
+
+from .... import waiting
 
 KEY = bytes(32)
 
@@ -42,11 +44,7 @@ def numbers(text: str) -> list[object]:
     return [found.get("n", found["event"]) for found in map(json.loads, text.splitlines())]
 
 
-def until(condition) -> bool:
-    patience = time.monotonic() + 20
-    while not condition() and time.monotonic() < patience:
-        time.sleep(0.005)
-    return bool(condition())
+poll = functools.partial(waiting.poll, seconds=20, pause=0.005)
 
 
 def test_every_line_is_written_in_order_at_the_end() -> None:
@@ -63,7 +61,7 @@ def test_line_is_written_without_an_explicit_flush() -> None:
     stream = io.StringIO()
     sink = Sink(stream, Chain("a", KEY))
     sink.put(line("one"))
-    assert until(stream.getvalue) and numbers(stream.getvalue()) == ["one"]
+    assert poll(stream.getvalue) and numbers(stream.getvalue()) == ["one"]
     assert sink.close(10)
 
 
@@ -76,7 +74,7 @@ def test_stuck_reader_blocks_nothing_is_reported_and_drops_are_counted(monkeypat
     assert stream.asked.wait(10)
     for _ in range(50):
         sink.put(line("x" * 100))  # returns although nobody reads
-    assert until(sink.problem) and "audit lines are not reaching the collector: no line has been read" in sink.problem()
+    assert poll(sink.problem) and "audit lines are not reaching the collector: no line has been read" in sink.problem()
     figures = sink.stats()
     assert figures["stuck"] == 1 and 30 < figures["dropped"] < 50 and figures["queued"] >= 1000
     assert f"{figures['dropped']} lines were dropped" in sink.problem()
@@ -102,7 +100,7 @@ def test_a_flood_loses_only_its_own_lines_and_is_named(monkeypatch, accounts) ->
     for owner in others * 50:
         sink.put(line("other"), owner)
     stream.freed.set()
-    assert until(lambda: not sink.stats()["queued"])
+    assert poll(lambda: not sink.stats()["queued"])
     sink.put(line("again"), ("noisy", "app-0"))
     assert sink.close(10)
     written = numbers(stream.getvalue())
@@ -119,7 +117,7 @@ def test_closed_stream_is_reported_and_survived(caplog) -> None:
     stream.close()
     sink = Sink(stream, Chain("a", KEY), "standard output")
     sink.put(line("one"))
-    assert until(sink.problem)
+    assert poll(sink.problem)
     assert not sink.close(10)
     assert "audit lines could not be written to standard output" in caplog.text
 
@@ -140,10 +138,10 @@ def test_a_full_disk_loses_nothing_and_tears_no_line(monkeypatch, tmp_path: Path
     sink = Sink(AppendFile(path), Chain("a", KEY), "the file")
     for number in range(3):
         sink.put(line(number))
-    assert until(sink.problem) and "No space left on device" in sink.problem()
+    assert poll(sink.problem) and "No space left on device" in sink.problem()
     assert path.stat().st_size == 30
     room[0] = 1 << 20
-    assert until(lambda: not sink.problem())
+    assert poll(lambda: not sink.problem())
     assert sink.close(10)
     assert numbers(path.read_text()) == [0, 1, 2, "audit.end"]
 
@@ -152,7 +150,7 @@ def test_moved_file_is_recreated_and_the_chain_continues(tmp_path: Path) -> None
     path = tmp_path / "audit.log"
     sink = Sink(AppendFile(path), Chain("a", KEY))
     sink.put(line(0))
-    assert until(lambda: path.read_text())
+    assert poll(lambda: path.read_text())
     path.rename(tmp_path / "audit.log.1")
     sink.put(line(1))
     assert sink.close(10)
@@ -168,7 +166,7 @@ def test_file_is_rotated_at_its_size_limit(monkeypatch, tmp_path: Path) -> None:
     sink = Sink(AppendFile(path), Chain("a", KEY))
     for number in range(40):
         sink.put(line(number))
-        assert until(lambda number=number: path.exists() and f'"seq": {number},' in path.read_text())
+        assert poll(lambda number=number: path.exists() and f'"seq": {number},' in path.read_text())
         assert path.stat().st_size < 2300
     assert sink.close(10)
     assert sorted(tmp_path.iterdir()) == [path, older] and 2000 <= older.stat().st_size < 2300
@@ -243,7 +241,7 @@ def test_irregular_file_that_replaces_the_log_is_not_written_to(monkeypatch, tmp
     path.rename(tmp_path / "old")
     os.mkfifo(path)
     sink.put(line(0))
-    assert until(sink.problem) and "not a regular file" in sink.problem()
+    assert poll(sink.problem) and "not a regular file" in sink.problem()
     path.unlink()
-    assert until(lambda: not sink.problem()) and sink.close(10)
+    assert poll(lambda: not sink.problem()) and sink.close(10)
     assert numbers(path.read_text()) == [0, "audit.end"]

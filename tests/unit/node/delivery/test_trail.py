@@ -10,6 +10,8 @@ import pytest
 from node.audit import repeats
 from sidecar.wire import messages as m
 
+from .... import waiting
+
 WEB = ("shop/web",)
 
 
@@ -25,9 +27,7 @@ async def synced(site, token="shop/web/web-1", **hello):
 
 async def gone(site, client, goodbye=False):
     client.send(client.protocol.send(m.Bye())) if goodbye else client.close()
-    async with asyncio.timeout(20):
-        while len(site.world.hub):
-            await asyncio.sleep(0.002)
+    await waiting.eventually(lambda: not len(site.world.hub), pause=0.002)
 
 
 async def test_a_line_names_the_pod_of_the_token_and_the_version(site, audit_lines):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -21,6 +20,7 @@ from node.raft import codec
 from node.raft.node import RaftNode
 from node.settings import Address, Settings
 
+from .... import waiting
 from .rig import Rig
 
 
@@ -104,14 +104,17 @@ class Trio:
     async def leader(self) -> RaftNode:
         return await self.eventually(lambda: next((n for n in self.nodes.values() if n.core.state.leading), None))
 
-    async def eventually(self, look: Callable[[], Any], patience: float = 20.0) -> Any:
-        async with asyncio.timeout(patience):
-            while not (found := look()):
+    async def eventually(self, condition: Callable[[], Any]) -> Any:
+        """Wait for the condition, but raise a node's exception as soon as one fails."""
+
+        def attempt() -> Any:
+            if not (found := condition()):
                 for node in self.nodes.values():
                     if node.failed.done():
                         node.failed.result()
-                await asyncio.sleep(0.01)
             return found
+
+        return await waiting.eventually(attempt)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
 import random
 import time
@@ -22,6 +23,8 @@ from statefulset.dev import ports
 from statefulset.dev.issuer import NODE_TOKEN, Issuer
 from statefulset.dev.metadata import MetadataStore
 from statefulset.dev.reviews import Switches
+
+from .... import waiting
 
 WEB = PodBinding("pod", "account", ("issuer", "key"), 0.0)
 
@@ -60,46 +63,43 @@ async def watch(server, api):
     await watch.stop()
 
 
-async def until(condition) -> None:
-    async with asyncio.timeout(30):
-        while not condition():
-            await asyncio.sleep(0.002)
+eventually = functools.partial(waiting.eventually, seconds=30, pause=0.002)
 
 
 @pytest.mark.parametrize(("resource", "uid"), [("pods", "pod"), ("serviceaccounts", "account")])
 async def test_deleting_the_pod_or_the_account_makes_a_binding_absent(watch, api, resource, uid):
     watch.start(lambda: MIN_STREAMS)
-    await until(lambda: watch.presence(WEB) is Presence.LIVE)
+    await eventually(lambda: watch.presence(WEB) is Presence.LIVE)
     api.metadata[resource].terminate(uid, time.time())
-    await until(lambda: watch.presence(WEB) is Presence.TERMINATING)
+    await eventually(lambda: watch.presence(WEB) is Presence.TERMINATING)
     api.metadata[resource].delete(uid)
-    await until(lambda: watch.presence(WEB) is Presence.ABSENT)
+    await eventually(lambda: watch.presence(WEB) is Presence.ABSENT)
     assert watch.state is WatchState.WORKING
 
 
 async def test_410_gone_causes_a_new_list(watch, api, caplog):
     watch.start(lambda: MIN_STREAMS)
-    await until(lambda: watch.state is WatchState.WORKING)
+    await eventually(lambda: watch.state is WatchState.WORKING)
     api.metadata["pods"].compact()
     api.delete_pod("pod")
-    await until(lambda: "status 410" in caplog.text and watch.presence(WEB) is Presence.ABSENT)
+    await eventually(lambda: "status 410" in caplog.text and watch.presence(WEB) is Presence.ABSENT)
 
 
 @pytest.mark.parametrize("switches", [Switches(away=True), Switches(metadata_status=403), Switches(status=429)])
 async def test_objects_are_unknown_during_a_failure_and_known_after_it(watch, api, switches):
     watch.start(lambda: MIN_STREAMS)
-    await until(lambda: watch.state is WatchState.WORKING)
+    await eventually(lambda: watch.state is WatchState.WORKING)
     api.switches = switches
-    await until(lambda: watch.state is WatchState.FAILING)
+    await eventually(lambda: watch.state is WatchState.FAILING)
     assert watch.presence(WEB) is Presence.UNKNOWN
     api.switches = Switches()
-    await until(lambda: watch.presence(WEB) is Presence.LIVE)
+    await eventually(lambda: watch.presence(WEB) is Presence.LIVE)
 
 
 async def test_missing_permission_is_logged_once_and_lists_no_pods(watch, api, caplog):
     api.switches.metadata_status = 403
     watch.start(lambda: MIN_STREAMS)
-    await until(lambda: api.requests["/api/v1/serviceaccounts"] > 3)
+    await eventually(lambda: api.requests["/api/v1/serviceaccounts"] > 3)
     (warning,) = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
     assert "may not list serviceaccounts; apply the manifests" in warning
     assert watch.state is WatchState.FAILING and not api.requests["/api/v1/pods"]
@@ -111,9 +111,9 @@ async def test_node_watches_only_while_it_has_enough_streams(watch, api):
     await asyncio.sleep(0.05)
     assert watch.state is WatchState.OFF and not api.requests
     streams = MIN_STREAMS
-    await until(lambda: watch.state is WatchState.WORKING)
+    await eventually(lambda: watch.state is WatchState.WORKING)
     streams = MIN_STREAMS // 2 - 1
-    await until(lambda: watch.state is WatchState.OFF)
+    await eventually(lambda: watch.state is WatchState.OFF)
     assert watch.presence(WEB) is Presence.UNKNOWN
 
 
@@ -122,11 +122,11 @@ async def test_list_of_a_much_larger_cluster_ends_after_one_page(watch, api):
         api.metadata["pods"].add("other", f"job-{number}", f"uid-{number}")
     streams = MIN_STREAMS
     watch.start(lambda: streams)
-    await until(lambda: api.requests["/api/v1/pods"] and watch.state is WatchState.OFF)
+    await eventually(lambda: api.requests["/api/v1/pods"] and watch.state is WatchState.OFF)
     await asyncio.sleep(0.05)
     assert api.requests["/api/v1/pods"] == 1
     streams += 1
-    await until(lambda: watch.presence(WEB) is Presence.LIVE)
+    await eventually(lambda: watch.presence(WEB) is Presence.LIVE)
 
 
 async def test_deleted_pods_lose_access_while_reviews_fail(server, api):
@@ -145,11 +145,11 @@ async def test_deleted_pods_lose_access_while_reviews_fail(server, api):
     checks = TokenChecks(settings, SystemClock())
     await checks.start(lambda: MIN_STREAMS)
     try:
-        await until(lambda: checks.watch.state is WatchState.WORKING)
+        await eventually(lambda: checks.watch.state is WatchState.WORKING)
         await checks.workload(connected)
         for name in "ba":
             api.delete_pod(server.pod_uid("shop", "web", name))
-        await until(lambda: checks.revoked(connected, "shop", "web"))
+        await eventually(lambda: checks.revoked(connected, "shop", "web"))
         with pytest.raises(Rejected):
             await checks.workload(connected)
         with pytest.raises(Retry, match="seems to be deleted"):
@@ -163,11 +163,11 @@ async def test_throttled_watch_waits_as_asked_and_resumes_without_a_list(watch, 
     lists, page = [], api.metadata["pods"].page
     monkeypatch.setattr(api.metadata["pods"], "page", lambda *query: lists.append(query) or page(*query))
     watch.start(lambda: MIN_STREAMS)
-    await until(lambda: watch.state is WatchState.WORKING)
+    await eventually(lambda: watch.state is WatchState.WORKING)
     throttled_at = time.monotonic()
     api.switches = Switches(status=429)  # with Retry-After: 1
-    await until(lambda: "watch of pods is throttled" in caplog.text)
+    await eventually(lambda: "watch of pods is throttled" in caplog.text)
     api.metadata["pods"].delete("pod")
     api.switches = Switches()
-    await until(lambda: watch.presence(WEB) is Presence.ABSENT)
+    await eventually(lambda: watch.presence(WEB) is Presence.ABSENT)
     assert len(lists) == 1 and time.monotonic() - throttled_at >= 1

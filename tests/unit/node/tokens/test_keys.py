@@ -6,8 +6,6 @@ import asyncio
 import gzip
 import json
 import logging
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -18,14 +16,9 @@ from aiohttp import web
 from node.errors import Fatal, Retry
 from node.tokens.keys import MAX_DOCUMENT_BYTES, NO_KEYS_INTERVAL_SECONDS, UNKNOWN_KEY_INTERVAL_SECONDS, KeySet
 
+from ....waiting import eventually
+
 JWKS = "/openid/v1/jwks"
-
-
-async def eventually(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not condition():
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.01)
 
 
 async def test_published_keys_are_returned_by_id(keys: KeySet, issuer: Any) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import socket
 import subprocess
 
@@ -12,6 +13,8 @@ from sidecar.notify import run as module
 from sidecar.notify.run import Notifier
 from sidecar.notify.send import Check
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
+
+from .... import waiting
 
 
 def rig(monkeypatch, answers, verify=None, **options):
@@ -36,20 +39,15 @@ def change(notifier, app_started=True, index=1):
     notifier.on_files_written(index, True, notifier.follow_up.should_notify(app_started))
 
 
-async def until(ready):
-    for _ in range(3000):
-        if ready():
-            return
-        await asyncio.sleep(0.01)
-    raise AssertionError("waited in vain")
+eventually = functools.partial(waiting.eventually, seconds=30)
 
 
 async def test_a_burst_is_one_notification_and_one_report(monkeypatch):
     notifier, calls, reports = rig(monkeypatch, [])
     for _ in range(5):
         change(notifier)
-    await until(lambda: reports)
-    await until(lambda: len(reports) == 2)
+    await eventually(lambda: reports)
+    await eventually(lambda: len(reports) == 2)
     assert len(calls) == 1 and reports == ["settled", ("", 1, 0)]
 
 
@@ -60,13 +58,13 @@ async def test_the_first_set_is_not_notified_unless_asked(monkeypatch):
     assert calls == []
     notifier, calls, _ = rig(monkeypatch, [], first=True)
     change(notifier, False)
-    await until(lambda: calls)
+    await eventually(lambda: calls)
 
 
 async def test_failed_notification_is_reported_and_retried(monkeypatch, capsys):
     notifier, calls, reports = rig(monkeypatch, ["refused"], retries=1)
     change(notifier)
-    await until(lambda: reports and reports[-1] == ("", 1, 0))
+    await eventually(lambda: reports and reports[-1] == ("", 1, 0))
     assert reports.index("settled") == len(reports) - 2, "not before it is notified"
     assert len(calls) == 2 and "could not be notified: refused" in capsys.readouterr().err
 
@@ -79,7 +77,7 @@ async def test_internal_error_counts_as_a_failed_notification(monkeypatch):
 
     monkeypatch.setattr(module, "send", broken)
     change(notifier)
-    await until(lambda: reports)
+    await eventually(lambda: reports)
     assert reports == [("internal error, RuntimeError", 0, 1)], "and nothing is settled by it"
 
 
@@ -94,11 +92,11 @@ async def test_a_change_during_an_attempt_is_notified_as_well(monkeypatch):
 
     monkeypatch.setattr(module, "send", slow)
     change(notifier)
-    await until(lambda: calls)
+    await eventually(lambda: calls)
     change(notifier)
     gate.set()
-    await until(lambda: len(calls) == 2)
-    await until(lambda: ("", 2, 0) in reports)
+    await eventually(lambda: len(calls) == 2)
+    await eventually(lambda: ("", 2, 0) in reports)
     assert reports.count("settled") == 1
 
 
@@ -114,14 +112,14 @@ async def test_health_is_checked_after_the_notification(monkeypatch, capsys):
     verify = VerifyRule("http", "GET", "http://127.0.0.1/healthz", within=0.2, delay=0.0)
     notifier, calls, reports = rig(monkeypatch, ["", "", "", "503", "503"], verify)
     change(notifier)
-    await until(lambda: notifier.follow_up.confirmed_index == 1)
+    await eventually(lambda: notifier.follow_up.confirmed_index == 1)
     assert [type(rule) for rule in calls] == [NotifyRule, VerifyRule] and reports[0] == "settled"
     change(notifier, index=2)
-    await until(lambda: notifier.follow_up.confirmed_index == 2)
+    await eventually(lambda: notifier.follow_up.confirmed_index == 2)
     assert notifier.follow_up.report().unwell == "503" and reports.count("settled") == 2
     assert "the application is unhealthy: 503" in capsys.readouterr().err
     change(notifier, index=3)
-    await until(lambda: notifier.follow_up.confirmed_index == 3)
+    await eventually(lambda: notifier.follow_up.confirmed_index == 3)
     assert notifier.follow_up.health_error == "" and "healthy again" in capsys.readouterr().err
     notifier.cancel()
 
@@ -137,7 +135,7 @@ async def test_a_new_pod_confirms_its_files_once_its_application_listens(monkeyp
         await asyncio.sleep(0.03)
         assert notifier.follow_up.report().told == 0
         server.listen()
-        await until(lambda: reports)
+        await eventually(lambda: reports)
     assert [(report.told, report.notified) for report in reports] == [(7, 0)]
     notifier.cancel()
 
@@ -147,12 +145,12 @@ async def test_a_failed_check_is_reported_until_the_process_starts(monkeypatch, 
     pid_file, reports = tmp_path / "app.pid", []
     notifier = Notifier(NotifyRule("signal", "TERM", str(pid_file)), None, lambda: 0.5, reports.append)
     change(notifier, app_started=False, index=7)
-    await until(lambda: reports)
+    await eventually(lambda: reports)
     assert str(pid_file) in reports[0].notify_check
     assert (reports[0].told, reports[0].notify, reports[0].unwell) == (0, "", "")
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as application:
         pid_file.write_text(str(application.pid))
-        await until(lambda: reports[-1].told == 7)
+        await eventually(lambda: reports[-1].told == 7)
         notifier.cancel()
     assert reports[-1].notify_check == ""
     assert application.returncode == 0, "the check sends no real signal"

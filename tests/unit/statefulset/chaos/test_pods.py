@@ -12,7 +12,7 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +27,7 @@ from ....fakes.apiserver import ApiServer
 from ....fakes.chaos_run import NODES, OWN, Harm, Machine, Reader, install, rights, use_kubeconfig
 from ....fakes.cluster import Cluster, Document, Refusal
 from ....fakes.kubelet import Kubelet, admitted
+from ....waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -44,13 +45,6 @@ class World:
         for plural, name, _ in self.api.deleted:
             assert (plural, name) in {("pods", f"raftsafe/{node}") for node in NODES} or OWN in name, name
         return True
-
-
-def until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.02)
 
 
 @pytest.fixture

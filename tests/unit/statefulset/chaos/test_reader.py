@@ -7,12 +7,13 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import IO
 
 from statefulset.chaos import payload
 from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
+
+from ....waiting import until
 
 PATIENCE = 60.0
 
@@ -30,14 +31,12 @@ def place(mount: Path, number: int, **other: int) -> None:
         os.symlink("..data/set", mount / "set")
 
 
-def until(log: Path, condition, what: str) -> ReaderLog:
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
+def wait_for_log(log: Path, condition, what: str) -> ReaderLog:
+    def matching() -> ReaderLog | None:
         found = reader_logs(json_lines(log.read_text())).get("web", ReaderLog())
-        if condition(found):
-            return found
-        time.sleep(0.05)
-    raise AssertionError(f"not seen: {what}")
+        return found if condition(found) else None
+
+    return until(matching, what, seconds=PATIENCE)
 
 
 def start(mount: Path, log: IO[bytes]) -> subprocess.Popen[bytes]:
@@ -52,11 +51,11 @@ def test_reader_reports_new_writes_and_violations(tmp_path: Path) -> None:
     with log.open("wb") as out, start(mount, out) as process:
         try:
             place(mount, 1)
-            until(log, lambda seen: seen.has({"demo/set": 1}) and seen.seen, "the first write")
+            wait_for_log(log, lambda seen: seen.has({"demo/set": 1}) and seen.seen, "the first write")
             place(mount, 2)
-            until(log, lambda seen: seen.seen["demo/set"][-1][0] == 2, "the second")
+            wait_for_log(log, lambda seen: seen.seen["demo/set"][-1][0] == 2, "the second")
             place(mount, 3, user=2)
-            found = until(log, lambda seen: seen.violations, "a mixed set")
+            found = wait_for_log(log, lambda seen: seen.violations, "a mixed set")
             assert found.violations[0]["kind"] == "mixed"
         finally:
             process.send_signal(signal.SIGTERM)

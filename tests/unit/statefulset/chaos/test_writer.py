@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +13,7 @@ from statefulset.chaos import history
 from statefulset.chaos.logs import WriterLog, has_gap, json_lines, writer_log
 
 from ....fakes.kubelet import process
+from ....waiting import until
 
 
 def test_writer_writes_until_sigterm_and_prints_a_final_line(tmp_path: Path, server: Any, tls: Any) -> None:
@@ -29,17 +29,19 @@ def test_writer_writes_until_sigterm_and_prints_a_final_line(tmp_path: Path, ser
     running = process(command, log, {"PATH": os.environ["PATH"]})
     try:
 
-        def until(condition: Any) -> WriterLog:
-            deadline = time.monotonic() + 60
-            while not condition(found := writer_log(json_lines(log.read_text()))):
-                assert time.monotonic() < deadline and running.poll() is None, log.read_text()
-                time.sleep(0.05)
-            return found
+        def wait_for_log(condition: Any) -> WriterLog:
+            def matching() -> WriterLog | None:
+                if condition(found := writer_log(json_lines(log.read_text()))):
+                    return found
+                assert running.poll() is None, log.read_text()
+                return None
 
-        assert {ack.secret for ack in until(lambda found: found.ready).acks} == {"demo/a", "demo/b"}
-        until(lambda found: len(found.acks) > 6)
+            return until(matching, log.read_text)
+
+        assert {ack.secret for ack in wait_for_log(lambda found: found.ready).acks} == {"demo/a", "demo/b"}
+        wait_for_log(lambda found: len(found.acks) > 6)
         running.send_signal(signal.SIGTERM)
-        found = until(lambda found: found.ended)
+        found = wait_for_log(lambda found: found.ended)
         assert running.poll() is None, "it stays, for its log to be read"
     finally:
         running.kill()

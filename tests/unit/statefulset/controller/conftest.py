@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import os
 import signal
 import socket
@@ -22,6 +23,7 @@ from statefulset import manifests
 from statefulset.client.connection import Connection
 from statefulset.controller.store import Store
 
+from .... import waiting
 from ....fakes.admin_api import Server as AdminServer
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Cluster
@@ -29,15 +31,7 @@ from ....fakes.cluster import Cluster
 PATIENCE = 60.0
 
 
-def wait(condition: Callable[[], Any], what: str) -> Any:
-    """The first true answer."""
-    end = time.monotonic() + PATIENCE
-    while time.monotonic() < end:
-        found = condition()
-        if found:
-            return found
-        time.sleep(0.05)
-    raise AssertionError(f"not within {PATIENCE:g} s: {what}")
+until = functools.partial(waiting.until, seconds=PATIENCE)
 
 
 class Control:

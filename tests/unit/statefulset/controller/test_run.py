@@ -17,7 +17,7 @@ from statefulset import manifests
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 
-from .conftest import wait
+from .conftest import until
 from .test_restarts import Workload
 
 pytestmark = pytest.mark.slow
@@ -48,7 +48,7 @@ def trusted(api: Any) -> str:
 
 
 def ready(api: Any, name: str, version: int) -> None:
-    wait(
+    until(
         lambda: condition(api, name).get("status") == "True" and read(api, name)["status"]["version"] == version,
         f"{name} ready at version {version}: {read(api, name)}",
     )
@@ -60,7 +60,7 @@ def test_safesecret_is_created_updated_and_deleted(working):
     ready(api, "shop/db", 1)
     assert server.node.value("shop/db") == {"pw": b"one"}
     assert server.node.store.get("shop/db").grants == ("shop/web",)
-    wait(lambda: read(api, "shop/db")["status"].get("delivered") == "0/0", "delivered is said")
+    until(lambda: read(api, "shop/db")["status"].get("delivered") == "0/0", "delivered is said")
 
     changed = read(api, "shop/db")
     changed["spec"] = sealed(server, "shop/db", {"pw": b"two"}, ("shop/web", "shop/job"))["spec"]
@@ -70,7 +70,7 @@ def test_safesecret_is_created_updated_and_deleted(working):
     assert read(api, "shop/db")["status"]["observedGeneration"] == 2
 
     api.cluster.delete((GROUP, "safesecrets", "shop", "db"))
-    wait(lambda: read(api, "shop/db") is None, "the resource is gone")
+    until(lambda: read(api, "shop/db") is None, "the resource is gone")
     assert server.node.store.get("shop/db").deleted
     assert api.cluster.denied == []
 
@@ -80,7 +80,7 @@ def test_retained_secret_stays_in_the_store(working):
     api.cluster.put(GROUP, "safesecrets", sealed(server, "shop/keep", {"v": b"1"}, policy="Retain"))
     ready(api, "shop/keep", 1)
     api.cluster.delete((GROUP, "safesecrets", "shop", "keep"))
-    wait(lambda: read(api, "shop/keep") is None, "the resource is gone")
+    until(lambda: read(api, "shop/keep") is None, "the resource is gone")
     assert not server.node.store.get("shop/keep").deleted
 
 
@@ -89,7 +89,7 @@ def test_refusal_is_reported_without_the_value(working):
     moved = sealed(server, "shop/one", {"pw": b"canary-value"})
     moved["metadata"]["name"] = "two"
     api.cluster.put(GROUP, "safesecrets", moved)
-    wait(lambda: condition(api, "shop/two").get("status") == "False", "the refusal is said")
+    until(lambda: condition(api, "shop/two").get("status") == "False", "the refusal is said")
     told = condition(api, "shop/two")
     assert (
         told["reason"] == "Invalid" and "another secret or field" in told["message"] and "safe seal" in told["message"]
@@ -102,7 +102,7 @@ def test_store_outage_changes_nothing_and_reconciliation_resumes(working):
     api, server = working.api, working.server
     server.node.raft.quorum = False
     api.cluster.put(GROUP, "safesecrets", sealed(server, "shop/late", {"v": b"1"}))
-    wait(
+    until(
         lambda: (read(api, "shop/late")["metadata"].get("finalizers")) or server.node.raft.index >= 0, "it is looked at"
     )
     assert "status" not in read(api, "shop/late")
@@ -114,16 +114,16 @@ def test_namespaces_with_injected_pods_get_the_bundle_and_it_is_kept(working):
     api = working.api
     labels = {"raftsafe.io/injected": "true"}
     api.cluster.put("", "pods", {"metadata": {"name": "web", "namespace": "shop", "labels": labels}})
-    found = wait(lambda: api.cluster.read("", "configmaps", "shop", "raftsafe-ca"), "the bundle is there")
+    found = until(lambda: api.cluster.read("", "configmaps", "shop", "raftsafe-ca"), "the bundle is there")
     assert found["data"]["ca.crt"].startswith("-----BEGIN CERTIFICATE-----")
     api.cluster.put("", "configmaps", {**found, "data": {"ca.crt": "old"}})
     api.cluster.put("", "pods", {"metadata": {"name": "other", "namespace": "shop", "labels": labels}})
-    wait(lambda: api.cluster.read("", "configmaps", "shop", "raftsafe-ca")["data"] == found["data"], "it is renewed")
+    until(lambda: api.cluster.read("", "configmaps", "shop", "raftsafe-ca")["data"] == found["data"], "it is renewed")
     assert api.cluster.read("", "configmaps", "elsewhere", "raftsafe-ca") is None
     key = ("", "configmaps", "shop", "raftsafe-ca")
     for change in (api.cluster.delete, lambda key: api.cluster.patch(key, {"data": {"ca.crt": "by hand"}})):
         change(key)
-        wait(lambda: (api.cluster.read(*key) or {}).get("data") == found["data"], "it is put back, whoever did it")
+        until(lambda: (api.cluster.read(*key) or {}).get("data") == found["data"], "it is put back, whoever did it")
     assert api.cluster.denied == []
 
 
@@ -132,7 +132,7 @@ def test_pods_that_missed_injection_get_an_event(api, control):
     api.cluster.put("", "pods", {"metadata": {"name": "early", "namespace": "shop", "annotations": asks}})
     api.cluster.put("", "pods", {"metadata": {"name": "plain", "namespace": "shop"}})
     control()
-    (event,) = wait(lambda: api.cluster.list("", "events", ""), "an event")
+    (event,) = until(lambda: api.cluster.list("", "events", ""), "an event")
     assert (
         event["involvedObject"]["name"] == "early" and event["reason"] == "NotInjected" and event["type"] == "Warning"
     )
@@ -141,7 +141,7 @@ def test_pods_that_missed_injection_get_an_event(api, control):
 def test_controller_permissions_suffice_to_query_sidecars(working):
     """What is said at pods, and when: test_events.py."""
     asked = working.server.node.authorizer.asked
-    wait(lambda: any(right.what == "safeclusters/sidecars" for right in asked), "a node is asked")
+    until(lambda: any(right.what == "safeclusters/sidecars" for right in asked), "a node is asked")
     assert working.api.cluster.denied == [] and "Traceback" not in working.replica.said
     assert "internal error" not in working.replica.said
 
@@ -149,7 +149,7 @@ def test_controller_permissions_suffice_to_query_sidecars(working):
 def test_the_api_server_can_call_the_webhook(working):
     api, replica = working.api, working.replica
 
-    context = ssl.create_default_context(cadata=wait(lambda: trusted(api), "the CA bundle"))
+    context = ssl.create_default_context(cadata=until(lambda: trusted(api), "the CA bundle"))
     pod = {"metadata": {"annotations": {"raftsafe.io/inject": "true"}}, "spec": {"containers": [{"name": "web"}]}}
     request = {"uid": "u", "kind": {"kind": "Pod"}, "operation": "CREATE", "namespace": "shop", "object": pod}
     body = json.dumps({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request}).encode()
@@ -173,10 +173,10 @@ def test_replicas_agree_on_a_new_ca_after_its_secret_is_deleted(api, control):
             return False
 
     replicas = [control("safe-control-a"), control("safe-control-b")]
-    old = wait(lambda: trusted(api), "the CA bundle")
-    wait(lambda: all(map(answered, replicas)), "both are trusted")
+    old = until(lambda: trusted(api), "the CA bundle")
+    until(lambda: all(map(answered, replicas)), "both are trusted")
     api.cluster.delete(("", "secrets", "raftsafe", "raftsafe-webhook"))
-    wait(lambda: trusted(api) != old and all(map(answered, replicas)), "both are trusted under the new authority")
+    until(lambda: trusted(api) != old and all(map(answered, replicas)), "both are trusted under the new authority")
     assert api.cluster.denied == []
 
 
@@ -186,7 +186,7 @@ def test_members_follow_the_statefulset(working):
     nodes = api.cluster.read("apps", "statefulsets", "raftsafe", "safe")
     nodes["spec"]["replicas"] = 5
     api.cluster.put("apps", "statefulsets", nodes)
-    wait(lambda: server.node.raft.size == 5, "the store's size is decided")
+    until(lambda: server.node.raft.size == 5, "the store's size is decided")
 
 
 def test_standby_replica_takes_over_from_the_leader(api, control, server):
@@ -197,12 +197,12 @@ def test_standby_replica_takes_over_from_the_leader(api, control, server):
         lease = api.cluster.read("coordination.k8s.io", "leases", "raftsafe", "safe-control")
         return (lease or {}).get("spec", {}).get("holderIdentity", "")
 
-    wait(lambda: holder() == "safe-control-a", "the first works")
+    until(lambda: holder() == "safe-control-a", "the first works")
     second = control("safe-control-b")
-    wait(lambda: "webhook on port" in second.said, "the second is up")
+    until(lambda: "webhook on port" in second.said, "the second is up")
     assert first.stop() == 0, first.said
     assert holder() != "safe-control-a", "it released the Lease"
-    wait(lambda: holder() == "safe-control-b", "the second takes over")
+    until(lambda: holder() == "safe-control-b", "the second takes over")
     api.cluster.put(GROUP, "safesecrets", sealed(server, "shop/db", {"pw": b"one"}))
     ready(api, "shop/db", 1)
 
@@ -221,7 +221,7 @@ def test_replica_without_the_lease_watches_the_members(api, control, server, mon
 
     monkeypatch.setattr(server.node.raft, "status", note_holder)
     control("safe-control-b")
-    assert wait(lambda: holders, "the replica asks for the status")[0]["holderIdentity"] == "failed"
+    assert until(lambda: holders, "the replica asks for the status")[0]["holderIdentity"] == "failed"
 
 
 def test_controller_survives_an_api_server_outage(working):
@@ -229,7 +229,7 @@ def test_controller_survives_an_api_server_outage(working):
     api.cluster.put(GROUP, "safesecrets", sealed(server, "shop/a", {"v": b"1"}))
     ready(api, "shop/a", 1)
     api.away = True
-    wait(lambda: "status 503" in replica.said, "it is noticed")
+    until(lambda: "status 503" in replica.said, "it is noticed")
     api.away = False
     api.cluster.put(GROUP, "safesecrets", sealed(server, "shop/b", {"v": b"1"}))
     ready(api, "shop/b", 1)
@@ -251,12 +251,12 @@ def test_replica_started_without_the_api_server_is_live_and_becomes_ready_later(
         except OSError:
             return 0
 
-    wait(lambda: probe("/livez") == 200, "it lives")
+    until(lambda: probe("/livez") == 200, "it lives")
     assert probe("/readyz") == 503
     time.sleep(5)  # two more tries at least
     assert replica.said.count("certificate: ") == 1
     api.away = False
-    wait(lambda: probe("/readyz") == 200, "it is ready")
+    until(lambda: probe("/readyz") == 200, "it is ready")
 
 
 def test_missing_setting_is_reported_in_one_line(control, api, server):
@@ -282,5 +282,5 @@ def test_a_workload_that_reads_its_secrets_once_is_restarted_after_a_change(work
     web = Workload(working.api, working.server)
     web.secret = "shop/read-once"  # other tests change shop/db in this store
     web.pod("reads-once", due=True)
-    wait(lambda: web.restarted, "its template has the moment")
-    wait(lambda: "Deployment shop/web is restarted" in working.replica.said, "the log says so")
+    until(lambda: web.restarted, "its template has the moment")
+    until(lambda: "Deployment shop/web is restarted" in working.replica.said, "the log says so")

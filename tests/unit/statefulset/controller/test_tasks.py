@@ -22,7 +22,7 @@ from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 from ....fakes.cluster import Refusal
-from .conftest import wait
+from .conftest import until
 
 PODS = ("", "pods")
 WEB = {"metadata": {"name": "web", "namespace": "leaving", "labels": {"raftsafe.io/injected": "true"}}}
@@ -73,10 +73,10 @@ def test_a_new_namespace_has_its_bundle_at_once(api: Any, tasks: Tasks, monkeypa
     worker = threading.Thread(target=loop.Loop(Api(in_cluster(*api.found)), "me", "raftsafe", tasks, ended).run)
     worker.start()
     try:
-        wait(lambda: api.cluster.read("coordination.k8s.io", "leases", "raftsafe", "safe-control"), "it works")
+        until(lambda: api.cluster.read("coordination.k8s.io", "leases", "raftsafe", "safe-control"), "it works")
         worker.join(0.5)  # it has nothing to do by now
         api.cluster.put(*PODS, {"metadata": {**WEB["metadata"], "namespace": "new"}})
-        wait(lambda: api.cluster.read("", "configmaps", "new", "raftsafe-ca"), "the bundle is there")
+        until(lambda: api.cluster.read("", "configmaps", "new", "raftsafe-ca"), "the bundle is there")
     finally:
         ended.set()
         tasks.wake()
@@ -127,7 +127,7 @@ async def test_api_server_gets_the_ca_as_soon_as_there_is_a_certificate(api: Any
         pass
     renewing = asyncio.create_task(run.renew(certificate, tasks))
     assert (
-        await asyncio.to_thread(wait, tasks.due, "a look at the webhook") == PeriodicTask.WEBHOOK
+        await asyncio.to_thread(until, tasks.due, "a look at the webhook") == PeriodicTask.WEBHOOK
         and certificate.authority
     )
     renewing.cancel()
@@ -143,10 +143,10 @@ def test_standby_replica_dequeues_deleted_resources(api: Any, tasks: Tasks) -> N
     try:
         for name in ("first", "second", "kept"):
             api.cluster.put(*kind, {"metadata": {"name": name, "namespace": "shop"}, "spec": {}})
-        wait(lambda: len(tasks._queue.tasks()) == 3, "all are noted")
+        until(lambda: len(tasks._queue.tasks()) == 3, "all are noted")
         for name in ("first", "second"):
             api.cluster.delete((*kind, "shop", name))
-        wait(lambda: tasks._queue.tasks() == {SecretTask("shop", "kept")}, "what is gone is forgotten")
+        until(lambda: tasks._queue.tasks() == {SecretTask("shop", "kept")}, "what is gone is forgotten")
     finally:
         ended.set()
 

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import functools
 import os
 import signal
 import subprocess
@@ -13,19 +14,15 @@ import pytest
 from statefulset.dev import processes
 from statefulset.dev.processes import Program, Supervisor, bound, trim
 
+from .... import waiting
+
 SLEEP = "import time; print('up', flush=True); time.sleep(600)"
 STUBBORN = (
     "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up', flush=True); time.sleep(600)"
 )
 
 
-def until(condition: Callable[[], object], timeout: float = 30.0) -> bool:
-    deadline = time.monotonic() + timeout
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.01)
-    return True
+poll = functools.partial(waiting.poll, seconds=30, pause=0.01)
 
 
 @pytest.fixture
@@ -70,10 +67,10 @@ def test_unexpected_exit_is_logged_and_restarted(make: Make, program: Programs, 
     supervisor.watch()
     first = process.pid
     os.kill(first, signal.SIGKILL)
-    assert until(lambda: process.starts == 2 and process.alive)
+    assert poll(lambda: process.starts == 2 and process.alive)
     assert process.pid != first
     assert said[0] == "one was terminated by SIGKILL; restarting it in 0.05 s"
-    assert until(lambda: len(said) == 2)
+    assert poll(lambda: len(said) == 2)
     assert said[1] == f"one was restarted (process {process.pid})"
     assert supervisor.deaths() == ["one"]
 
@@ -82,7 +79,7 @@ def test_restart_delay_grows_with_repeated_exits(make: Make, program: Programs, 
     supervisor = make(True)
     supervisor.start(program("bad", "raise SystemExit(7)"))
     supervisor.watch()
-    assert until(lambda: sum("restarting it" in line for line in said) >= 3)
+    assert poll(lambda: sum("restarting it" in line for line in said) >= 3)
     delays = [line.split()[-2] for line in said if "restarting it" in line]
     assert delays[:3] == ["0.05", "0.1", "0.2"]
     assert said[0].startswith("bad exited with code 7")
@@ -126,7 +123,7 @@ def test_stop_sends_sigterm_in_order_and_then_sigkill(make: Make, program: Progr
     polite, stubborn = supervisor.start(program("polite")), supervisor.start(program("stubborn", STUBBORN))
     frozen = supervisor.start(program("frozen"))
     supervisor.watch()
-    assert until(lambda: all("up" in process.tail() for process in (polite, stubborn, frozen)))
+    assert poll(lambda: all("up" in process.tail() for process in (polite, stubborn, frozen)))
     frozen.signal(signal.SIGSTOP)
     supervisor.stop([["stubborn"], ["polite"]], grace=0.5)
     assert polite.code == -signal.SIGTERM
@@ -139,7 +136,7 @@ def test_stop_sends_sigterm_in_order_and_then_sigkill(make: Make, program: Progr
 def test_process_that_does_not_exit_raises(make: Make, program: Programs) -> None:
     supervisor = make(False)
     process = supervisor.start(program("stubborn", STUBBORN))
-    assert until(lambda: "up" in process.tail())
+    assert poll(lambda: "up" in process.tail())
     with pytest.raises(TimeoutError, match="SIGTERM"):
         supervisor.end("stubborn", signal.SIGTERM, timeout=0.2)
 
@@ -159,7 +156,7 @@ def test_a_child_dies_with_its_parent_whoever_kills_it(tmp_path: Path) -> None:
         pid = int(parent.stdout.readline())
         assert not gone(pid)
         parent.kill()
-    assert until(lambda: gone(pid) or "Z" in Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1][:3])
+    assert poll(lambda: gone(pid) or "Z" in Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1][:3])
 
 
 def test_a_child_of_a_parent_that_is_gone_does_not_run(tmp_path: Path) -> None:
@@ -199,10 +196,10 @@ def test_chores_are_done_and_a_failing_one_does_not_stop_the_watching(
     supervisor.every_second(lambda: done.append(1))
     process = supervisor.start(program("one"))
     supervisor.watch()
-    assert until(lambda: done)
+    assert poll(lambda: done)
     assert "a background task failed: No space left on device" in said
     os.kill(process.pid, signal.SIGKILL)
-    assert until(lambda: process.starts == 2)
+    assert poll(lambda: process.starts == 2)
 
 
 def test_a_reader_that_went_away_does_not_stop_the_watching(program: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,7 +213,7 @@ def test_a_reader_that_went_away_does_not_stop_the_watching(program: Programs, m
         process = supervisor.start(program("one"))
         supervisor.watch()
         os.kill(process.pid, signal.SIGKILL)
-        assert until(lambda: process.starts == 2)
+        assert poll(lambda: process.starts == 2)
     finally:
         supervisor.stop([])
 
@@ -230,9 +227,9 @@ def test_a_folder_that_is_gone_is_made_again(make: Make, said: list[str], tmp_pa
     for starts in (2, 3):
         folder.rmdir()
         os.kill(process.pid, signal.SIGKILL)
-        assert until(lambda wanted=starts: process.starts == wanted and process.alive)  # type: ignore[misc]
+        assert poll(lambda wanted=starts: process.starts == wanted and process.alive)  # type: ignore[misc]
         assert folder.is_dir()
-    assert until(lambda: "was restarted" in said[-1])
+    assert poll(lambda: "was restarted" in said[-1])
 
 
 def test_failed_start_is_reported_with_the_path(make: Make, said: list[str], tmp_path: Path) -> None:
@@ -243,7 +240,7 @@ def test_failed_start_is_reported_with_the_path(make: Make, said: list[str], tmp
     folder.rmdir()
     folder.write_text("in the way")
     os.kill(process.pid, signal.SIGKILL)
-    assert until(lambda: len(said) == 2)
+    assert poll(lambda: len(said) == 2)
     assert said[1] == f"one cannot be started: {folder}: File exists"
 
 

@@ -1,0 +1,69 @@
+"""Waits for a condition. A suite sets its own time limit and error type with `functools.partial`.
+
+A time limit is far longer than the wait should take, so that only a failure reaches it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+Result = TypeVar("Result")
+Description = str | Callable[[], object]
+"""What is awaited. A function is called only on failure, so it can describe the state at that time."""
+
+
+def poll(condition: Callable[[], Result], *, seconds: float = 60.0, pause: float = 0.05) -> Result:
+    """Return the first true result of `condition`, or its last result after `seconds`. The caller must check which."""
+    deadline = time.monotonic() + seconds
+    while not (result := condition()) and time.monotonic() < deadline:
+        time.sleep(pause)
+    return result
+
+
+def until(
+    condition: Callable[[], Result | None],
+    what: Description = "the condition",
+    *,
+    seconds: float = 60.0,
+    pause: float = 0.05,
+    ignore: type[Exception] | tuple[type[Exception], ...] = (),
+    error: Callable[[str], BaseException] = AssertionError,
+) -> Result:
+    """Return the first true result of `condition`, or raise `error`. An exception in `ignore` counts as "not yet"."""
+    last: object = None
+
+    def attempt() -> Result | None:
+        nonlocal last
+        try:
+            last = result = condition()
+        except ignore as ignored:
+            last, result = ignored, None
+        return result
+
+    if result := poll(attempt, seconds=seconds, pause=pause):
+        return result
+    raise error(_timeout_message(what, seconds, last))
+
+
+async def eventually(
+    condition: Callable[[], Any], what: Description = "the condition", *, seconds: float = 20.0, pause: float = 0.01
+) -> Any:
+    """`until` for tests that run in an event loop. `condition` may be a coroutine function."""
+    deadline = time.monotonic() + seconds
+    while True:
+        result = condition()
+        if inspect.iscoroutine(result):
+            result = await asyncio.wait_for(result, seconds)
+        if result:
+            return result
+        if time.monotonic() > deadline:
+            raise AssertionError(_timeout_message(what, seconds, result))
+        await asyncio.sleep(pause)
+
+
+def _timeout_message(what: Description, seconds: float, last: object) -> str:
+    return f"not within {seconds:g} s: {what() if callable(what) else what}; last seen: {last}"
