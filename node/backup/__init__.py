@@ -1,1 +1,1 @@
-"""Backups: the state of a store as one encrypted file. docs/backup.md describes the format."""
+"""Backups: the state of a store as one encrypted file. docs/reference/backups.md describes the format."""

@@ -1,6 +1,7 @@
 """Declares the audit lines that record who had which version. Nodes write them, and `safe audit exposure` reads them.
 
-Logs outlive releases, so fields are optional, and none may change its name or meaning. docs/audit.md lists them.
+Logs outlive releases, so fields are optional, and none may change its name or meaning.
+docs/reference/audit.md lists them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Declares every route of the admin API. The router, access control, rate limits, the audit log, the OpenAPI document
 and the client's typed calls are derived from this table.
 
-A new route needs an entry here, a handler in node/api/handlers.py, and a row in docs/access.md.
+A new route needs an entry here, a handler in node/api/handlers.py, and a row in docs/reference/api.md.
 """
 
 from __future__ import annotations
@@ -284,7 +284,7 @@ SAVE_BACKUP: Final = Route(
     "GET", "/v1/backup", Nothing, q.ReadQuery, bytes,
     action="backup.save", operation="saveBackup", needs=(GET_BACKUP,), cost=100, streams=True,
     errors=("conflict", *_RETRY),
-    doc="Download an encrypted point-in-time backup of the whole store. docs/backup.md describes the file.\n\nIt is "
+    doc="Download an encrypted point-in-time backup of the whole store (docs/reference/backups.md).\n\nIt is "
     "complete only if its last chunk arrived, so verify it. A store without a recovery key returns 409.",
 )
 VERIFY_BACKUP: Final = Route(

@@ -1,8 +1,7 @@
-"""The way from a cluster to a secret in a pod, as README.md and docs/clusters.md have it: typed as it stands there, by the
-user of the kubeconfig.
+"""Runs the commands of docs/install.md and docs/canary.md as they are written, as the user of the kubeconfig.
 
-What needs another machine or another kind of cluster is left out: packages and images are there already. The rest is
-given to one bash after the other. It installs from nothing and leaves nothing, so the other tests come first.
+Building and loading the images is left out, because they are already there. Each test installs into an empty cluster and
+removes everything, so the other tests come first.
 """
 
 from __future__ import annotations
@@ -29,8 +28,10 @@ pytestmark = [
     pytest.mark.skipif("RAFTSAFE_NODE_IMAGE" in os.environ, reason="the way is for images as they are built"),
 ]
 ROOT = Path(__file__).parents[2]
-MARKER = "<!-- typed by tests/e2e/test_way.py -->"
+INSTALL = (ROOT / "docs" / "install.md").read_text("utf-8")
+CANARY = (ROOT / "docs" / "canary.md").read_text("utf-8")
 ELSEWHERE = ("python3 -m venv", "safe images", "kind load")
+OPERATOR = "monitoring.coreos.com"
 DEFAULT = re.compile(r"\(default\)")
 
 
@@ -44,10 +45,7 @@ class Shell:
         context = shlex.quote(os.environ.get("RAFTSAFE_CONTEXT", ""))
         (home / "config").write_text(self(f"kubectl config view --minify --flatten --context={context}"))
         self._env["KUBECONFIG"] = str(home / "config")
-        # Where no class makes volumes, the store does without.
-        more = "" if DEFAULT.search(self("kubectl get storageclass")) else "--ephemeral"
         script = f"""#!/bin/sh
-            [ "$1" = install ] && set -- "$@" {more}
             [ "$1" = put ] && set -- "$@" --timeout {min(PATIENCE, 600):g}  # for a machine that is busy
             exec {shlex.join(SAFE)} "$@"
             """
@@ -67,29 +65,68 @@ class Shell:
 
 
 def lines(page: str) -> list[str]:
-    """The commands of the blocks between the marker and that of another test, without their comments."""
-    section = page.split(MARKER, 1)[1].partition("<!-- typed by ")[0]
-    blocks = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    """The commands of a page's shell blocks, without their comments."""
+    blocks = re.findall(r"^```sh\n(.*?)^```", page.replace("\\\n", ""), re.MULTILINE | re.DOTALL)
     return [line for line in (re.sub(r" +# .*", "", each) for each in "".join(blocks).splitlines()) if line]
+
+
+def operator_definitions() -> str:
+    """The Prometheus operator's CRDs, without their schemas. The integration tests run Prometheus itself."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    items = [
+        {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{kind.lower()}s.{OPERATOR}"},
+            "spec": {
+                "group": OPERATOR,
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": f"{kind.lower()}s"},
+                "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+            },
+        }
+        for kind in ("ServiceMonitor", "PrometheusRule")
+    ]
+    return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
 
 
 @pytest.fixture
 def shell(tmp_path: Path) -> Iterator[Shell]:
     typed = Shell(tmp_path)
-    there = typed("kubectl get namespace raftsafe demo --ignore-not-found")
+    there = typed("kubectl get namespace raftsafe demo example --ignore-not-found")
     assert not there, f"this is installed from nothing, and these are there:\n{there}"
+    if not DEFAULT.search(typed("kubectl get storageclass")):
+        pytest.skip("the guide needs a default StorageClass")
+    has_operator = bool(typed(f"kubectl get crd servicemonitors.{OPERATOR} --ignore-not-found"))
+    if not has_operator:
+        typed("kubectl create -f -", operator_definitions())
     yield typed
-    typed("kubectl delete --ignore-not-found -f docs/demo.yaml")
-    typed("safe install | kubectl delete --ignore-not-found -f -")
+    typed("kubectl delete --ignore-not-found -f docs/demo.yaml -f docs/examples/canary.yaml")
+    *_, last = (line for line in lines(INSTALL) if line.startswith("safe install"))
+    typed(last.replace("kubectl apply", "kubectl delete --ignore-not-found"))
+    if not has_operator:
+        typed("kubectl delete -f -", operator_definitions())
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/clusters.md"])
-def test_the_way_of_a_page(shell: Shell, page: str) -> None:
-    follow(shell, page)
+def test_the_guides_to_installation_and_canaries(shell: Shell) -> None:
+    install(shell)
+    for line in lines(CANARY):
+        shell(line)
+    steps = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", CANARY, re.MULTILINE)
+    assert len(steps) == 5
+    for line, expected in steps:
+        printed = shell(f"{line} 2>&1; [ $? = {int('was undone' in expected)} ]")
+        for each in expected.removeprefix("...\n").splitlines():
+            assert without_names_and_times(each) in without_names_and_times(printed), printed
 
 
-def follow(shell: Shell, page: str) -> None:
-    found = [line for line in lines((ROOT / page).read_text("utf-8")) if not line.startswith(ELSEWHERE)]
+def without_names_and_times(text: str) -> str:
+    return re.sub(r"\bweb-[\w-]+|\S+T\S+Z", "*", text)
+
+
+def install(shell: Shell) -> None:
+    """Follow the guide, and check that the store delivers, has a verified backup, and is offered to Prometheus."""
+    found = [line for line in lines(INSTALL) if not line.startswith(ELSEWHERE)]
     values, shown = ["first", "second"], []
     for line in found:
         out = shell(line, values[len(shown)] if line.startswith("safe put") else "")
@@ -101,6 +138,8 @@ def follow(shell: Shell, page: str) -> None:
     assert shown == values
     key = shell.home / "raftsafe-key.yaml"
     assert "root" in key.read_text() and key.stat().st_mode & 0o077 == 0
+    shell("safe get raftsafe/proven-backup")
+    assert len(shell("kubectl -n raftsafe get servicemonitors,prometheusrules -o name").split()) == 2
     audited_by_name(shell)
 
 
@@ -109,7 +148,7 @@ def audited_by_name(shell: Shell) -> None:
     user = json.loads(shell("kubectl auth whoami -o json"))["status"]["userInfo"]["username"]
     log = shell("kubectl -n raftsafe logs -l app.kubernetes.io/component=node -c node --tail=-1")
     puts = [json.loads(line) for line in log.splitlines() if line.startswith('{"event": "admin.secret.put"')]
-    assert [each["subject"] for each in puts] == [user, user]
+    assert [each["subject"] for each in puts if each.get("secret") == "demo/db"] == [user, user]
 
 
 def in_the_lab() -> bool:
@@ -117,12 +156,12 @@ def in_the_lab() -> bool:
 
 
 @pytest.mark.skipif(not in_the_lab(), reason="only the lab's machines can be turned off")
-def test_the_way_of_the_readme_and_a_power_cut(shell: Shell) -> None:
+def test_the_installation_guide_and_a_power_cut(shell: Shell) -> None:
     """The leader's machine is turned off and on again. Nothing here fails for being slow."""
     lab = Lab()
     store = Store(lab)
     try:
-        follow(shell, "README.md")
+        install(shell)
         victim = lab[store.machine(store.member("leader"))]
         assert len({store.machine(each) for each in NODES}) == len(NODES), "nodes share a machine"
         said(f"{victim.name} loses power")

@@ -20,6 +20,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
 POINTERS = (ROOT / "docs/api.md", ROOT / "docs/settings.md")
 """Pages that moved, but that the messages of released versions name."""
+MAX_WORDS = {"README.md": 900, "docs/install.md": 1200, "docs/canary.md": 1200, "docs/databases.md": 1200}
 FOLDERS = "node|sidecar|statefulset|tests|docs"
 
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
@@ -42,8 +43,8 @@ VERSION_NOTE = re.compile(
     re.IGNORECASE,
 )
 """A note that applies only to some releases or storage levels."""
-PAGES_WITH_RELEASES = ("upgrading.md", "promises.md", "measurements.md")
-"""Besides upgrading.md, these may name an earlier release: as a stable one, and as a benchmark's baseline."""
+PAGES_WITH_RELEASES = ("upgrading.md", "compatibility.md", "measurements.md")
+"""The pages that may name an earlier release. measurements.md does so as a benchmark's baseline."""
 
 
 @functools.cache
@@ -114,7 +115,7 @@ def wrong_environments(text: str) -> list[str]:
     return sorted({name for names in TOX.findall(text) for name in names.split(",")} - environments())
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_a_page_names_what_exists_and_tells_no_history(page: Path) -> None:
     text = page.read_text("utf-8")
     assert wrong_names(text) == []
@@ -167,9 +168,31 @@ def test_every_command_that_saves_the_root_key_makes_a_private_file() -> None:
     assert [line for line in saving if not line.startswith("(umask 077; ")] == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    linked = {ROOT / link.partition("#")[0] for link in LINK.findall((ROOT / "README.md").read_text("utf-8"))}
-    assert [page for page in PAGES[1:] if page not in linked and page not in POINTERS] == []
+def test_the_index_links_to_every_page() -> None:
+    index = ROOT / "docs/README.md"
+    linked = {index.parent / link for link in LINK.findall(index.read_text("utf-8"))}
+    assert set(index.parent.rglob("*.md")) - linked == {index, *POINTERS}
+
+
+def test_the_links_of_the_changelog_work() -> None:
+    assert wrong_links(ROOT / "CHANGELOG.md", (ROOT / "CHANGELOG.md").read_text("utf-8")) == []
+
+
+@pytest.mark.parametrize(("page", "words"), MAX_WORDS.items())
+def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
+    assert len((ROOT / page).read_text("utf-8").split()) <= words
+
+
+@pytest.mark.parametrize(
+    ("section", "guide"), [("Install in a cluster", "install.md"), ("Move a Helm chart to the store", "helm.md")]
+)
+def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
+    def code(text: str) -> list[str]:
+        return [re.sub(" +# .*", "", line) for block in FENCE.findall(text) for line in block.splitlines()[1:-1]]
+
+    shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
+    assert shown
+    assert set(shown) <= set(code((ROOT / "docs" / guide).read_text("utf-8")))
 
 
 def test_what_does_not_exist_is_found() -> None:

@@ -10,10 +10,10 @@ import pytest
 
 from statefulset.cli import group, spellings
 
-from .test_docs import FENCE, PAGES
+from .test_docs import FENCE, PAGES, ROOT
 from .test_manual_tables import names
 
-CALL = re.compile(r"(?:^|[ (]|\.venv/bin/)safe ([^|#;&<>\n]*)", re.MULTILINE)
+CALL = re.compile(r"(?:^|[ (]|\.venv/bin/)safe ([^|#;&<>)\n]*)", re.MULTILINE)
 
 
 def calls(text: str) -> list[list[str]]:
@@ -47,7 +47,7 @@ def unknown(words: list[str]) -> list[str]:
     return wrong
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_a_page_shows_only_commands_and_options_that_exist(page: Path) -> None:
     assert [(words, unknown(words)) for words in calls(page.read_text("utf-8")) if unknown(words)] == []
 

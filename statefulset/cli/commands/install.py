@@ -93,7 +93,7 @@ HELP_SECTIONS: Final = {
     "--service-monitor",
     metavar="NAMESPACE/SERVICEACCOUNT",
     help="Let this Prometheus scrape the nodes (Prometheus operator), and add alerts. It must mount a token: see "
-    "docs/operating.md.",
+    "docs/install.md.",
 )
 @click.option(
     "--monitor-label",

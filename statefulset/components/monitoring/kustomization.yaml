@@ -1,4 +1,4 @@
-# Scraping, alerts and a dashboard. Requires the Prometheus operator's CRDs; see docs/operating.md. In your kustomization:
+# Scraping, alerts and a dashboard. Requires the Prometheus operator's CRDs; see docs/install.md. In your kustomization:
 #   resources: [.../statefulset/base]
 #   components: [.../statefulset/components/monitoring]
 # or: safe install --service-monitor monitoring/prometheus-k8s

@@ -1,5 +1,5 @@
 # Assumes that Prometheus runs in the namespace `monitoring` as the service account `prometheus-k8s`, and mounts a token
-# for the audience raftsafe-admin: see docs/operating.md.
+# for the audience raftsafe-admin: see docs/install.md.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

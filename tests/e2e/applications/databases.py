@@ -6,11 +6,12 @@ import abc
 import contextlib
 import json
 import math
+import re
 import time
 from collections.abc import Iterator
 from typing import ClassVar, Final
 
-from ...lab.host import LabError, until
+from ...lab.host import ROOT, LabError, run, until
 from .example import GeneratedExample
 from .load import StatusError, get
 
@@ -19,6 +20,7 @@ UNREACHABLE: Final = 503
 RECOVERY_REQUESTS: Final = 10
 """Successful requests in a row after which the database counts as running again."""
 Login = dict[str, str]
+GUIDE: Final = ROOT / "docs" / "databases.md"
 
 
 class Database(GeneratedExample):
@@ -124,8 +126,26 @@ class Database(GeneratedExample):
 
 
 class PostgreSQL(Database):
+    """Installed, rotated and checked with the commands of the guide."""
+
     name = "postgresql"
     login_fields = ("user", "password")
+
+    def _follow(self, *steps: int) -> str:
+        """Run the commands of these steps of the guide, and return their output."""
+        sections = dict(re.findall(r"^## (\d)\. .*?^```sh\n(.*?)^```", GUIDE.read_text(), re.MULTILINE | re.DOTALL))
+        # A busy host needs more than the default timeout.
+        script = 'safe() { command safe "$@" --timeout 60; }\n' + "".join(sections[str(step)] for step in steps)
+        return run("env", "-C", ROOT, "bash", "-euo", "pipefail", "-c", script, env=self.store.lab.env)
+
+    def install(self) -> None:
+        self._follow(2, 3)
+        self.safe("patch", self.secret, "--overlap", self.overlap)
+
+    def rotate(self) -> None:
+        old = self._login()
+        self._follow(4)
+        self._check_rotated(old)
 
     def accepts(self, login: Login) -> bool:
         script = 'read -r user; read -r password; PGPASSWORD=$password psql -h 127.0.0.1 -U "$user" shop -c ""'
@@ -141,8 +161,9 @@ class PostgreSQL(Database):
         super().finish()
         owner = self._query("SELECT tableowner FROM pg_tables WHERE tablename = 'visits'")
         self.require(owner == ["shop"], f"the application's table belongs to {owner}")
-        roles = self._query("SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolsuper")
-        self.require(set(roles) == {"applier", self._login()["user"]}, f"these roles can log in: {roles}")
+        user, *roles = self._follow(5).split()
+        self.require(user == self._login()["user"], "the store and the pods have different users")
+        self.require(set(roles) == {"applier", user}, f"these roles can log in: {roles}")
 
     def _query(self, statement: str) -> list[str]:
         return self.in_database("psql --no-align --tuples-only --set ON_ERROR_STOP=1 shop", statement).split()

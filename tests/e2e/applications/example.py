@@ -48,7 +48,7 @@ class Example(abc.ABC):
 
     @abc.abstractmethod
     def install(self) -> None:
-        """Run the example's install script."""
+        """Install the example as its users do."""
 
     @abc.abstractmethod
     def request(self) -> None:

@@ -17,7 +17,7 @@ from .manual import block
 from .site import Site
 
 SAFE: Final = (sys.executable, "-m", "statefulset.cli")
-OPERATING: Final = "docs/operating.md"
+RELEASES: Final = "docs/releases.md"
 
 
 def type_commands(site: Site, directory: Path, *blocks: str, online: bool = False) -> str:
@@ -37,14 +37,14 @@ def _expect_failure(message: str, action: Callable[[], object]) -> None:
 
 
 def _download(site: Site, directory: Path) -> None:
-    type_commands(site, directory, block(OPERATING, "download"))
+    type_commands(site, directory, block(RELEASES, "download"))
 
 
 def verify(site: Site, directory: Path, output: Output) -> None:
     """The documented verification accepts the release, and rejects a changed image, file or list of checksums."""
 
     def verification() -> None:
-        type_commands(site, directory, block(OPERATING, "verify"))
+        type_commands(site, directory, block(RELEASES, "verify"))
 
     _download(site, directory)
     verification()
@@ -112,21 +112,21 @@ def start(site: Site, directory: Path, output: Output) -> None:
 def manifests(site: Site, directory: Path, output: Output) -> None:
     """A store from install.yaml delivers a secret."""
     _download(site, directory)
-    type_commands(site, directory, block(OPERATING, "manifests"))
+    type_commands(site, directory, block(RELEASES, "manifests"))
     _deliver_secret(site, output, site.registry)
 
 
 def chart(site: Site, directory: Path, output: Output) -> None:
     """A store from the chart in the registry delivers a secret."""
-    type_commands(site, directory, block(OPERATING, "chart"))
+    type_commands(site, directory, block(RELEASES, "chart"))
     _deliver_secret(site, output, site.registry)
     site.run("helm", "uninstall", "raftsafe", "--namespace", "raftsafe")
 
 
 def wheel(site: Site, directory: Path, output: Output) -> None:
-    """The README leads from the registry to a store, and to a rotated certificate in nginx. pip needs its index."""
+    """The manual leads from the registry to a store, and to a rotated certificate in nginx. pip needs its index."""
     site.push_nginx()
-    printed = type_commands(site, directory, block("README.md", "nginx"), online=True)
+    printed = type_commands(site, directory, block(RELEASES, "download"), block(RELEASES, "nginx"), online=True)
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
     assert run(directory / ".venv/bin/safe", "install") == (output.files / "install.yaml").read_text()
@@ -137,13 +137,13 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
 
 def mirror(site: Site, directory: Path, output: Output) -> None:
     """A store from the mirror delivers a secret, and the signatures are valid there too."""
-    type_commands(site, directory, block("docs/clusters.md", "save"))
+    type_commands(site, directory, block(RELEASES, "save"))
     # Nothing after this may need the original registry.
     away = site.lab.folder / "registry.away"
     os.rename(site.lab.folder / "registry", away)
     try:
-        type_commands(site, directory, block("docs/clusters.md", "mirror"))
-        type_commands(site, directory, "registry=$mirror\n", block(OPERATING, "verify"))
+        type_commands(site, directory, block(RELEASES, "mirror"))
+        type_commands(site, directory, "registry=$mirror\n", block(RELEASES, "verify"))
         _deliver_secret(site, output, site.mirror)
     finally:
         os.rename(away, site.lab.folder / "registry")

@@ -1,4 +1,4 @@
-"""What docs/using.md and docs/reference/settings.md promise for a Case. It shares no code with the product."""
+"""What docs/reference/pods.md and docs/reference/settings.md promise for a Case. It shares no code with the product."""
 
 from __future__ import annotations
 

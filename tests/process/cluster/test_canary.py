@@ -134,19 +134,29 @@ def alike(text: str) -> str:
 
 
 def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher) -> None:
-    """Each file holds its own name. A command that only looks is typed again until the pods have got so far."""
-    steps = re.findall(r"^\$ safe (.+?)(?: < (\w+)\.txt)?\n((?:[^$`].*\n)*)", PAGE.read_text("utf-8"), re.MULTILINE)
-    assert len(steps) == 6
-    for line, value, shown in steps:
+    """A command that only looks is typed again until the pods have got so far."""
+    page = PAGE.read_text("utf-8").replace("example/", "demo/")
+    steps = re.findall(r"^\$ (?:printf (\w+) \| )?safe (.+)\n(?:\.\.\.\n)?((?:[^$`].*\n)*)", page, re.MULTILINE)
+    assert len(steps) == 5
+    for value, line, shown in steps:
         answers: list[str] = []
 
         def typed(line=line, value=value, shown=shown, answers=answers) -> bool:
             done = cluster.safe(*shlex.split(line), stdin=value.encode())
             answers.append(done.out + done.err)
-            return alike(answers[-1]).startswith(alike(shown))
+            return alike(shown) in alike(answers[-1])
 
-        assert poll(typed) if line.startswith(("rollout status", "history")) else typed(), answers[-1]
-    assert len(watcher.having(b"wrong")) == len(watcher.having(b"doubtful")) == 1
+        assert typed() if value else poll(typed), answers[-1]
+    assert (len(watcher.having(b"wrong")), len(watcher.having(b"second"))) == (1, PODS)
+    put(cluster, b"good one")
+
+
+def test_a_canary_is_undone_on_request(cluster: Cluster, watcher: Watcher) -> None:
+    put(cluster, b"doubtful", canary=True)
+    assert poll(lambda: watcher.having(b"doubtful"))
+    assert "with the fields that it had before the canary" in cluster.safe("rollout", "undo", "demo/db").out
+    (first,) = watcher.having(b"doubtful")
+    assert poll(lambda: watcher._applications.password(first) == b"good one")
 
 
 def test_a_bad_value_is_undone_and_no_other_pod_has_seen_it(cluster: Cluster, watcher: Watcher) -> None:

@@ -1,4 +1,4 @@
-"""The first ten minutes of docs/commands.md, run as they stand there: each command, what it prints, and its exit code.
+"""The first ten minutes of docs/tutorial.md, run as they stand there: each command, what it prints, and its exit code.
 
 Lines that begin with `$ ` in the block after the marker are given to bash; what follows is compared with what came,
 both outputs together, after times are made equal. So the page cannot promise what the program does not do."""
@@ -17,7 +17,7 @@ from statefulset.dev import programs
 
 from .conftest import poll
 
-PAGE = Path(__file__).parents[3] / "docs" / "commands.md"
+PAGE = Path(__file__).parents[3] / "docs" / "tutorial.md"
 MARKER = "<!-- tests/process/cluster/test_transcript.py runs this -->"
 MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
 PATIENCE = 60.0

@@ -24,7 +24,7 @@ from statefulset import installation
 from .control_plane import ControlPlane, Store, control_plane
 from .programs import HOST, blocks, free_ports, need, serving, until
 
-INSTALL, VALUES = blocks("operating.md", "Monitoring")
+INSTALL, VALUES = blocks("install.md", "6. Monitor the store")
 MINUTE = 3.0
 """Seconds that one minute of the rules lasts."""
 IGNORED = "Raftsafe(Disk|Writes|Delivery)Slow|RaftsafeNoBackup"

@@ -136,8 +136,8 @@ def test_permission_is_formatted_for_messages():
 
 
 @EVERY
-def test_access_page_lists_every_route_with_its_permissions(route: Route):
-    page = (Path(__file__).parents[4] / "docs" / "access.md").read_text("utf-8")
+def test_api_page_lists_every_route_with_its_permissions(route: Route):
+    page = (Path(__file__).parents[4] / "docs" / "reference" / "api.md").read_text("utf-8")
     rows = [line for line in page.splitlines() if line.startswith("| `")]
     one = "/v1/secrets/NS/NAME"
     path = route.path.replace("{namespace}", "NS").replace("{name}", "NAME").replace("{serviceaccount}", "ACCOUNT")
