@@ -324,7 +324,7 @@ class App:
         def rename() -> None:
             """Give the recovered store a new ID, which is derived from its data keys."""
             self.keyring.absorb(self.store.keys)
-            self.store.replace_keys(self.keyring.keys_after_recovery())
+            self.store.recover(self.keyring.keys_after_recovery(), self.clock.wall_ms())
 
         assert self._change_audit is not None
         before, uncommitted = self.raft.status(), self.raft.unapplied_commands()

@@ -173,9 +173,10 @@ class Restorer:
             comparison.has_open_grants,
             comparison.is_standby,
             comparison.has_in_history,
+            comparison.has_same_current_values,
             api.services.clock.wall_ms(),
         )
-        self._commands = RestoreCommands(api, reader, comparison.is_standby)
+        self._commands = RestoreCommands(api, reader)
         self._writer = RestoreWriter(api, dry=dry)
         self._in_backup: set[str] = set()
         """The names of the selected secrets that the backup has, as far as it has been read."""
@@ -212,8 +213,15 @@ class Restorer:
         for saved in entries:
             if step := steps.get(saved.name):
                 self._tally.add(step, in_backup=True)
-                if step.action not in ("restored", "replaced"):
+                if step.action not in ("restored", "replaced") and not self._is_same_in_standby(step):
                     self._untouched.update((saved.name, note) for note in saved.notes)
+
+    def _is_same_in_standby(self, step: RestoreStep) -> bool:
+        """Return whether a secret with an applier needs no change, but pods still have it from the backup's store."""
+        existing = self._store.get(step.name)
+        if step.action != "same" or existing is None or not existing.attributes.applier:
+            return False
+        return self._comparison.is_standby(existing)
 
     async def finish(self) -> None:
         """Delete the secrets that the backup lacks, if requested.

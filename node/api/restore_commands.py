@@ -20,7 +20,7 @@ from node.api.admin_api import AdminApi
 from node.api.values import decrypt_version
 from node.backup import rotation
 from node.backup.entry import BackupEntry, settled_version
-from node.backup.plan import RestoreStep
+from node.backup.plan import RestoreStep, has_released_nothing
 from node.backup.reader import BackupReader, Decrypted
 from node.errors import Rejected
 from node.generated import fields as generated
@@ -64,12 +64,8 @@ def new_origin(api: AdminApi) -> Origin:
 class RestoreCommands:
     """Builds the commands of one restore."""
 
-    def __init__(
-        self, api: AdminApi, reader: BackupReader, is_standby: Callable[[Record], bool] = lambda _: False
-    ) -> None:
+    def __init__(self, api: AdminApi, reader: BackupReader) -> None:
         self._api, self._reader, self._store = api, reader, api.services.store
-        self._is_standby = is_standby
-        """Returns whether the backup is from another store, and no applier has confirmed the secret in this one."""
         self.decrypted: Decrypted = {}
         """The values that the verification of the current records has decrypted, and that no command has used yet."""
 
@@ -122,7 +118,7 @@ class RestoreCommands:
         if saved.released is None:
             return _SettledPuts((), (), (put,), notes)
         # If applications have no version from this store, they get one at once. Anything else waits for the applier.
-        at_once, recreated = self._releases_at_once(saved, existing, content), existing if step.generated_only else None
+        at_once, recreated = step.at_once, existing if step.generated_only else None
         had, access = self._what_applications_had(saved, recreated, content, put)
         notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
@@ -139,22 +135,12 @@ class RestoreCommands:
         notes += (RELEASED_IS_NOT_APPLIED,) if at_once and not withdraws and not is_same else ()
         return _SettledPuts((replace(first, released=at_once),), (), (replace(put, withdraws=withdraws),), notes)
 
-    def _releases_at_once(self, saved: BackupEntry, existing: Record | None, content: generated.Content) -> bool:
-        """Return whether applications can have a working version only from the backup's store.
-
-        A version that `rotate --now` had replaced there never takes the place of its replacement, `content`.
-        """
-        if existing is None or _has_released_nothing(existing):
-            return True
-        has_replacement = saved.is_released_withdrawn and self._has_values(existing.released(), content.fields)
-        return self._is_standby(existing) and not has_replacement
-
     def _has_values(self, existing: Record | None, fields: Mapping[str, bytes]) -> bool:
         """Return whether the store's settled version has these values, apart from `.previous` and `.next`."""
         if existing is None or (settled := settled_version(existing)) is None:
             return False
         stored = decrypt_version(self._api, settled.name, settled.content())
-        return all(stored.get(name) == fields.get(name) for name in {*stored, *fields} - settled.attributes.reserved)
+        return overlap.is_same_without_overlap(stored, fields, settled.attributes)
 
     def _what_applications_had(
         self, saved: BackupEntry, recreated: Record | None, content: generated.Content, put: commands.Put
@@ -280,14 +266,6 @@ def _first_that_fits(batch: Callable[..., commands.Batch], *choices: tuple[comma
     return None
 
 
-def _has_released_nothing(existing: Record | None) -> bool:
-    """Return whether running pods can have the secret only from a lost store, so that a wait would remove it."""
-    if existing is None:
-        return True
-    is_unconfirmed = existing.provisional and not existing.attributes.applier
-    return not existing.deleted and (is_unconfirmed or not existing.released().version)
-
-
 def _given_differences(old: Mapping[str, bytes], new: Mapping[str, bytes], attributes: Attributes) -> set[str]:
     """Return the fields that differ between two versions, apart from those that the store generates."""
     given = {*old, *new} - {*attributes.patterns, *attributes.reserved}
@@ -331,7 +309,7 @@ def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, 
             (f"its applier is removed, so logins fail unless the other system is updated: {remedy}",) if former else ()
         )
     notes = [] if existing is None or existing.attributes.applier == applier else [f"its applier {applier} is restored"]
-    if step.action == "replaced" and step.other_value and not _has_released_nothing(existing):
+    if step.action == "replaced" and step.other_value and not has_released_nothing(existing):
         notes.append("its applier replaces the values without overlap: logins fail until applications have loaded them")
     elif step.action != "regranted":
         notes.append(

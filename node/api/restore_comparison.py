@@ -14,6 +14,7 @@ from node.backup.reader import BackupReader
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected
 from node.model.levels import Level
+from node.store.overlap import is_same_without_overlap
 from node.store.records import Record, Version
 
 
@@ -31,6 +32,11 @@ class Comparison:
             existing.name, existing.generation, existing.write_id, existing.sealed
         )
         return existing_values == self._reader.open(saved.name, saved.content())
+
+    def has_same_current_values(self, saved: Record, existing: Record) -> bool:
+        """Return whether both records have the same values, apart from `.previous` and `.next`."""
+        stored = decrypt_version(self._api, existing.name, existing.content())
+        return is_same_without_overlap(stored, self._reader.open(saved.name, saved.content()), existing.attributes)
 
     def is_from_lost_store(self) -> bool:
         """Return whether the backup is from another store, from which this one has not inherited yet."""

@@ -55,6 +55,8 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
     if record.trying is not None:
         pods = "leaves the secret deleted" if settled is None else f"gives pods the value of version {settled.version}"
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")
+        if record.attributes.applier and record.released_trial() is not None:
+            notes.append("logins in the canary's pods fail from when the applier ends its values until they reload")
     if settled is not None and record.is_held and 0 < (released := record.released().version) < settled.version:
         notes.append(
             f"version {settled.version} was waiting for the applier, and waits again in a new store; the value of "

@@ -91,6 +91,8 @@ class RestoreStep(NamedTuple):
     """The error message, if the secret is skipped."""
     generated_only: bool = False
     """Whether the secret was recreated, and takes only provisional fields and a released version from the backup."""
+    at_once: bool = True
+    """Whether applications get the backup's released version without waiting for the applier."""
 
     def skipped(self, code: str, reason: str) -> RestoreStep:
         """Return a step that skips this secret because of an error."""
@@ -139,6 +141,8 @@ class RestorePlan:
     """Whether no applier has confirmed the store's secret, and the backup is from another store."""
     has_in_history: Equal = lambda *_: False
     """Whether a record of the backup has the same values as an older version in the store."""
+    equal_without_overlap: Equal = lambda *_: False
+    """Like `equal`, but ignores `.previous` and `.next`."""
     now_ms: int = 0
 
     def step(self, name: str, entry: BackupEntry | None, stored: Record | None) -> RestoreStep | None:
@@ -168,7 +172,8 @@ class RestorePlan:
         name, stored_settled = entry.name, settled_version(stored)
         # Whether pods have a value that the backup does not. A running canary counts as one.
         other_value = stored_settled is None or stored.trying is not None or not self.equal(saved, stored_settled)
-        kept = RestoreStep(name, "kept", None if stored.deleted else stored.access, saved.access, other_value)
+        before, at_once = None if stored.deleted else stored.access, self._releases_at_once(entry, stored)
+        kept = RestoreStep(name, "kept", before, saved.access, other_value, at_once=at_once)
         # The user has named this deleted secret, and it has not changed since the restore was planned (`as_of`).
         if stored.deleted and name in self.part.names and stored.edited <= self.as_of:
             return kept._replace(action="restored")
@@ -194,9 +199,19 @@ class RestorePlan:
             return self.is_standby(stored)
         if not released.is_valid(self.now_ms):
             return entry.released.is_valid(self.now_ms)
-        is_outdated = self.is_standby(stored) and not self.equal(entry.released, released)
-        has_replacement = entry.is_released_withdrawn and self._settled_matches(entry, released)
-        return is_outdated and not has_replacement
+        return self._releases_at_once(entry, stored) and not self.equal(entry.released, released)
+
+    def _releases_at_once(self, entry: BackupEntry, stored: Record) -> bool:
+        """Return whether applications can have a working version only from the backup's store.
+
+        A standby keeps the version that waited in the backup if a user has forced it, or if `rotate --now` wrote it.
+        """
+        if has_released_nothing(stored):
+            return True
+        is_forced = stored.unconfirmed == "forced" and entry.released is not entry.settled
+        if (is_forced or entry.is_released_withdrawn) and entry.settled is not None and not stored.deleted:
+            return self.is_standby(stored) and not self.equal_without_overlap(entry.settled, stored.released())
+        return self.is_standby(stored)
 
     def _complete_recreated(self, kept: RestoreStep, entry: BackupEntry, saved: Access, stored: Record) -> RestoreStep:
         """Return the step that gives a recreated secret what Git cannot supply: generated values and access.
@@ -271,6 +286,14 @@ class RestorePlan:
     def _version_matches(self, saved: Record, stored: Record) -> bool:
         """Return whether two versions have the same access and the same values."""
         return saved.access == stored.access and self.equal(saved, stored)
+
+
+def has_released_nothing(stored: Record | None) -> bool:
+    """Return whether running pods can have the secret only from a lost store, so that a wait would remove it."""
+    if stored is None:
+        return True
+    is_unconfirmed = stored.provisional and not stored.attributes.applier
+    return not stored.deleted and (is_unconfirmed or not stored.released().version)
 
 
 def step_for_missing(name: str, access: Access) -> RestoreStep:

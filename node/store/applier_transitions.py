@@ -46,7 +46,7 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
     elif old.attributes.applier != applier and record.applying is not None:
         record = replace(record, applying=replace(record.applying, confirmed=0, cause=""))
     if level >= Level.EVIDENCE and old is not None and record is not old:
-        record = _without_lost_withdrawn(old, _with_confirmation(old, record, t), t)
+        record = _without_lost_withdrawn(old, _with_confirmation(old, record, command, t), t)
     return _with_one_applier(record)
 
 
@@ -68,16 +68,18 @@ def _check_withdrawal_is_not_postponed(record: Record, command: c.Single, t: int
         raise refusal("invalid", message, "wait until the applier has confirmed their replacement, or add --canary")
 
 
-def _with_confirmation(old: Record, record: Record, t: int) -> Record:
-    """Carry `unconfirmed` over to `record`, and set it for a new applier."""
+def _with_confirmation(old: Record, record: Record, command: c.Single, t: int) -> Record:
+    """Carry `unconfirmed` over to `record`. Set it for a new applier, and for a version that a restore releases."""
     applier = record.attributes.applier
+    if applier and isinstance(command, c.Put) and command.released and command.restored_ms:
+        return replace(record, unconfirmed="new")
     if not applier or applier == old.attributes.applier:
         source = record if record.version == old.version else old  # a put builds its record from nothing
-        return replace(record, unconfirmed=bool(applier) and source.unconfirmed)
+        return replace(record, unconfirmed=source.unconfirmed if applier else "")
     # The wait keeps provisional values from the applier while pods may use those of a lost store.
     if record.applying is None and record.settled().provisional:
         record = replace(record, applying=Applying(confirmed=0, released=record.version, since_ms=t))
-    return replace(record, unconfirmed=True)
+    return replace(record, unconfirmed="new")
 
 
 def _without_lost_withdrawn(old: Record, record: Record, t: int) -> Record:
@@ -188,13 +190,20 @@ def _waiting_after(old: Record, is_same_applier: bool, t: int) -> Applying:
     return replace(old.applying, released=released)
 
 
-def _forced(record: Record) -> Record:
-    """Return the record after a forced release. All pods must take its values, so they are no longer provisional."""
-    settled = record.settled()
-    if record.trying is not None and settled.rotation is not None:
-        record = with_kept_rotation(record, settled.version, replace(settled.rotation, provisional=False))
-    rotation = record.rotation and replace(record.rotation, provisional=False)
-    return replace(record, rotation=rotation, unconfirmed=True)
+def _not_provisional(record: Record) -> Record:
+    """Return the record with values that all pods must take, even those that have others from a lost store."""
+    for older in (record.trying and record.settled(), record.kept, record.kept_trial):
+        if older is not None and older.rotation is not None:
+            record = with_kept_rotation(record, older.version, replace(older.rotation, provisional=False))
+    return replace(record, rotation=record.rotation and replace(record.rotation, provisional=False))
+
+
+def after_recovery(record: Record, t: int) -> Record:
+    """Make the applier confirm a secret again, because it may have applied a version that only the lost nodes had."""
+    if record.needs_clearance:  # it has applied none, and pods keep the values of a store that was lost earlier
+        return record
+    waiting = record.applying or Applying(confirmed=0, released=record.version, since_ms=t)
+    return replace(_not_provisional(record), applying=replace(waiting, confirmed=0))
 
 
 def note_progress(record: Record, command: c.NoteApplier, index: int, level: int = Level.APPLICATIONS) -> Record:
@@ -217,8 +226,10 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
         after = None if version == record.version else Applying(version, version, waiting.since_ms)
     releases = command.outcome != "waiting" and waiting.released != version
     updated_ms = command.t if releases else record.updated_ms
-    if level >= Level.EVIDENCE and command.outcome in ("confirmed", "forced"):
-        record = _forced(record) if command.outcome == "forced" else replace(record, unconfirmed=False)
+    if level >= Level.EVIDENCE and command.outcome == "confirmed":
+        record = replace(record, unconfirmed="")
+    elif level >= Level.EVIDENCE and command.outcome == "forced":
+        record = replace(_not_provisional(record), unconfirmed="forced")
     if releases and version == record.version:
         record = record.without_wait()
     elif releases and level >= Level.EVIDENCE:

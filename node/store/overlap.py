@@ -69,6 +69,11 @@ def accepts(applied: Fields, fields: Fields, attributes: Attributes) -> bool:
     return has_logins and all(applied.get(name) == fields[name] for name in others)
 
 
+def is_same_without_overlap(fields: Fields, other: Fields, attributes: Attributes) -> bool:
+    """Return whether two versions have the same values, apart from `.previous` and `.next`."""
+    return all(fields.get(name) == other.get(name) for name in {*fields, *other} - attributes.reserved)
+
+
 def drops_login(old: Record, old_fields: Fields, attributes: Attributes, fields: Fields) -> bool:
     """Return whether a version with `attributes` and `fields` no longer accepts the current login of `old`."""
     names = old.attributes.patterns.keys() & attributes.patterns.keys()

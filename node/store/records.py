@@ -11,7 +11,7 @@ a version. A field that is marked `since(LEVEL)` is stored only from that storag
 from __future__ import annotations
 
 import dataclasses
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr, replace
 
@@ -175,8 +175,8 @@ class Record(Stored, frozen=True):
     """While `is_held`: the released version, if there is one. None if the wait began below EVIDENCE."""
     kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
     """While `is_held`: the version that was on trial when the wait began. The pods of its canary still have it."""
-    unconfirmed: Annotated[bool, since(Level.EVIDENCE)] = False
-    """The applier has confirmed nothing since it was set, or since a user forced a version past it."""
+    unconfirmed: Annotated[Literal["", "new", "forced"], since(Level.EVIDENCE)] = ""
+    """Set while the applier has confirmed nothing since it was "new", or since a user "forced" a version past it."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
 

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from node.errors import NEW_VOLUME, NEWER, Fatal, Rejected
 from node.store import levels, snapshot
+from node.store.applier_transitions import after_recovery
 from node.store.changes import Change, Changes
 from node.store.command_bytes import decode
 from node.store.commands import Batch, Command, Purge, Put, ReplaceKey, Reseal, Single
@@ -210,6 +211,12 @@ class Store:
     def replace_keys(self, keys: Mapping[int, bytes]) -> None:
         """Replace all wrapped data keys. Use this only on a state that no other node has (node/raft/bootstrap.py)."""
         self._state.keys = dict(keys)
+
+    def recover(self, keys: Mapping[int, bytes], wall_ms: int) -> None:
+        """Turn the only surviving copy of a store into a new store with these keys, as `replace_keys` allows."""
+        self.replace_keys(keys)
+        for record in self.with_applier():
+            self._state.put(after_recovery(record, wall_ms))
 
     @property
     def stored_bytes(self) -> int:
