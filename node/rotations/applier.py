@@ -52,6 +52,13 @@ def retires_meanwhile(record: Record, wall_ms: int) -> bool:
     return record.is_held and not record.is_valid(wall_ms) and record.kept is not None
 
 
+def must_replace_again(record: Record, wall_ms: int) -> bool:
+    """Return whether applications keep values that `rotate --now` has replaced, because the replacement has expired."""
+    if record.kept is None or not record.kept.withdrawn or record.kept.rotation is None:
+        return False
+    return overlap.is_outside_window(record, wall_ms) and not overlap.is_live(record.settled(), wall_ms)
+
+
 def must_reissue(record: Record, wall_ms: int) -> bool:
     """Return whether the applier should have what applications have, but may have had a newer version.
 

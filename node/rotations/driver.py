@@ -30,7 +30,7 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, due_step, next_step, note_step, reissue_step
+from node.generated.steps import Step, due_step, next_step, note_step, reissue_step, replace_now
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import applier, turns
@@ -77,9 +77,16 @@ def _report_key(record: Record) -> str:
     return record.name if record.applying is None else f"{record.name} applier"
 
 
+def _repair(record: Record, wall_ms: int) -> Callable[..., Step] | None:
+    """Return what builds the step that the wait for an applier needs, if the version that waits cannot be released."""
+    if applier.must_reissue(record, wall_ms):
+        return reissue_step
+    return replace_now if applier.must_replace_again(record, wall_ms) else None
+
+
 def _due_ms(record: Record, version: Record | None, wall_ms: int) -> int | None:
     """Return when the leader must next write the secret. `version` is the one whose rotation runs, if any."""
-    if applier.must_reissue(record, wall_ms):
+    if _repair(record, wall_ms) is not None:
         return min(record.updated_ms, wall_ms)
     if version is None or version.rotation is None:
         return None
@@ -188,7 +195,7 @@ class RotationDriver:
         self._cooldown_until = {
             namespace: until for namespace, until in self._cooldown_until.items() if until > self._clock.now()
         }
-        reissues = {record.name for record in due if applier.must_reissue(record, self._clock.wall_ms())}
+        repairs = {record.name: _repair(record, self._clock.wall_ms()) for record in due}
         ready = (
             record for record in due if self._cooldown_until.get(namespace_of(record.name), 0) <= self._clock.now()
         )
@@ -199,7 +206,7 @@ class RotationDriver:
                 * (1 + len(record.sealed) / COOLDOWN_BYTES)
             )
             self._cooldown_until[namespace_of(record.name)] = self._clock.now() + cooldown
-            await self._advance(record, reissue_step if record.name in reissues else due_step)
+            await self._advance(record, repairs[record.name] or due_step)
 
     async def _find_work(self, is_leader: bool) -> tuple[list[Record], list[tuple[int, Record]]]:
         """Return the secrets whose step waits for pods and, on the leader, those with a step that is due and its due
