@@ -72,17 +72,28 @@ def check(quotas: Quotas, namespace: str, before: Usage, after: Usage) -> None:
             )
 
 
+def is_correction(old: Record | None, new: Record) -> bool:
+    """Return whether a version that waits for its applier is replaced by one that is no larger than the released one.
+
+    That needs no room, because it may be the only way to end the wait.
+    """
+    if old is None or old.kept is None or new.version == old.version or new.trying is not None:
+        return False
+    return new.content().weight <= old.released().content().weight and new.grants == old.grants
+
+
 def prune_history(quotas: Quotas, before: Usage, after: Usage, old: Record | None, new: Record, *, put: bool) -> Record:
     """Drop the oldest versions of `new` until its namespace is within its byte limit, or until none can be dropped.
 
     `before` and `after` are the namespace's usage around the change. Only a change that writes a version prunes, and
     versions that pods still get stay. In a namespace that is already above its limit, only a `put` of a value that is
-    no larger prunes. Returns `new` itself if nothing is dropped.
+    no larger prunes, or a correction. Returns `new` itself if nothing is dropped.
     """
     limit = limit_of(quotas, namespace_of(new.name), "bytes")
     if limit is None or old is None or new.version == old.version:
         return new
-    if before.bytes > limit and not (put and new.content().weight <= old.content().weight):
+    is_no_larger = put and new.content().weight <= old.content().weight
+    if before.bytes > limit and not (is_no_larger or is_correction(old, new)):
         return new
     # A namespace that is already above its limit only has to return to its previous size.
     surplus, needed, kept = after.bytes - max(limit, before.bytes), new.needed_versions, []

@@ -127,7 +127,7 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
         record = quotas.prune_history(
             state.quotas, used, used.after(old, unpruned), old, unpruned, put=isinstance(command, c.Put)
         )
-        if not _replaces_leaked(old, record, (command,)):
+        if not _needs_no_room(old, record, (command,)):
             quotas.check(state.quotas, namespace, used, used.after(old, record))
         if record is not unpruned:
             notes["pruned"] = True
@@ -146,10 +146,11 @@ def _is_plain_put(old: Record | None, record: Record, command: c.Single) -> bool
     return old is None or (old.attributes is NONE and old.canary is None and old.rotation is None)
 
 
-def _replaces_leaked(old: Record | None, record: Record, changes: Iterable[c.Single]) -> bool:
-    """Return whether `rotate --now` writes no larger values. Those need no room beside the ones that pods keep."""
+def _needs_no_room(old: Record | None, record: Record, changes: Iterable[c.Single]) -> bool:
+    """Return whether a quota allows a version beside those that pods keep: from `rotate --now`, or a correction."""
     withdraws = all(isinstance(change, c.Put) and change.withdraws for change in changes)
-    return withdraws and old is not None and record.content().weight <= old.content().weight
+    is_no_larger = old is not None and record.content().weight <= old.content().weight
+    return (withdraws and is_no_larger) or quotas.is_correction(old, record)
 
 
 def _replaced_version(old: Record | None, record: Record, level: int) -> Record | None:
@@ -262,7 +263,7 @@ def _enforce_batch_quotas(state: View, draft: Draft, batch: c.Batch, put_names: 
         ) is not record:
             draft.put(smaller)
             pruned.append(record.name)
-    if not all(_replaces_leaked(state.get(name), record, batch.changes) for name, record in draft.changed.items()):
+    if not all(_needs_no_room(state.get(name), record, batch.changes) for name, record in draft.changed.items()):
         for namespace, usage in draft.usage.items():
             quotas.check(state.quotas, namespace, state.used(namespace), usage)
     return pruned
