@@ -192,6 +192,7 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         audit_fields["untried"] = command.untried
         return command, {}
     change = _attribute_change(record, body)
+    _check_expiry_follows_schedule(record, change)
     # A value is generated for every pattern in advance. The edit uses it only for a field that has no value yet.
     generated_patterns = (
         merge(record.attributes, change).patterns if record.rotation is not None or body.generate else {}
@@ -219,6 +220,16 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         "fields_removed": sorted(field for field, value in body.fields.items() if value is None),
     }
     return patch_command, fields_by_version[max(fields_by_version)]
+
+
+def _check_expiry_follows_schedule(record: Record, change: Attributes) -> None:
+    """Raise Rejected if an expiry is earlier than the not-before time that a version which waits has already."""
+    begins, ends = change.over(record.attributes).window
+    if record.is_held and change.not_before_ms is UNSET and begins and ends and ends <= begins:
+        raise Rejected(
+            f"version {record.version} of {record.name} is scheduled for a time after that expiry",
+            hint=f"choose a later expiry, or first discard that version with `safe rollback {record.name}`",
+        )
 
 
 def _changes_field_names(record: Record, body: Patch, edit: Edit) -> bool:

@@ -195,9 +195,16 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
         "discarded_version": old.version if withdraws and overlap.is_outside_window(old, t) else 0,
         "outside_window": ((is_forced or withdraws or was_withdrawn) and not affected.is_valid(t))
         or _withdraws_released(old, new, command),
+        "valid_from_ms": _scheduled_ms(new, t) if is_written else 0,
         "outlasts_expiry": bool(new.attributes.overlap)
         and any(end and end != new.attributes.window[1] for end in ends),
     }
+
+
+def _scheduled_ms(record: Record, t: int) -> int:
+    """Return the not-before time of a version that waits for it, or 0."""
+    begins = record.attributes.window[0] or 0
+    return begins if record.is_held and begins > t else 0
 
 
 def _withdraws_released(old: Record, new: Record, command: Change) -> bool:

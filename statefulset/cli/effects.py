@@ -70,6 +70,8 @@ def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
     """Print to standard error what the store found wrong with the written values, and what it did about that."""
     for warning in answer.warnings:
         output.note(f"warning: {answer.name}: {warning.message}")
+    for risk in appliers.describe_risks(answer.name, answer.in_progress) if dry_run and answer.in_progress else ():
+        output.note(f"note: {risk}")  # after a real write, `note` prints these
     if answer.undone:
         was = "would be" if dry_run else "was"
         previous = f"pods keep the previous value, as version {answer.undone.version}"

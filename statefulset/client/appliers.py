@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from node.model import grants, queries
 from node.model.answers import APPLIER_CAUSES, Secret
 from node.model.answers_changes import InProgress
+from statefulset import output
 from statefulset.client.errors import ClientError
 
 if TYPE_CHECKING:
@@ -84,6 +85,11 @@ def describe_risks(name: str, report: InProgress) -> Iterator[str]:
         yield (
             f"{name} is outside its validity window, so pods lose it, and the applier ends no old value; to change "
             f"that: safe patch {name} --not-before never --expires never"
+        )
+    if report.valid_from_ms:
+        yield (
+            f"the new value of {name} is not valid before {output.when(report.valid_from_ms)}; to release it now: "
+            f"safe patch {name} --not-before never"
         )
     if report.shares_window:
         yield (
