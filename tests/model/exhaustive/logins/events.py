@@ -115,6 +115,7 @@ def put_by_hand(world):
 @event("put")
 @event("put --canary", options=f"{OVERLAP} --canary")
 @event("put without overlap", options=NO_OVERLAP)
+@event("put --canary with a longer password", SETUP, options=f"{OVERLAP.replace('{20}', '{24}')} --canary")
 @event("put --canary without overlap", SETUP, options=f"{NO_OVERLAP} --canary")
 def put(world, options=OVERLAP):
     only_if(world.member.record and world.member.record.grants)
@@ -357,10 +358,11 @@ def lose_everything(world):
 
 
 @event("restore")
-def restore(world):
+def restore(world, replace=False):
     """After a total loss as the runbook says, and otherwise with --replace."""
     ledger, backup, before = world.ledger, world.outside.backup, world.member.record
-    is_plain = ledger.is_lost and not (before and (before.trying or ledger.may_be_withdrawn or not ledger.is_granted))
+    has_changed = before and (before.trying or ledger.may_be_withdrawn or not ledger.is_granted)
+    is_plain = ledger.is_lost and not (has_changed or replace)
     text = change(world, "backup restore -" + ("" if is_plain else " --replace --yes"), backup.file)
     had_applier = before is not None and before.attributes.applier
     ledger.has_applier = backup.ledger.has_applier or bool(world.member.record.attributes.applier)
@@ -379,6 +381,34 @@ def restore(world):
     if before is None:
         restored = map(login_of, world.member.versions().values())
         world.require(not backup.served or login_of(backup.served) in restored, "a backup lacks the login in use")
+
+
+@event("a standby takes over")
+def fail_over(world):
+    """The standby had the last backup, and gets one of this moment before pods connect."""
+    earlier, in_use = world.outside.backup.file, login_of(world.outside.job.files)
+    is_working = world.ledger.has_applier and in_use in world.outside.accepted
+    take_backup(world)
+    lose_everything(world)
+    change(world, "backup restore -", earlier)
+    restore(world, replace=True)
+    world.settle()
+    works = login_of(world.outside.job.files) in world.outside.accepted
+    world.require(works or not is_working, "a new pod cannot log in after a failover")
+
+
+@event("the majority is lost")
+def recover(world):
+    """The survivor was cut off at the time of the backup. `safe recover` warns that logins fail."""
+    ledger, backup = world.ledger, world.outside.backup
+    only_if(not ledger.is_lost and ledger.has_applier and backup.ledger.has_applier)
+    world.start_member(backup.snapshot)
+    world.member.store.recover(world.member.keyring.keys_after_recovery(), world.outside.clock.wall_ms())
+    world.start_member(world.save()[0])
+    ledger.is_granted, ledger.is_withdrawn = backup.ledger.is_granted, False
+    ledger.forced |= backup.ledger.forced
+    ledger.bring_back(backup.logins | logins_in(*world.member.versions().values()))
+    ledger.give_up(ledger.known)
 
 
 # Pods

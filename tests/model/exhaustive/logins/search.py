@@ -24,6 +24,7 @@ STATES = {
     "two logins in use": [START, "rotate"],
     "three logins in use": [START, "put", "web goes offline or returns", "put"],
     "canary": [START, "put --canary"],
+    "canary of another pattern": [START, "put --canary with a longer password"],
     "canary at startup": [START, "put --canary", "the canary restarts pods", "the worker restarts"],
     "waiting for an absent applier": [START, "the applier is deleted", "put"],
     "refused value": [START, "patch a refused password"],
@@ -31,7 +32,14 @@ STATES = {
     "recreated from Git": ["apply from Git", "backup", "total loss", "apply from Git"],
 }
 """The events that lead to each starting state. If they take no backup, one is taken at their end."""
-GOING_BACK = ("rollback", "rollback --to 1", "restore", "an applier starts beside a stale member")
+GOING_BACK = (
+    "rollback",
+    "rollback --to 1",
+    "restore",
+    "a standby takes over",
+    "the majority is lost",
+    "an applier starts beside a stale member",
+)
 
 
 @contextlib.contextmanager

@@ -98,6 +98,8 @@ SEQUENCES = [
     "recreated from Git | put --not-before without overlap | put --canary --not-before | put --canary",
     "three logins in use | revoke or grant | put --canary | revoke or grant",
     "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
+    "idle | rotate --now | the applier is deleted | the majority is lost",
+    "canary | a standby takes over",
 ]
 
 
@@ -350,8 +352,7 @@ def test_standby_releases_the_login_of_its_latest_backup(git_fills_it, revert_wa
 
 def test_now_in_a_canary_of_another_pattern_keeps_both_new_logins():
     with new_worlds() as loop:
-        world = reach(loop, "idle")
-        happen(world, lambda world: events.put(world, events.OVERLAP.replace("{20}", "{24}") + " --canary"))
+        world = reach(loop, "canary of another pattern")
         happen(world, events.rotate_now)
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
         assert len(world.outside.accepted) == 2
@@ -430,11 +431,12 @@ def test_apply_of_a_later_window_alone_withdraws_the_secret_and_says_so(earlier)
         assert "so pods lose it" in text and not world.pods[WEB].files
 
 
+@pytest.mark.parametrize("write", ["rotate --now", "put without overlap"])
 @pytest.mark.parametrize("meanwhile", [(), ("revoke or grant",)])
-def test_repeated_restore_keeps_the_replacement_of_a_leaked_login(meanwhile):
+def test_repeated_restore_keeps_the_version_that_was_forced(write, meanwhile):
     with new_worlds() as loop:
         world = reach(loop, "idle")
-        for name in ("the applier is deleted", "rotate --now", "backup", "a healthy applier starts"):
+        for name in ("the applier is deleted", write, "backup", "a healthy applier starts"):
             happen(world, events.EVENTS[name])
         for name in ("the applier is deleted", "total loss", "restore", "rotate --force", *meanwhile, "restore"):
             happen(world, events.EVENTS[name])
@@ -504,6 +506,66 @@ def test_git_schedules_its_change_again_after_now(generated, overlap):
             world.settle()
             assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
         assert (world.pods[WEB].loaded.password == b"first-and-long-enough") == (generated == "token")
+
+
+def test_now_ends_the_login_even_if_its_replacement_expires_before_the_applier_returns():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        (leaked,) = world.outside.accepted
+        happen(world, events.delete_applier)
+        happen(world, lambda world: events.put(world, f"{events.OVERLAP} --expires {events.in_seconds(world, 600)}"))
+        for event in (events.rotate_now, events.wait, events.replace_applier):
+            happen(world, event)
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted != {leaked}
+
+
+def test_scheduled_put_is_not_overdue_at_its_release():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        scheduled = f"{events.OVERLAP} --not-before {events.in_seconds(world, 7000)}"
+        happen(world, lambda world: events.put(world, scheduled))
+        overdue = []
+        for _ in range(3):
+            happen(world, events.wait)
+            overdue.append("overdue" in world.safe(f"get {NAME}").text)
+        assert overdue == [False, False, True]
+
+
+def test_apply_says_that_it_has_kept_a_later_start():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        start_time = events.in_seconds(world, 3000)
+        for name in ("apply from Git for later", "apply from Git"):
+            happen(world, events.EVENTS[name])
+        assert f"is not valid before {start_time}" in world.transcript[-1]
+
+
+def test_dry_run_warns_that_a_later_window_withdraws_the_secret():
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        fields = {"user": "shop", "password": "first-and-long-enough"}
+        declare(world, **fields)
+        declared = {"fields": fields, "not-before": events.in_seconds(world, 3000)}
+        text = events.change(world, "apply -f - --dry-run", json.dumps({"secrets": {NAME: declared}}).encode())
+        assert "so pods lose it" in text
+
+
+def test_expiry_before_a_scheduled_version_is_refused_with_the_way_out():
+    with new_worlds() as loop:
+        world = reach(loop, "scheduled without overlap")
+        code, text = world.safe(f"patch {NAME} --expires {events.in_seconds(world, 60)}")
+        assert code == 1 and "version 2" in text and f"safe rollback {NAME}" in text
+
+
+def test_refused_value_is_rolled_back_above_the_quota():
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        for password in ("first-and-long-enough", "refused"):
+            declare(world, user="shop", password=password)
+        events.change(world, "quota set shop --bytes 1")
+        happen(world, events.rollback)
+        assert world.member.record.applying is None
+        assert world.safe(f"patch {NAME} --field password", b"a" * 100).code == 1
 
 
 def test_declared_schedule_without_overlap_gets_a_warning():
