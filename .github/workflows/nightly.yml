@@ -1,5 +1,5 @@
-# The tests on each Python, and the long runs, each on a runner of its own.
-# A run that cannot start fails here; only .ci/run skips it.
+# Runs the tests on each supported Python, and each long suite on its own runner.
+# A suite that cannot start fails here. Only .ci/run skips it.
 name: nightly
 on:
   schedule:
@@ -74,6 +74,7 @@ jobs:
           - integrations
           - images
           - release
+          - bench-instructions -- --quick
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     permissions:

@@ -138,6 +138,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--secrets", type=int, default=100_000)
     parser.add_argument("--mib", type=int, default=1024)
+    parser.add_argument("--smoke", action="store_true", help="omit the key rotation, which needs a large store")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # so that the volumes are removed
     print(f"{'step, with the peaks of any node':58} {'time':>7} {'disk':>10} {'memory':>10}")
@@ -147,8 +148,9 @@ def main():
         with store.step("fill"):
             fill(store, options.secrets - 1, options.mib * MIB // options.secrets - OVERHEAD)
         secrets = max(each["secrets"] for each in store.status().values())
-        with store.step("rotate the data key; a member stops and catches up"):
-            catch_up_under_load(store)
+        if not options.smoke:
+            with store.step("rotate the data key; a member stops and catches up"):
+                catch_up_under_load(store)
         with store.step("a member sets a damaged log aside and catches up"):
             rejoin(store)
         with store.step("purge one secret, until it is erased everywhere"):

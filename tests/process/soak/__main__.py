@@ -75,7 +75,7 @@ class Run:
         self._seconds = 0.0
 
 
-def soak(cluster: SoakCluster, replicas: control.Control, seconds: float) -> list[str]:
+def soak(cluster: SoakCluster, replicas: control.Control, seconds: float, smoke: bool) -> list[str]:
     """Run all activities, print the curves and counts, and return why the run failed."""
     writes, web = activities.Writes(cluster), cluster.add_workload("web")
     canaries = [activities.Canaries(cluster, number) for number in range(CHECKED_PODS)]
@@ -116,7 +116,7 @@ def soak(cluster: SoakCluster, replicas: control.Control, seconds: float) -> lis
         deaths = [f"{name} {cluster.supervisor[name].how_it_ended()}" for name in cluster.supervisor.deaths()]
         losses = [*run.errors, *writes.losses(), *deaths]
     print(*gauges.table(meters.curves, seconds), f"\n{_listed(run.counts)}", sep="\n")
-    return verdict.failures(meters.curves, run.counts, PER_HOUR, losses, seconds)
+    return losses if smoke else verdict.failures(meters.curves, run.counts, PER_HOUR, losses, seconds)
 
 
 def _listed(counts: Counter[str]) -> str:
@@ -126,15 +126,19 @@ def _listed(counts: Counter[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.process.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60)
-    seconds, began = parser.parse_args().minutes * 60, time.monotonic()
+    parser.add_argument("--smoke", action="store_true", help="fail only on errors and losses, for a run of seconds")
+    options = parser.parse_args()
+    seconds, began = options.minutes * 60, time.monotonic()
     with (
         tempfile.TemporaryDirectory() as folder,
         SoakCluster() as cluster,
         control.running(cluster, Path(folder)) as replicas,
     ):
-        failures = soak(cluster, replicas, seconds)
+        failures = soak(cluster, replicas, seconds, options.smoke)
     usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
     cpus = sum(usage.ru_utime + usage.ru_stime for usage in usages) / (time.monotonic() - began)
+    if options.smoke:
+        print("--smoke: growth and the numbers of events were not checked")
     for failure in failures:
         print(f"FAILED: {failure}")
     print(f"{'FAILED' if failures else 'passed'} after {seconds / 60:g} minutes, with {cpus:.2f} CPUs on average")

@@ -17,6 +17,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -85,18 +86,21 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--pods", type=int, default=200)
     parser.add_argument("--quick", action="store_true", help="shorter phases")
-    parser.add_argument("--parted", action="store_true", help="only the nodes cut from each other")
+    parser.set_defaults(faults=Course.run)
+    only = functools.partial(parser.add_mutually_exclusive_group().add_argument, dest="faults", action="store_const")
+    only("--parted", const=Course.run_parted, help="only partition the nodes from each other")
+    only("--smoke", const=Course.run_smoke, help="only kill one node and cut one off")
     options = parser.parse_args()
     if INSIDE not in os.environ:
         try:
             enter_namespace()
         except (Missing, PermissionError) as error:
             print(f"needs root, unshare, ip and iptables: {error}")
-            return 1
+            return 3
     print(f"seed {options.seed}, {options.pods} sidecars, {os.cpu_count()} processors", flush=True)
     began = time.monotonic()
     with Cluster(os.environ[INSIDE], said) as cluster:
-        wrong = campaign(cluster, options.seed, options.pods, 5.0 if options.quick else 15.0, options.parted)
+        wrong = campaign(cluster, options.seed, options.pods, 5.0 if options.quick else 15.0, options.faults)
     for line in wrong[:SHOWN]:
         print(f"FAILED: {line}")
     if len(wrong) > SHOWN:
@@ -105,8 +109,8 @@ def main() -> int:
     return 1 if wrong else 0
 
 
-def campaign(cluster: Cluster, seed: int, count: int, length: float, parted: bool) -> list[str]:
-    """Everything, or only the nodes `parted`; returns what was wrong."""
+def campaign(cluster: Cluster, seed: int, count: int, length: float, faults: Callable[[Course], None]) -> list[str]:
+    """Inject the faults while writers and readers run. Return what went wrong."""
     pods = [f"pod-{number:03}" for number in range(count)]
     writers = make_writers(cluster, pods, seed)
     for writer in writers:
@@ -119,7 +123,7 @@ def campaign(cluster: Cluster, seed: int, count: int, length: float, parted: boo
     for writer in writers:
         writer.start()
     try:
-        (course.run_parted if parted else course.run)()
+        faults(course)
     finally:
         for writer in writers:
             writer.stop()

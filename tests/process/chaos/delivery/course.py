@@ -88,6 +88,14 @@ class Course:
         self.part_nodes()
         self.phase("end", None)
 
+    def run_smoke(self) -> None:
+        """Kill one node and cut one off, which is enough to show that this test still works."""
+        self.phase("steady", None, 10)
+        self._rest(2)
+        self._kill(self._held().most_common(1)[0][0])
+        self._cut()
+        self.phase("end", None)
+
     def phase(self, name: str, promise: float | None, least: int = 0) -> Phase:
         if self.phases:
             self.phases[-1].stall = self._stalls.take()

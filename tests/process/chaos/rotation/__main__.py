@@ -32,6 +32,8 @@ OVERLAP = 2
 RELEASED = "da1cc55"
 STARTING = 6
 PATIENCE = 120.0
+FAULTS = ("kill_leader", "kill_majority", "cut_off_leader", "cut_off_follower", "hang_sidecar")
+"""Methods of Run."""
 
 
 until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2, error=lambda why: SystemExit(f"FAILED: {why}"))
@@ -97,9 +99,9 @@ class Run:
         version = self._secret().version + count
         until(lambda: self._secret().version >= version, self._secret)
 
-    def play(self, rotations):
+    def play(self, rotations, fault_names):
         self._client.send(routes.PATCH_SECRET, NAME, requests.Patch(rotate_every="1s"))
-        faults = [self.kill_leader, self.kill_majority, self.cut_off_leader, self.cut_off_follower, self.hang_sidecar]
+        faults = [getattr(self, name) for name in fault_names]
         for count, fault in enumerate(itertools.cycle(self._rng.sample(faults, len(faults)))):
             if count >= len(faults) and self.rotations >= rotations:
                 return self.rotations
@@ -166,6 +168,7 @@ def main():
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--pods", type=int, default=50)
     parser.add_argument("--rotations", type=int, default=20)
+    parser.add_argument("--only", action="append", choices=FAULTS, help="inject only this fault")
     options, began, done = parser.parse_args(), time.monotonic(), {}
     print(f"seed {options.seed}, {options.pods} pods", flush=True)
     with Cluster() as cluster:
@@ -174,7 +177,7 @@ def main():
             while missing := options.pods - len(cluster.workloads):
                 cluster.wait_started(cluster.add_pods(min(STARTING, missing)))
             print(f"rotations    s  fault, {word} overlap", flush=True)
-            done[word] = run.play(options.rotations)
+            done[word] = run.play(options.rotations, options.only or FAULTS)
         wrong = [f"{name} has ended by itself" for name in cluster.supervisor.deaths()]
         for name in list(cluster.workloads):
             cluster.supervisor.end(name, signal.SIGTERM)

@@ -1,0 +1,67 @@
+"""Runs the smallest form of each long suite and benchmark that `.ci/short` does not run directly.
+
+A run that passes shows that the program still works. It is too short to say much about the product, and the figures of
+the benchmarks are ignored.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from ..bench import api_load
+from ..checkout import ROOT
+from ..fakes.namespaces import unshare
+from .integrations.programs import need
+
+UNAVAILABLE = 3
+"""The exit code of a program that lacks something on this host."""
+
+RUNS = {  # the longest first
+    "tests.process.chaos.rotation": "--seed 1 --pods 4 --rotations 1 --only kill_leader",
+    "tests.process.soak": "--smoke --minutes 0.3",
+    "tests.bench.teams": "--quick --only small --rotations 2 --pods 1",
+    "tests.bench.one_sidecar": "--updates 10 --secrets 2 --idle 1 --steady 1",
+    "tests.bench.scale": "--only checkout --pods 10 --rest 1 --changes 1",
+    "tests.bench.write": "--quick --only raft --repetitions 1",
+    "tests.bench.delivery": "--quick --only thousand",
+    "tests.bench.audit": "--quick",
+    "tests.bench.footprint": "--quick --only node --only version",
+    "tests.bench.certificates": "",
+    "tests.process.product": "--seeds 1 --first 3 --steps 5",
+    "tests.model.simulation.mutation": "--only vote_for_anyone",
+    "tests.model.fuzz": "--seed 1 --seconds 2 --only frames",
+}
+
+
+def run(*command: str) -> None:
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    if done.returncode == UNAVAILABLE:
+        pytest.skip(done.stdout[-500:])
+    assert done.returncode == 0, done.stdout[-8000:]
+
+
+@pytest.mark.parametrize("program", RUNS)
+def test_program_runs_to_its_end(program):
+    run(sys.executable, "-m", program, *RUNS[program].split())
+
+
+def test_many_pods_benchmark_runs_to_its_end():
+    need("etcd", "kube-apiserver", "kubectl")
+    run(sys.executable, "-m", "tests.bench.many_pods", "--quick", "--sizes", "20")
+
+
+def test_api_load_benchmark_runs_to_its_end():
+    need("etcd", "kube-apiserver", "kubectl")
+    if subprocess.run(["git", "cat-file", "-e", api_load.RELEASE], cwd=ROOT, check=False).returncode:
+        pytest.skip("needs the full Git history")
+    run(sys.executable, "-m", "tests.bench.api_load", "--quick", "--pods", "32", "--seconds", "2")
+
+
+@pytest.mark.skipif(not os.access("/dev/loop-control", os.W_OK), reason="needs root and loop devices")
+def test_full_store_benchmark_runs_to_its_end():
+    options = ["--smoke", "--secrets", "200", "--mib", "32"]
+    run(*unshare("--mount"), sys.executable, "-m", "tests.bench.full_store", *options)
