@@ -1,5 +1,4 @@
-"""README.md and the pages under docs/ name only what exists: files, functions, links, tox environments.
-So do the comments of the product, as far as files go."""
+"""The files, functions, links and tox environments that the docs name exist. So do the files that comments name."""
 
 from __future__ import annotations
 

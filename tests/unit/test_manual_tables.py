@@ -1,5 +1,4 @@
-"""The tables of docs/reference/settings.md and docs/troubleshooting.md name all that the sources know: variables, annotations, codes,
-reasons of Events, checks and alerts."""
+"""The manual's tables list every variable, annotation, code, Event reason, check and alert in the source."""
 
 from __future__ import annotations
 

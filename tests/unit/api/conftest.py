@@ -1,4 +1,4 @@
-"""The admin API on a real socket with TLS, over a real store and keyring, for schemathesis to call."""
+"""Serves the admin API over TLS, with a real store and keyring, for Schemathesis to call."""
 
 from __future__ import annotations
 

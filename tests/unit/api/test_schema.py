@@ -1,8 +1,8 @@
-"""The served OpenAPI document against the server: whatever it allows is taken, whatever it forbids is refused, and every
-answer is one that it describes.
+"""The server accepts what its OpenAPI document allows, rejects what it forbids, and responds as it describes.
 
-Calls are drawn by schemathesis from the document that the running node serves, over TLS; half of the well-formed names
-are turned into names that exist, else every answer would be "not found"."""
+Schemathesis generates the requests from the document that the node serves. Half of the valid names are replaced by
+existing ones, because otherwise every response would be "not found".
+"""
 
 from __future__ import annotations
 

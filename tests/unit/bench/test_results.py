@@ -1,4 +1,4 @@
-"""The table of the benchmark of a large cluster, and the sum of the load generator's processes."""
+"""The result table of the large-cluster benchmark, and the totals over the load generator's processes."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The end-to-end tests' own hands, tried against an API server in memory: on a real cluster there is no second chance.
+"""Fixtures that test the end-to-end driver against an in-memory API server, before it is used on a real cluster.
 
-What pods would run is run here, by a stand-in for a kubelet; only paths and names that a pod alone has are replaced.
+A fake kubelet runs the pods' commands as local processes. It replaces only the paths and names that exist only in a
+pod.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which volumes a run takes, for every way in which a cluster may have them."""
+"""Which volumes a run uses, for each way in which a cluster can provide them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every control of the restricted standard, by a pod that breaks it and nothing else."""
+"""Each control of the restricted Pod Security Standard rejects a pod that violates only that control."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The lab leaves alone what it did not create, and nothing of it outlives it. Kubernetes is not started here."""
+"""The lab does not touch what it did not create, and leaves nothing behind. These tests do not start Kubernetes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""For the tests of both doors: TLS contexts, and waiting for something to come about."""
+"""Fixtures for the admin and delivery ports: TLS contexts, and waiting for a condition."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the parts of a node share: its certificates, which follow the wall clock."""
+"""A node's shared certificates follow the wall clock."""
 
 from __future__ import annotations
 

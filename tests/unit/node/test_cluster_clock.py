@@ -1,4 +1,4 @@
-"""Whose time a node goes by."""
+"""Which member's clock a node uses."""
 
 from __future__ import annotations
 

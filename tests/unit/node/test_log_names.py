@@ -1,4 +1,4 @@
-"""The third word of a log line. People search and raise alarms by it, so it stays where a line's module is renamed."""
+"""Logger names stay the same when a module is renamed, because users search and alert on them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The process: what it says and how it ends when it cannot start. Starting for real is tests/process/cluster's part."""
+"""The messages and exit codes of a node that cannot start. tests/process/cluster covers successful starts."""
 
 from __future__ import annotations
 

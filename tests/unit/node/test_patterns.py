@@ -1,4 +1,4 @@
-"""Patterns: what they mean, what they refuse, and that every value is as likely as any other."""
+"""The meaning of patterns, the invalid ones, and the uniform distribution of generated values."""
 
 from __future__ import annotations
 

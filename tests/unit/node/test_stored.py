@@ -1,8 +1,8 @@
-"""What each level has stored opens whole, and what was answered is answered again, byte for byte.
+"""Data that was stored at each level still opens, and commands get the same responses, byte for byte.
 
-The stores were written by real nodes of the releases that brought the levels (tests/vectors/README.md). Two nodes that read a command or word a
-refusal differently hold different states, so commands and answers are frozen as bytes too. A test here that fails means
-that an upgrade would lose or change something: mend the code, never the vectors.
+Real nodes of the release that added each level wrote the stores (tests/vectors/README.md). Commands and responses are
+frozen too, because two nodes diverge if they read a command or word a rejection differently. A failure here means that
+an upgrade would lose or change data: fix the code, never the vectors.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""A node as a sidecar sees one: TLS, ServerProtocol and a small map, all in the test's own loop.
+"""A fake store node for testing real sidecar processes: TLS, ServerProtocol and a small map, in the test's event loop.
 
-The sidecar must be tested against the real wire by a real process, and without the node's own code. What
-it refuses to do: Raft, tokens (it looks only at the text), or anything a test does not steer by hand.
+It uses the real wire protocol but none of the node's code. It has no Raft, compares tokens only as text, and does only
+what a test tells it to.
 """
 
 from __future__ import annotations

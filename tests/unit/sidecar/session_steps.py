@@ -1,4 +1,4 @@
-"""A session that a test leads event by event."""
+"""Drives a session one event at a time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Actions are values: equal when they say the same, and silent about what they carry."""
+"""Actions compare by value, and their repr hides secret values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A sidecar leaves a node that has lost the majority for one that has not, and loses nothing by it."""
+"""A sidecar moves from a node without a quorum to one that has it, and loses nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Children: an answer, or a reason, and none left behind."""
+"""A child process returns a result or an error, and is never left running."""
 
 from __future__ import annotations
 

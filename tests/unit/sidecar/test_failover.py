@@ -1,4 +1,4 @@
-"""A node that dies while another one is a black hole: the real process, and sockets that drop what arrives."""
+"""Failover of a real sidecar when its node dies and another node drops all packets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log: one line an event, whoever chose the words."""
+"""Each event is one log line, even if it contains text from outside."""
 
 from __future__ import annotations
 

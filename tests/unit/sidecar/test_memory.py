@@ -1,4 +1,4 @@
-"""Memory: what is given back is only what can be had again, and what is concealed stays so."""
+"""The sidecar releases only memory that it can reload, and keeps protected memory protected."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The real process where a pod would put it: a small tmpfs, a read-only root, a user of its own, groups, open folders.
+"""A real sidecar under a pod's conditions: a small tmpfs, a read-only root, its own user and groups, and world-writable
+folders.
 
-Each test makes a mount namespace, as root or as root of a user namespace, so the machine's own mounts stay as they are.
+Each test creates a mount namespace, as root or in a user namespace, so the host's mounts do not change.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The real process against a node of the test's making: what a pod would see."""
+"""What a pod sees when a real sidecar runs against a fake node."""
 
 from __future__ import annotations
 

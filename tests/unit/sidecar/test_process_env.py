@@ -1,6 +1,7 @@
-"""A container that gets its secrets as variables, from the annotation to the environment of its program.
+"""Secrets as environment variables, from the annotation to the application's environment.
 
-The sidecar is the real process, the pod is what the injector makes of it, and the image holds one static program."""
+The tests use a real sidecar, a pod from the real injector, and an image with one static program.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the real process says about the versions that its application uses, and about restarts."""
+"""What a real sidecar reports about restarts, and about the versions that its application uses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real process with rendered files and a word to the application, against a node of the test's making."""
+"""A real sidecar renders files and notifies its application, against a fake node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The session: one event at a time, and the actions it leads to."""
+"""The actions that the session returns for each event."""
 
 from __future__ import annotations
 

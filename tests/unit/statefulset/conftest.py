@@ -1,5 +1,6 @@
-"""What tests of several rooms share: an API server in memory as a pod of the StatefulSet sees it, and a store on HTTPS
-with `safe` as a process against it."""
+"""Shared fixtures: an in-memory API server as a store pod sees it, and a store on HTTPS for running `safe` as a
+process.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `safe-control` does to itself before it does anything, and that it says what could not be had."""
+"""safe-control hardens its process at startup, and reports each step that fails."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The check of locked versions is not green about what was not looked up."""
+"""The vulnerability check does not pass for a package that it could not look up."""
 
 from __future__ import annotations
 

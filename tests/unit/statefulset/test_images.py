@@ -1,4 +1,4 @@
-"""That the locks hold what the code imports, and nothing without a hash."""
+"""The lock files contain every package that the code imports, each with a hash."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the controller and `safe` make of pods that get secrets from other namespaces."""
+"""What the controller and `safe` report about pods that get secrets from other namespaces."""
 
 from __future__ import annotations
 

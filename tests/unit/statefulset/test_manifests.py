@@ -1,4 +1,4 @@
-"""What an installation may choose, and that choosing changes exactly that."""
+"""Each installation option changes only what it should."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How answers look."""
+"""How `safe` formats its output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The bounded reader: all of an input or a refusal, and each pipe once."""
+"""The bounded reader returns all of an input or an error, and reads each pipe only once."""
 
 from __future__ import annotations
 

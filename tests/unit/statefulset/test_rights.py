@@ -1,4 +1,4 @@
-"""The table of rights, on roles that are bound, bound elsewhere, and not bound at all."""
+"""The table of permissions, with roles that are bound here, bound elsewhere or not bound."""
 
 from __future__ import annotations
 

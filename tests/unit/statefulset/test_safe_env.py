@@ -1,4 +1,4 @@
-"""statefulset/images/safe-env.c as a process: what the command gets, and what is said when there is none."""
+"""statefulset/images/safe-env.c as a process: the command's environment, and the error for a missing command."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The wheel in an environment of its own, far from the sources: commands run, images can be built, and another
-project's package that lies over ours breaks nothing."""
+"""The wheel in its own environment, without the sources: commands run, images can be built, and another project's
+package of the same name breaks nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An older version that ran this checkout's code would pass every upgrade."""
+"""An older release runs its own code. If it ran this checkout's, every upgrade test would pass."""
 
 from __future__ import annotations
 

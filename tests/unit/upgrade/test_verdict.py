@@ -1,4 +1,4 @@
-"""Made-up upgrades: each thing that somebody could have noticed is named, and an upgrade like any other passes."""
+"""The upgrade test reports each failure that a user could notice, and passes a normal upgrade."""
 
 from __future__ import annotations
 

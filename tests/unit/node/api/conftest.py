@@ -1,4 +1,6 @@
-"""The admin API over a real Store and a real Keyring, behind a one-member stand-in for Raft that applies at once."""
+"""Fixtures for the admin API: a real Store and Keyring, and a one-member fake of Raft that applies commands
+immediately.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Several secrets at once: all or nothing, a repeat changes nothing, and nobody's change in between is lost."""
+"""Applying several secrets is atomic and idempotent, and loses no concurrent change."""
 
 from __future__ import annotations
 

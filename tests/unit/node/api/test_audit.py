@@ -1,4 +1,4 @@
-"""The audit line, and how many of them refusals are."""
+"""The fields of an audit line, and the rate limit on lines for rejected requests."""
 
 from __future__ import annotations
 

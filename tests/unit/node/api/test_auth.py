@@ -1,4 +1,4 @@
-"""Who may use the admin API."""
+"""Authentication and authorization in the admin API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups over HTTP: taken, proved, refused."""
+"""Saving and verifying backups over HTTP, and the requests that are rejected."""
 
 from __future__ import annotations
 

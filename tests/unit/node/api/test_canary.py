@@ -1,4 +1,4 @@
-"""A put that few pods try first, over the API: what each route makes of it, and says of it."""
+"""How each route handles and reports a canary."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Status, members, probes."""
+"""The routes for status, members and probes."""
 
 from __future__ import annotations
 

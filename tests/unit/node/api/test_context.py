@@ -1,4 +1,4 @@
-"""What is known of a request: its deadline."""
+"""A request's deadline."""
 
 from __future__ import annotations
 

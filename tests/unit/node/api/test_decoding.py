@@ -1,4 +1,4 @@
-"""Strict reading of bodies, queries and headers; and that a refusal holds nothing of what it refused."""
+"""Bodies, queries and headers are decoded strictly, and an error never quotes the rejected input."""
 
 from __future__ import annotations
 

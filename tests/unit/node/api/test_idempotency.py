@@ -1,4 +1,4 @@
-"""One id for one request, and a key that comes with two."""
+"""Request IDs, and an idempotency key that is reused for a different request."""
 
 from __future__ import annotations
 

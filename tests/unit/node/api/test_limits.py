@@ -1,4 +1,4 @@
-"""How much is taken on at once."""
+"""Limits on concurrent requests."""
 
 from __future__ import annotations
 

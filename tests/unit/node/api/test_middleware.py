@@ -1,4 +1,4 @@
-"""Around every handler: ids, deadline, admission, errors, audit; and that unknown errors stay unquoted."""
+"""Request IDs, deadlines, admission, errors and auditing. Unexpected exceptions are never quoted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Errors as answers."""
+"""How errors become HTTP responses."""
 
 from __future__ import annotations
 

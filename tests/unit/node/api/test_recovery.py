@@ -1,4 +1,4 @@
-"""When a store may be formed anew from one node, and what is said before."""
+"""When a store may be recovered from one node, and the warnings that come first."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A restore where features meet: canaries, grants, limits, and the backups of earlier releases."""
+"""Restores combined with canaries, grants, limits, and the backups of earlier releases."""
 
 import base64
 import json

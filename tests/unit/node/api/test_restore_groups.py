@@ -1,4 +1,4 @@
-"""What keeps a large restore cheap: secrets that share a command, and a first upload that only verifies."""
+"""A large restore stays cheap: secrets share a command, and the first upload only verifies."""
 
 import pytest
 from msgspec.structs import replace

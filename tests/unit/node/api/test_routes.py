@@ -1,4 +1,4 @@
-"""The table of routes is the router, the rights and the document, and it is true of the handlers."""
+"""The route table matches the router, the permissions, the OpenAPI document and the handlers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The handlers about secrets, over HTTPS against a real store and keyring."""
+"""The handlers for secrets, over HTTPS against a real store and keyring."""
 
 from __future__ import annotations
 

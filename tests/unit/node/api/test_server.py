@@ -1,4 +1,4 @@
-"""Listening: TLS 1.3 as the context says, oversized headers, garbage, and a planned stop."""
+"""The admin port: TLS 1.3, oversized headers, malformed requests and graceful shutdown."""
 
 from __future__ import annotations
 

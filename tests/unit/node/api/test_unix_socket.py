@@ -1,4 +1,4 @@
-"""The socket inside the pod: who gets in, what he may do, and what is written down."""
+"""The admin socket inside the pod: who may connect, what they may do, and what is audited."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Patches that lose nobody's update, and values read back: over HTTPS against a real store and keyring."""
+"""Concurrent patches and reading values, over HTTPS against a real store and keyring."""
 
 from __future__ import annotations
 

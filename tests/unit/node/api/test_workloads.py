@@ -1,4 +1,6 @@
-"""Explain, rollout and sidecars: what they say, and who may ask. Who counts in a rollout is tested with node.delivery."""
+"""The responses and permissions of the explain, rollout and sidecars routes. The tests of node.delivery cover which
+pods count in a rollout.
+"""
 
 from __future__ import annotations
 

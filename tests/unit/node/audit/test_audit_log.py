@@ -1,4 +1,4 @@
-"""What is installed: every line to every stream, each a chain of its own that says where it begins."""
+"""Every audit line goes to every stream, and each stream is a separate chain with a marked start."""
 
 from __future__ import annotations
 

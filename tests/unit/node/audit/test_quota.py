@@ -1,4 +1,4 @@
-"""Which refusals are lines: the first ones and the first of each kind, and the count of the others is never lost."""
+"""The first rejections, and the first of each kind, get an audit line. The others are counted."""
 
 from __future__ import annotations
 

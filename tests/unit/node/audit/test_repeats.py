@@ -1,4 +1,4 @@
-"""Repeats are counted, nothing new is ever left out, and memory is bounded."""
+"""Repeated events are counted, new ones are never omitted, and memory is bounded."""
 
 from __future__ import annotations
 

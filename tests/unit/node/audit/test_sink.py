@@ -1,4 +1,4 @@
-"""Audit lines on their way out: none lost at the end, in order, and a stuck or broken stream stops nothing."""
+"""Audit lines are written in order and flushed at shutdown. A stuck or broken stream blocks nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The sealed pieces: whatever is done to the bytes of a backup is found."""
+"""Any change to the encrypted pieces of a backup is detected."""
 
 from __future__ import annotations
 

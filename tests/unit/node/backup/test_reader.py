@@ -1,4 +1,4 @@
-"""Whole backups of a real store: what is read is what was there, and every byte of the file counts."""
+"""A backup of a real store reads back unchanged, and a change to any byte is detected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A secret of which version 2 is tried, as the store has it."""
+"""A stored secret whose version 2 is in a canary."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When more pods get a version that is tried, and when all go back."""
+"""When a canary extends to more pods, and when it is undone."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods that cannot try a version, or drop out while they do: real drivers, reports and store."""
+"""Pods that cannot try a version, or drop out of a canary, with real drivers, reports and store."""
 
 from __future__ import annotations
 

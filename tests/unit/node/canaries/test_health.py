@@ -1,4 +1,4 @@
-"""Kubernetes' own health in canaries of pods that read files."""
+"""How Kubernetes' health status affects canaries in pods that read files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How often a canary asks the API server."""
+"""How often a canary queries the API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node says of its pods, and what it makes of what others say."""
+"""What a node reports about its pods, and how it uses the reports of other nodes."""
 
 from __future__ import annotations
 

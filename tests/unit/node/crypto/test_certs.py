@@ -1,4 +1,4 @@
-"""Real TLS handshakes in memory: who gets in at which door."""
+"""Which certificates each port accepts, with real TLS handshakes in memory."""
 
 from __future__ import annotations
 

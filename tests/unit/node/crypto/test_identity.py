@@ -1,4 +1,4 @@
-"""An identity is made once, by one of many callers, and only a whole one is described."""
+"""Only one of many callers creates the identity, and an incomplete one is never reported as ready."""
 
 from __future__ import annotations
 

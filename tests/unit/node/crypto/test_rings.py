@@ -1,4 +1,4 @@
-"""Old and new keys side by side: each step opens what the one before has made, and what is stored is enough to go on."""
+"""During a key rotation, each step decrypts what the previous one encrypted, and can resume from stored data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A little world around the real hub."""
+"""Fixtures that run the real hub with fake neighbors."""
 
 from __future__ import annotations
 

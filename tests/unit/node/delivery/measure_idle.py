@@ -1,4 +1,4 @@
-"""How much memory one idle sidecar costs a node: run it by hand, it is no test.
+"""Measures how much memory an idle sidecar costs a node. Run it manually.
 
     python -m tests.unit.node.delivery.measure_idle 3000
 

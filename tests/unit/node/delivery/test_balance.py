@@ -1,4 +1,4 @@
-"""When a node gives up streams, and which ones."""
+"""When a node closes streams to balance the load, and which ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A version that few pods try: who is sent what, and how each pod stands."""
+"""Which version each pod gets during a canary, and the status of each pod."""
 
 from __future__ import annotations
 

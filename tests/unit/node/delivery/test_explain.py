@@ -1,4 +1,4 @@
-"""What is told is what is decided."""
+"""Explanations match the access decisions that delivery makes."""
 
 from __future__ import annotations
 

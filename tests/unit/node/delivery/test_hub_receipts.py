@@ -1,4 +1,4 @@
-"""What the hub makes of receipts: who has what, and how long it took."""
+"""The hub uses receipts to track which pod has which version, and the delivery lag."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The shapes delivery asks for are what the real neighbours have: the real store and keyring behind the real hub."""
+"""The real store and keyring implement the interfaces that the hub needs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who counts in a roll-out, and why a pod is not done."""
+"""Which pods count in a rollout, and why a pod is not done."""
 
 from __future__ import annotations
 

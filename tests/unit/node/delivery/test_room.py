@@ -1,4 +1,4 @@
-"""Foreign secrets in a pod that takes everything: their order, their pace, and what is said about them."""
+"""Secrets from other namespaces in a pod that takes all secrets: their order, pace and reports."""
 
 from __future__ import annotations
 

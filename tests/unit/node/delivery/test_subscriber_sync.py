@@ -1,4 +1,4 @@
-"""A pass over one subscriber: never older, never what is not granted now, no more than the queue holds."""
+"""A subscriber is never sent an older version, a secret without a grant, or more than its queue holds."""
 
 from __future__ import annotations
 

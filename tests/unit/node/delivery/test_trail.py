@@ -1,4 +1,4 @@
-"""No value leaves the listener without an audit line, whatever the client says; over real TLS."""
+"""No value is sent without an audit line, whatever the client does. The tests use real TLS."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""A running node puts the store's identity back: against an API server in memory, with the rights that the manifests
-give and no others."""
+"""A running node restores the store's identity Secret, with only the permissions in the manifests."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Wrong plugins on a real socket: each is refused quickly, with its cause. tests/process/cluster/test_kms_plugin.py has a
-right one."""
+"""Faulty plugins on a real socket are rejected quickly, with the cause. tests/process/cluster/test_kms_plugin.py tests
+a correct one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `safe keys retire` is refused for, and what is audited. tests/process/cluster/test_keys.py uses real nodes."""
+"""When `safe keys retire` is rejected, and what is audited. tests/process/cluster/test_keys.py uses real nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who waits and who is next: addresses in turns, the silent bounded."""
+"""Waiting connections are served in turns by address, and the number of silent ones is bounded."""
 
 from __future__ import annotations
 

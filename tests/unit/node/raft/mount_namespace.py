@@ -1,4 +1,4 @@
-"""Runs a scenario with three real nodes where it may mount: in a process with a mount namespace of its own."""
+"""Runs a scenario with three real nodes in its own mount namespace, so that it can mount volumes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One core fed by hand: a disk that is finished by hand, and the others as a list of messages."""
+"""One Raft core that a test drives manually: it completes the disk writes, and supplies the peers' messages."""
 
 from __future__ import annotations
 

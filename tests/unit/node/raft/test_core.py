@@ -1,4 +1,4 @@
-"""The core alone, fed by hand: what stops a node, who steps down, and what a stall excuses."""
+"""The Raft core alone: fatal errors, stepping down, and tolerance for stalls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who votes, who stands, and what nobody hears before it is durable."""
+"""Voting and candidacy. A vote is not sent before it is durable."""
 
 from __future__ import annotations
 

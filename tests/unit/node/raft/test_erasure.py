@@ -1,4 +1,4 @@
-"""What the state machine has erased leaves the disk. tests/model/simulation does the same among crashes."""
+"""Data that the state machine has erased is removed from disk. tests/model/simulation adds crashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who begins a store, and when nobody does."""
+"""Which member initializes a new store, and when none does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a follower takes from its leader."""
+"""What a follower accepts from its leader."""
 
 from __future__ import annotations
 

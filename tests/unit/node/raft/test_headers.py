@@ -1,4 +1,4 @@
-"""The root key is turned under files that are there, in use, or on their way."""
+"""Rotating the root key while files are stored, open or in transfer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log alone: what is durable when, and what a replay of its operations yields."""
+"""When log entries become durable, and the result of replaying the log's operations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The level rises when every member has read the next one for long enough, and whoever holds it back is named."""
+"""The level rises once every member has supported the next one for long enough. A member that blocks it is named."""
 
 from __future__ import annotations
 

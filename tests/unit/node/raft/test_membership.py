@@ -1,4 +1,4 @@
-"""The rules of configurations: who is wanted, who may come in, and what outlives what."""
+"""The rules for membership changes: which members are wanted, which may join, and what persists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How a cluster begins, grows and shrinks, and whom it lets in: real nodes on one machine."""
+"""Starting, growing and shrinking a cluster of real nodes, and which peers it admits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What callers ask to be replicated, batch by batch."""
+"""Proposals are replicated in batches."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a caller is told when the cluster cannot take its request."""
+"""The errors that a caller gets when the cluster cannot accept its request."""
 
 from __future__ import annotations
 

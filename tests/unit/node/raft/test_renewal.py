@@ -1,4 +1,4 @@
-"""Files that are gone while a member runs: it promises nothing until all is written anew, snapshot first."""
+"""A running member whose files were deleted acknowledges nothing until it has rewritten them, snapshot first."""
 
 from __future__ import annotations
 

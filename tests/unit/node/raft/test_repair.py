@@ -1,4 +1,4 @@
-"""Damaged files under real nodes: repaired while they run, set aside at a start, or kept."""
+"""Real nodes with damaged files repair them while running, set them aside at startup, or keep them."""
 
 from __future__ import annotations
 

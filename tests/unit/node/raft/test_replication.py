@@ -1,4 +1,4 @@
-"""What a leader sends, and what it counts."""
+"""What a leader sends, and which acknowledgements it counts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The classic cases, to be read like a story: cores wired by hand, every message seen."""
+"""The classic Raft scenarios, with manually connected cores and every message visible."""
 
 from __future__ import annotations
 

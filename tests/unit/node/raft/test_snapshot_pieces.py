@@ -1,4 +1,4 @@
-"""Pieces of snapshots by a thread: the core is never kept waiting, and memory is bounded."""
+"""A thread reads and writes snapshot pieces, so the core never blocks and memory is bounded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What leaves when: a message waits for what it promises."""
+"""A message is sent only after the state that it depends on is durable."""
 
 from __future__ import annotations
 

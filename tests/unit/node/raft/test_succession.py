@@ -1,4 +1,4 @@
-"""Two disks of one pod name: the rules, and real nodes of which the replaced one still runs."""
+"""Two volumes for one pod name: the rules, and real nodes where the replaced member still runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A store that goes on from one of three disks, and what becomes of the others: real nodes on one machine."""
+"""Recovering a store of real nodes from one of its three volumes, and what happens to the other two."""
 
 from __future__ import annotations
 

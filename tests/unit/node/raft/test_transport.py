@@ -1,4 +1,4 @@
-"""Who gets in at the peer door."""
+"""Which connections the peer port accepts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The thread that does blocking work: order, errors, and an end that nobody waits for."""
+"""The thread for blocking work: ordering, errors, and shutdown without waiting."""
 
 from __future__ import annotations
 

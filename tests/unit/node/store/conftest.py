@@ -1,4 +1,4 @@
-"""A store with a log of its own: commands get fresh ids and the next position."""
+"""A store with a fake log, which gives each command a new request ID and the next index."""
 
 from __future__ import annotations
 

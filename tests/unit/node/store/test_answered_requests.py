@@ -1,4 +1,4 @@
-"""Results by request id, forgotten by log position."""
+"""Results are remembered by request ID, and expire by log index."""
 
 from __future__ import annotations
 

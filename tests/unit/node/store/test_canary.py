@@ -1,4 +1,4 @@
-"""A version that few pods try first: what each change of the secret does to it, and that there is always a way back."""
+"""How each change to a secret affects its canary. The canary can always be undone."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes: each name once, in the order of the log, bounded."""
+"""The list of changes is bounded, in log order, and has each name once."""
 
 from __future__ import annotations
 

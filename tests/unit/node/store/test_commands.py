@@ -1,4 +1,4 @@
-"""Commands: every limit refuses before one is encoded, what was encoded comes back from its bytes, junk never does."""
+"""Commands are checked against limits before encoding, and survive a round trip. Invalid bytes are rejected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The store tells the disk after which commands older files hold more than the state."""
+"""The store reports the commands after which older files contain erased data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Data keys change their form, values their seal, and nobody notices."""
+"""Rewrapping data keys and re-encrypting values changes nothing that a user sees."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A store writes what its level allows, and above it says which version is needed. Nothing newer is called damage."""
+"""A store writes only what its level allows. Newer data is reported with the release that it needs, not as damage."""
 
 from __future__ import annotations
 

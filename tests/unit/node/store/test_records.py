@@ -1,4 +1,4 @@
-"""No blob in a repr, nothing changes in place, and the weight counts what a record holds."""
+"""Records are immutable, hide values from their repr, and report their size correctly."""
 
 from __future__ import annotations
 

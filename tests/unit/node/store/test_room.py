@@ -1,4 +1,4 @@
-"""What the store tells the volume: which commands are essential, and how large a snapshot will be."""
+"""What the store reports to the volume: which commands are essential, and how large a snapshot will be."""
 
 from node.store import commands as c
 from node.store.command_bytes import encode

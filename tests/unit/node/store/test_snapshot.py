@@ -1,4 +1,4 @@
-"""Capture is fixed at the call, in small chunks and canonical bytes. What is not whole and well-formed is Fatal."""
+"""A snapshot captures one moment, in small chunks of canonical bytes. An incomplete or malformed one is fatal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Beside a sorted list, which does the same and takes longer."""
+"""Compares the sorted set of names with a plain sorted list."""
 
 from __future__ import annotations
 

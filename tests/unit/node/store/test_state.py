@@ -1,4 +1,4 @@
-"""The map keeps its order and its sums, and pages like a plain scan would."""
+"""The map keeps its order and totals, and its pages match a plain scan."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The store as a whole: once only, loud about what it does not understand, the same twice."""
+"""The store applies each request once, is deterministic, and fails on commands that it does not understand."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What each command does, and each of its refusals."""
+"""The effect of each command, and each reason for rejecting it."""
 
 from __future__ import annotations
 

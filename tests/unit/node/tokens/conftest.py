@@ -1,4 +1,4 @@
-"""An API server as the issuer of tokens: HTTPS on loopback with a certificate of its own CA, keys that rotate, answers a test can bend."""
+"""A fake API server that issues tokens, over HTTPS on loopback. Tests can rotate its keys and alter its responses."""
 
 from __future__ import annotations
 

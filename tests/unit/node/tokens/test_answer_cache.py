@@ -1,4 +1,4 @@
-"""Answers kept for seconds."""
+"""The short-lived cache of the API server's responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A few questions at once, paced, none while nobody answers."""
+"""Requests to the API server are limited in concurrency and rate, and pause while it is down."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who an admin is and what he may, with a real verifier and an API server that a test bends."""
+"""Authenticating and authorizing administrators, with a real verifier and a fake API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose tokens are believed without a question."""
+"""Which issuers' tokens are accepted without a token review."""
 
 from __future__ import annotations
 

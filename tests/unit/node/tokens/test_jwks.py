@@ -1,4 +1,4 @@
-"""Which published keys may verify anything."""
+"""Which published keys may be used for verification."""
 
 from __future__ import annotations
 

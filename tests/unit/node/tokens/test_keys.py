@@ -1,4 +1,4 @@
-"""Keys against a real HTTPS issuer: rotation, outages, and everything an issuer's answer may not be."""
+"""Fetching keys from a real HTTPS issuer: rotation, outages and invalid responses."""
 
 from __future__ import annotations
 

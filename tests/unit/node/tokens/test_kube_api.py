@@ -1,4 +1,4 @@
-"""Reviews asked of the stand-in API server of `safe dev`, over HTTPS, and of one whose answers a test can bend."""
+"""Reviews over HTTPS, against the API server of `safe dev` and against one with altered responses."""
 
 from __future__ import annotations
 

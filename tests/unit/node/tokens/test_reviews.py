@@ -1,4 +1,4 @@
-"""What is asked of the API server, and what its answers are taken for."""
+"""The review requests to the API server, and how its responses are interpreted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Revoked tokens end streams; an API server that is away, slow or busy does not."""
+"""A revoked token ends its stream. An unavailable, slow or busy API server does not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every refusal has its own code, and no way around the signature is open."""
+"""Each reason to reject a token has its own code, and the signature check cannot be bypassed."""
 
 from __future__ import annotations
 

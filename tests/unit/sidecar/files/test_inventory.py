@@ -1,4 +1,4 @@
-"""The secrets of a pod alone: what is accepted, what is removed, and what a restart would find. Its life with streams: the session's."""
+"""Which secrets a pod's inventory accepts, removes and finds after a restart. The session's tests add streams."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The program for variables: from the image into the volume, whole or not at all."""
+"""The launcher is copied from the image to the volume atomically."""
 
 from __future__ import annotations
 

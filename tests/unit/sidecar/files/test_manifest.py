@@ -1,4 +1,4 @@
-"""The manifest: what a restarted sidecar may believe."""
+"""What a restarted sidecar may trust in its manifest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The second folder follows the first through changes, failures, crashes and a full volume."""
+"""The folder of plain files follows the main folder through changes, failures, crashes and a full volume."""
 
 from __future__ import annotations
 

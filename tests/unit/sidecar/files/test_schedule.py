@@ -1,4 +1,4 @@
-"""One update at a time, and what was taken away before whatever takes its time."""
+"""File updates run one at a time, and removals come before slow work."""
 
 from __future__ import annotations
 

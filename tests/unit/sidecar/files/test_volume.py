@@ -1,4 +1,4 @@
-"""The mount: memory or nothing, and one writer."""
+"""The volume must be in memory, and have only one writer."""
 
 from __future__ import annotations
 

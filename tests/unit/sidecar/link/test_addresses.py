@@ -1,4 +1,4 @@
-"""Names: asked anew, remembered when nobody answers, forgotten when they are gone."""
+"""DNS names are resolved again, cached while DNS is down, and dropped when they no longer exist."""
 
 from __future__ import annotations
 

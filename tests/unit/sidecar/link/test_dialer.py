@@ -1,4 +1,4 @@
-"""Who is dialled when, and who wins: with attempts that do what each test says, in virtual time."""
+"""Which nodes are dialed when, and which connection is kept, with scripted attempts in virtual time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a quiet node is asked, and when it is left."""
+"""When the sidecar pings a silent node, and when it disconnects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which addresses in which dial_order, and when."""
+"""The order and timing of connection attempts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tokens as the sidecar reads them: unverified, never shown."""
+"""The sidecar reads tokens without verifying them, and never prints them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What follows a change: up to which one the application is known to have heard, and to be well."""
+"""Tracks the latest change that the application has been notified of, and has been healthy with."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Signals: who gets one, and who does not."""
+"""Which processes get a signal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One request to this pod: which answers count."""
+"""Which responses to an HTTP notification count as success."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When the application is asked how it is, and which answers count."""
+"""When the application's health is checked, and which results count."""
 
 from __future__ import annotations
 

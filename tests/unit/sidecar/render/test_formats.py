@@ -1,4 +1,4 @@
-"""Formats: vectors checked by hand. That real parsers read back what was meant is in tests/model/sidecar."""
+"""Fixed examples of each format. tests/model/sidecar checks that real parsers read the output correctly."""
 
 from __future__ import annotations
 

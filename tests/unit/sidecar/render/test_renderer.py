@@ -1,4 +1,4 @@
-"""Which files are rendered anew, from what, and what a failure leaves."""
+"""Which files are rendered again, from which inputs, and what remains after a failure."""
 
 from __future__ import annotations
 

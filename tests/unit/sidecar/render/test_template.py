@@ -1,4 +1,4 @@
-"""Templates: what they may say, what they may not, and that no error says a value."""
+"""What templates may contain. No error message includes a secret value."""
 
 from __future__ import annotations
 

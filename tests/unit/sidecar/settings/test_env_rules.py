@@ -1,4 +1,4 @@
-"""SAFE_ENV: each good text means one thing, each bad one is a line that says why not."""
+"""Parsing SAFE_ENV. Each invalid value gets a one-line error with the reason."""
 
 from __future__ import annotations
 

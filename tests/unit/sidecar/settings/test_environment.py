@@ -1,4 +1,4 @@
-"""Settings: each mistake is one line that names the variable."""
+"""Each invalid setting gets a one-line error that names the variable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""SAFE_NOTIFY: each good text means one thing, each bad one is a line that quotes it."""
+"""Parsing SAFE_NOTIFY. Each invalid value gets a one-line error that quotes it."""
 
 from __future__ import annotations
 

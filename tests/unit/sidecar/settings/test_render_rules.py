@@ -1,4 +1,4 @@
-"""SAFE_RENDER: each good text means one thing, each bad one is a line that quotes it."""
+"""Parsing SAFE_RENDER. Each invalid value gets a one-line error that quotes it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files as editors and shells save them: read by their mark, or refused with the cause."""
+"""Files from editors and shells are decoded by their byte order mark, or rejected with the cause."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each check of a field, and how a declaration becomes a body."""
+"""Field validation, and how a declared message is encoded."""
 
 import ipaddress
 from dataclasses import dataclass

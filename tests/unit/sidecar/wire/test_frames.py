@@ -1,4 +1,4 @@
-"""Frames: limits hold before anything is buffered, and nothing else than ProtocolError comes out."""
+"""Frame limits apply before anything is buffered, and the only exception is ProtocolError."""
 
 from __future__ import annotations
 

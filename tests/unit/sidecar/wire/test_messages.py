@@ -1,4 +1,4 @@
-"""Messages: each survives the wire, and each field is checked."""
+"""Each message survives a round trip, and each field is validated."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names: what becomes a path, and what never does."""
+"""Which names can become paths."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The order of the conversation, from both ends."""
+"""The order of messages, for both the client and the server."""
 
 from __future__ import annotations
 

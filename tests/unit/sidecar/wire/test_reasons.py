@@ -1,4 +1,4 @@
-"""Codes are an interface: scripts match on their text, so a change must be a decision."""
+"""Reason codes do not change by accident, because scripts match on them."""
 
 from __future__ import annotations
 

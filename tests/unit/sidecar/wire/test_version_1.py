@@ -1,6 +1,7 @@
-"""What version 1 wrote is still read, and what is written on a stream of version 1 is what version 1 wrote.
+"""Version 1 of the protocol is still read and written byte for byte.
 
-The frames are frozen in tests/vectors/wire_v1.json. Real sockets: test_process.py and test_server.py speak them too.
+The frames are frozen in tests/vectors/wire_v1.json. test_process.py and test_server.py also send them over real
+sockets.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Made-up acknowledgements: a version that counts wrongly is noticed, an open write is allowed either way."""
+"""A wrong version in an acknowledgement is detected. An unacknowledged write may or may not have been applied."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Made-up acknowledgements and sightings: what was lost, late or too little is said."""
+"""Lost and late deliveries, and too few writes, are reported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real connections through the relays: what is silenced one way arrives later, and the other way at once."""
+"""A relay that is blocked in one direction delays that traffic, and still passes the other direction."""
 
 from __future__ import annotations
 

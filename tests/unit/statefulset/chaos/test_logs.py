@@ -1,4 +1,4 @@
-"""Lines of a writer put together, and lines that are gone."""
+"""Parsing a writer's log, including one with missing lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Never more than asked, the same again by the seed, quiet at both ends."""
+"""A plan stays within its limits, is reproducible from its seed, and starts and ends without faults."""
 
 from __future__ import annotations
 

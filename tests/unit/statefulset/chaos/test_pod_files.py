@@ -1,4 +1,4 @@
-"""Made-up histories: each kind of harm is noticed, and what is harmless is not."""
+"""Each kind of damage to a pod's files is detected, and harmless changes are not reported."""
 
 from __future__ import annotations
 

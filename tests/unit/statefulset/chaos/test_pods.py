@@ -1,8 +1,8 @@
-"""`safe chaos pods` against an API server in memory that enforces the rights we say it needs: refusals, clean-up after
-everything that can end a run, and verdicts on good runs and on such that were made bad.
+"""`safe chaos pods` against an in-memory API server that enforces the documented permissions: refusals, cleanup after
+every kind of exit, and the verdicts on good and bad runs.
 
-The writer is the real process on a real admin API; what readers print is made from what it says. Time is short here: a
-second of a plan takes a quarter of one, a second of a grace period a twentieth, and the writer writes the more often.
+The writer is a real process that uses a real admin API, and the readers' output is derived from its log. Plans run 4
+times faster than real time, with a faster writer, and grace periods 20 times faster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The reading process on a real mount, and what is put together from its lines."""
+"""The reader process on a real volume, and parsing its output."""
 
 from __future__ import annotations
 

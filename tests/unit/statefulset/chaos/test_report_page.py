@@ -1,4 +1,4 @@
-"""The report as a page: it says what happened, whatever names are in it, and takes nothing from elsewhere."""
+"""The HTML report describes the run, escapes names, and loads no external resources."""
 
 from __future__ import annotations
 

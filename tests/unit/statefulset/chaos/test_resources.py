@@ -1,4 +1,4 @@
-"""The documents of a run: let in by the restricted standard, injected by the real injector, understood by their programs."""
+"""A run's manifests meet the restricted Pod Security Standard, and work with the real injector and programs."""
 
 from __future__ import annotations
 

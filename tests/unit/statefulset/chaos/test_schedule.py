@@ -1,4 +1,4 @@
-"""When each round is handed out, on a clock that only moves when somebody sleeps or strikes."""
+"""When each round starts, with a simulated clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which StatefulSet is a store to aim at."""
+"""Which StatefulSets are accepted as the target store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Made-up runs: a clean one passes, and each thing that can be wrong with it is said."""
+"""A clean run passes, and each kind of failure is reported."""
 
 from __future__ import annotations
 

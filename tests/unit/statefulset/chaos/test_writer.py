@@ -1,4 +1,4 @@
-"""The writing process against a real admin API: what it says, and that SIGTERM ends it in order."""
+"""The writer process against a real admin API: its output, and a clean exit on SIGTERM."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No test of a command meets a store that happens to run on this machine, nor writes where it was started."""
+"""Isolates each test from any store that runs on this host, and from the working directory."""
 
 from __future__ import annotations
 

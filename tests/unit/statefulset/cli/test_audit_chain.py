@@ -1,4 +1,4 @@
-"""What the node chains, followed: every kind of tampering against the node's own chain."""
+"""Verifying a real node's audit chain detects every kind of tampering."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Plants a value, walks every path and every error path, and searches all that server and CLI wrote for it: answers,
-logs, the audit file, and what a scrape of the metrics gets afterwards."""
+"""No secret value leaks. The tests plant a value, run every command and error path, and search the responses, logs,
+audit file and metrics for it.
+"""
 
 from __future__ import annotations
 

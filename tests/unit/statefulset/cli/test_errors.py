@@ -1,4 +1,4 @@
-"""How a failure looks."""
+"""How errors are printed."""
 
 from __future__ import annotations
 

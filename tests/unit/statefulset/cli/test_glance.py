@@ -1,4 +1,4 @@
-"""What a watched store looks like, healthy and unhealthy."""
+"""The live view of a healthy and an unhealthy store."""
 
 from __future__ import annotations
 

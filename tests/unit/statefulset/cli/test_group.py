@@ -1,4 +1,4 @@
-"""The list of commands: imported when used, and usable when one of them cannot be."""
+"""Commands are imported on demand, and one that fails to import does not break the others."""
 
 from __future__ import annotations
 

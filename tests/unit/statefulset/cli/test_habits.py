@@ -1,4 +1,4 @@
-"""What people type who know kubectl."""
+"""Commands and options that kubectl users type out of habit."""
 
 from __future__ import annotations
 

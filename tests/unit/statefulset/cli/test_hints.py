@@ -1,4 +1,4 @@
-"""What a message advises to type works when it is typed."""
+"""The commands that messages suggest work as printed."""
 
 from __future__ import annotations
 

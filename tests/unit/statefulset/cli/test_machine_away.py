@@ -1,4 +1,4 @@
-"""`safe` as a process while the machine m2 is away: a port-forward to its pods is never answered.
+"""`safe` as a process while the Kubernetes node m2 is unreachable, so that port-forwards to its pods hang.
 
 safe-0 is on m2, so it is the first that a command tries. The pod api-0 is on m1, and api-1 on m2.
 """

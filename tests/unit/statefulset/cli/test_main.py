@@ -1,4 +1,4 @@
-"""`safe` as a real process against a real HTTPS server: what is done, what is said, and the exit code."""
+"""`safe` as a process against a real HTTPS server: its effects, output and exit codes."""
 
 from __future__ import annotations
 

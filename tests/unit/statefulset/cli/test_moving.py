@@ -1,4 +1,4 @@
-"""The commands of docs/moving.md, run as they stand there. What the other tools print has the form of Vault 2.0 and SOPS 3.13."""
+"""Runs the commands of docs/moving.md verbatim, with fake output in the formats of Vault 2.0 and SOPS 3.13."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The types of arguments: what they take, and that they never quote what they refuse."""
+"""What each argument type accepts. Errors never quote the rejected value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No command repeats a word that it does not understand; every one there is, is tried."""
+"""No command echoes an argument that it does not understand."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which servers `safe` asks, how long it tries, and what it says when none can do it."""
+"""Which servers `safe` tries, for how long, and its error when all of them fail."""
 
 from __future__ import annotations
 

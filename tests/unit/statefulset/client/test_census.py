@@ -1,4 +1,4 @@
-"""What the store's receipts mean once Kubernetes has said which pods exist."""
+"""Combining the store's receipts with the list of pods from Kubernetes."""
 
 from __future__ import annotations
 

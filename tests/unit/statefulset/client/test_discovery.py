@@ -1,4 +1,4 @@
-"""Where the store is: the environment, or a `safe dev` of this user, and nothing that somebody else could plant."""
+"""Finding the store through the environment or this user's `safe dev`, but never through another user's files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The one error of the CLI."""
+"""The CLI's error type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether an older value may go: only if everybody has said so."""
+"""An older value may be removed only when everyone has confirmed that it is unused."""
 
 from __future__ import annotations
 

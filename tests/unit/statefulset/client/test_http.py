@@ -1,4 +1,4 @@
-"""How answers and broken attempts are read. The client against a real HTTPS server is in test_main.py."""
+"""Parsing responses and failed attempts. test_main.py tests the client against a real HTTPS server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Putting together what several nodes know."""
+"""Merging the responses of several nodes."""
 
 from __future__ import annotations
 

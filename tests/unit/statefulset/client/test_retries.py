@@ -1,4 +1,4 @@
-"""The pure half of the client: whom to ask next, and when to stop."""
+"""Which node the client tries next, and when it stops."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""`safe` with nothing but a kubeconfig: real process, API server in memory that forwards to a
-store over WebSockets as a kubelet does."""
+"""`safe` as a process with only a kubeconfig. An in-memory API server forwards it to a store over WebSockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The control process as it runs in a pod: real process, real TLS, an API server in memory that enforces our own RBAC."""
+"""Runs safe-control as a real process with TLS, against an in-memory API server that enforces the manifests' RBAC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is said when: patience, repetition, a limit on one look, a limit on what is remembered."""
+"""When Events are emitted: delays, repeats, and the limits for each pass and on memory."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Looks at pods and nodes, and the Events they leave: the real client and a real store's admin API, with the rights that
-the manifests give. (The whole process: test_run.py.)"""
+"""The Events about pods and nodes, with a real client, a real admin API and the manifests' permissions. test_run.py
+tests the whole process.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The decision, and a model: whatever the store and the resource have been through, it settles and stays settled."""
+"""The reconcile decision. From any state of the store and the resource, it converges and stays there."""
 
 from __future__ import annotations
 

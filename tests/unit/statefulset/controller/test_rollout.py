@@ -1,4 +1,4 @@
-"""Which pods and claims are made anew after an installation was corrected."""
+"""Which pods and PVCs are recreated after an installation is corrected."""
 
 from __future__ import annotations
 

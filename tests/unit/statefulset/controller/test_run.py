@@ -1,4 +1,4 @@
-"""The whole control process: what it makes of a cluster, with the rights that the manifests give it and no others."""
+"""The whole safe-control process, with only the permissions in the manifests."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""What becomes of a SafeSecret whose deletion the store refuses, and of the grants of one that names none: the real client
-and a real store's admin API, with the rights that the manifests give. (The whole life of one: test_run.py.)"""
+"""A SafeSecret whose deletion the store rejects, and one without grants, with a real admin API and the manifests'
+permissions. test_run.py tests the whole lifecycle.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The queue against an API server in memory, with the rights that the manifests give and no others."""
+"""The task queue against an in-memory API server, with only the permissions in the manifests."""
 
 from __future__ import annotations
 

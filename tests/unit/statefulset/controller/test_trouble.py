@@ -1,4 +1,4 @@
-"""What is wrong with which pod, and what is nobody's business."""
+"""Which problems of a pod are reported, and which are ignored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Webhook configurations of one and of two stores, with the rights that the manifests of each give and no others."""
+"""The webhook configurations of one and of two stores, each with only the permissions in its manifests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The stand-in for the API server's reviews, and the roles that are shipped against the table of rights."""
+"""The fake token and access reviews of `safe dev`, and the shipped roles compared with the table of permissions."""
 
 from __future__ import annotations
 

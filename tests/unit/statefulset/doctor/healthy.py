@@ -1,4 +1,4 @@
-"""The facts of an installation in which all is well, for a test to change one of them."""
+"""The facts of a healthy installation, which each test changes in one respect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What counts as changed by hand."""
+"""Which differences count as manual edits."""
 
 from __future__ import annotations
 

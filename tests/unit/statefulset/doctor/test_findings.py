@@ -1,4 +1,4 @@
-"""Each check of `safe doctor` over facts: well, ill, not to be seen; never well when it was not looked at."""
+"""Each check of `safe doctor` reports healthy, unhealthy or unknown, and never healthy without evidence."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""`safe doctor` as a process: through an API server in memory to a real store and a real TLS webhook, from SAFE_SERVER,
-and with nothing in reach."""
+"""`safe doctor` as a process: through an in-memory API server to a real store and webhook, with SAFE_SERVER, and with
+nothing reachable.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The check of the Kubernetes nodes over facts. The whole way through an API server: cli/test_machine_away.py."""
+"""Doctor's check of the Kubernetes nodes. cli/test_machine_away.py tests it through an API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Who had what in a range of time, and where the logs have gaps. The order and repeats of lines change nothing."""
+"""Which pods had which versions in a time range, and where the logs have gaps. Reordered or repeated lines change
+nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Audit lines are found in whatever wraps them, and what is damaged is counted. Seeded."""
+"""Audit lines are extracted from any wrapper format, and damaged ones are counted."""
 
 from __future__ import annotations
 

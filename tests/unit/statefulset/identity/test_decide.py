@@ -1,4 +1,4 @@
-"""Every combination of what a pod can see, and whole first starts in which pods step in any order."""
+"""Every combination of what a pod can observe, and first starts in which the pods act in any order."""
 
 from __future__ import annotations
 

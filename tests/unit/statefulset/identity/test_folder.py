@@ -1,4 +1,4 @@
-"""The identity as files: made, judged and placed by the real `safe-node`, on a real tmpfs."""
+"""The real `safe-node` creates, validates and installs the identity's files on a tmpfs."""
 
 from __future__ import annotations
 

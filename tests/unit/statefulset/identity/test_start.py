@@ -1,4 +1,4 @@
-"""The init container as a real process against an API in memory: first starts, losses, and everything in between."""
+"""The init container as a real process against an in-memory API server: first starts, lost data and partial states."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods as the API server sends them, and what becomes of them."""
+"""Pods as the API server sends them, and the result of injecting them."""
 
 from __future__ import annotations
 

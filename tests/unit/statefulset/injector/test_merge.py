@@ -1,4 +1,4 @@
-"""Our annotations beside Vault's, apart from the combinations in tests/model/pods."""
+"""Our annotations together with Vault's, in the cases that tests/model/pods does not generate."""
 
 from __future__ import annotations
 

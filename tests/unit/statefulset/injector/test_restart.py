@@ -1,4 +1,4 @@
-"""`raftsafe.io/notify: restart` at admission: what has nothing to restart is told so."""
+"""`raftsafe.io/notify: restart` at admission, and the message for a pod that nothing would restart."""
 
 from __future__ import annotations
 

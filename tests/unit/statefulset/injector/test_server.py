@@ -1,4 +1,4 @@
-"""The webhook's connections, on this machine and in simulated time."""
+"""The webhook's connections, on loopback and in simulated time."""
 
 from __future__ import annotations
 

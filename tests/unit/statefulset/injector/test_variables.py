@@ -1,4 +1,4 @@
-"""The launcher before a container's command. (What it does there: tests/unit/sidecar/test_process_env.py.)"""
+"""The launcher is inserted before a container's command. tests/unit/sidecar/test_process_env.py runs it."""
 
 from __future__ import annotations
 

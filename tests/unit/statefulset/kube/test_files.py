@@ -1,4 +1,4 @@
-"""How kubeconfig files are merged, held against the rule itself; and that none of them breaks it."""
+"""Merging kubeconfig files follows kubectl's rule, whatever the files contain."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A port of a pod through the API server: bytes as they were, and what is said when there is no way."""
+"""Port-forwarding through the API server passes bytes unchanged, and explains its failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A kubeconfig: which context, who somebody is by it, and what is said of one that is bad."""
+"""Selecting a kubeconfig's context and credentials, and the errors for invalid files."""
 
 from __future__ import annotations
 

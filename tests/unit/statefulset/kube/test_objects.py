@@ -1,4 +1,4 @@
-"""The real client against the API in memory: every outcome that decisions are made of."""
+"""The real client against the in-memory API server, for every outcome that a decision depends on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exec plugins: what they are told, how long their answer counts, and what is said of one that fails."""
+"""Exec plugins: their input, how long their credentials are cached, and the errors when they fail."""
 
 from __future__ import annotations
 

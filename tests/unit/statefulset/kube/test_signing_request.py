@@ -1,5 +1,4 @@
-"""Both ends of a token for a client certificate: `safe` makes it, a node finds out whose it is. With the roles of the
-manifests."""
+"""`safe` creates a token from a client certificate, and a node identifies its owner, with the manifests' roles."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`safe put --canary` and `safe rollout` for a version that few pods try first, against a real admin API."""
+"""`safe put --canary` and `safe rollout`, against a real admin API."""
 
 from __future__ import annotations
 

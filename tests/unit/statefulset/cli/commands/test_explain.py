@@ -1,4 +1,4 @@
-"""`safe explain` on the command line; the verdicts themselves are the store's."""
+"""The output of `safe explain`. The store's tests cover the access decisions."""
 
 from __future__ import annotations
 

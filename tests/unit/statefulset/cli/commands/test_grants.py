@@ -1,4 +1,4 @@
-"""What came of taking grants back."""
+"""What `safe` reports after revoking grants."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`safe install` as a command: what it prints, and what it says when an option cannot be."""
+"""The output of `safe install`, and its errors for invalid options."""
 
 from __future__ import annotations
 

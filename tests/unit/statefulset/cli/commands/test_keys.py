@@ -1,4 +1,4 @@
-"""`safe keys` against a real admin API whose keys are told by the test."""
+"""`safe keys` against a real admin API with fake keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `safe put` makes of its arguments, before anything is sent."""
+"""How `safe put` parses its arguments, before it sends anything."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`safe put` against a real store: where values come from, and what is said of them."""
+"""`safe put` against a real store: the sources of values, and the messages about them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The options that leave fields to the store, against a real admin API; and what doctor and the controller say."""
+"""The options for generated fields against a real admin API, and what doctor and the controller report."""
 
 from __future__ import annotations
 

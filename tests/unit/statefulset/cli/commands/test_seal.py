@@ -1,4 +1,4 @@
-"""`safe seal` against a store, and its manifest against the store's own reading of it."""
+"""`safe seal` writes a manifest that a real store can read."""
 
 from __future__ import annotations
 

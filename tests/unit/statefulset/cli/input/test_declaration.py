@@ -1,4 +1,4 @@
-"""Files that declare secrets: every word is the text it is, and an error never repeats one."""
+"""Files that declare secrets: scalars are read as literal text, and errors never quote them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-""".env files: what all readers agree on is accepted, the rest is warned about or refused without being repeated."""
+"""Unambiguous .env syntax is accepted. The rest gets a warning or an error that does not quote it."""
 
 from __future__ import annotations
 

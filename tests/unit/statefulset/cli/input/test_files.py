@@ -1,4 +1,4 @@
-"""Where the bytes come from: exactly as they are, and errors that repeat nothing."""
+"""Input files are read byte for byte, and errors never quote their content."""
 
 from __future__ import annotations
 

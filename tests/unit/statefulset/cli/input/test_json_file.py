@@ -1,4 +1,4 @@
-"""--from-json: what is read, and that what is refused is not repeated."""
+"""What --from-json accepts. Errors never quote the input."""
 
 from __future__ import annotations
 

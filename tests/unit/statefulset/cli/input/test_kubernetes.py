@@ -1,4 +1,4 @@
-"""Secrets as kubectl prints them: every value as it was, what is the cluster's own named and left, annotations unseen."""
+"""Importing Secrets from kubectl keeps every value, ignores annotations, and reports skipped system Secrets."""
 
 from __future__ import annotations
 

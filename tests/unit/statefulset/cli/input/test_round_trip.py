@@ -1,4 +1,4 @@
-"""Whatever value, name and field there is: it comes back unchanged, or is refused with its cause."""
+"""Any value, name and field either survives a round trip or is rejected with the cause."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Points in time: what is understood, and nothing that depends on where one is."""
+"""Which time formats are accepted. None depends on the local time zone."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Any order of failures, drains, fences, crashes of safe-control and commands. Each deletion is judged by what is true
-in the world, and at the end the store must be whole again."""
+"""Any order of failures, drains, fences, commands and crashes of safe-control. Each deletion must be safe in the true
+state of the cluster, and the store must end healthy.
+"""
 
 from __future__ import annotations
 

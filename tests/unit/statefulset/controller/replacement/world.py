@@ -1,6 +1,6 @@
-"""A cluster in memory for the real Replacer: the StatefulSet controller, claim protection, kubelets, a scheduler that
-prefers the worst machine it may choose, and a store that has a majority or not. Requests are authorized by the RBAC of
-the manifests."""
+"""An in-memory cluster for the real Replacer. It models the StatefulSet controller, PVC protection, kubelets, a
+scheduler that picks the worst allowed node, and the store's quorum, and enforces the manifests' RBAC.
+"""
 
 from __future__ import annotations
 
