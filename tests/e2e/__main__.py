@@ -1,6 +1,6 @@
-"""The end-to-end tests, in the cluster of KUBECONFIG or else in labs that are started for them and removed.
+"""Runs the end-to-end tests in the cluster of KUBECONFIG, or else in temporary labs.
 
-Other arguments are pytest's. Exit code 3: this machine cannot run the lab, or the clone lacks the older version.
+Other arguments go to pytest. Exit code 3: this host cannot run the lab, or the clone lacks the older release.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Looks before anything is installed whether the cluster can do what the tests need, by doing it in a small way.
+"""Preflight checks: tries on a small scale what the tests need from the cluster, before anything is installed.
 
-Each thing that is lacking is one line with its remedy, within two minutes and not after an hour: whoever runs the tests
-sends back only what they print.
+Each problem is reported within two minutes, as one line with its remedy.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What an end-to-end run needs: a cluster named by KUBECONFIG, and on a failure everything a person would ask for.
+"""Fixtures for the cluster that KUBECONFIG names. A failure prints the state of the cluster.
 
-Progress goes to standard output (`tox run -e e2e` shows it). Assumptions: docs/internals/testing.md, "A real cluster".
+Progress goes to standard output. docs/internals/testing.md, "A real cluster", lists the requirements.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ collect_ignore = [
     "test_helm.py",
     "test_platforms.py",
     "test_kms.py",
-]  # they need an empty cluster, and run only when named
+]  # these need an empty cluster, and run only when named
 
 
 @pytest.hookimpl(hookwrapper=True)

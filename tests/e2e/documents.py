@@ -1,4 +1,4 @@
-"""The documents of the end-to-end tests: what `safe install` prints, workloads, and where each kind is made."""
+"""The manifests of the end-to-end tests: the output of `safe install`, workloads, and the API path of each kind."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The hands of the end-to-end tests: documents through the API server, `safe` as a person types it, patience.
+"""Drives the end-to-end tests: applies manifests, runs `safe` as a user would, and waits for conditions.
 
-Nothing waits for a fixed time: everything is waited for by its condition, with one generous deadline, and said while it
-lasts. An API server that does not answer once fails no test.
+Nothing sleeps for a fixed time. Each wait has a generous deadline and prints its progress. A single failed request to
+the API server does not fail a test.
 """
 
 from __future__ import annotations

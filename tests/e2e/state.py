@@ -1,5 +1,4 @@
-"""The state of a cluster as text, for whoever was not there: all that one would ask for after a failure. Never a
-Secret."""
+"""Describes the state of a cluster as text, for debugging a failure. It never includes a Secret."""
 
 from __future__ import annotations
 

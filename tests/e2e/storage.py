@@ -1,8 +1,7 @@
-"""Where the claims of a run get their volumes, decided from what the cluster has; and the folders behind them.
+"""Chooses the volumes for a run's PVCs from what the cluster offers, and prepares their directories.
 
-A cluster without a provisioner has volumes that somebody made by hand: with or without a class, some of them bound,
-their folders mostly root's. A folder is emptied only if an earlier run of these tests has used it (its volume carries
-MARK).
+A cluster without a provisioner has manually created volumes: with or without a class, some already bound, and mostly
+owned by root. A directory is emptied only if an earlier run of these tests used it, which MARK on its volume shows.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The chart's life on a real cluster, with Helm 4 and Helm 3. The tests go on from one another, in this order.
+"""The chart's lifecycle on a real cluster, with Helm 4 and Helm 3. Each test depends on the previous one.
 
-Alone: `tox run -e e2e -- --only helm`. It needs an empty lab that also has the images of 0.2.0.
+Run it with `tox run -e e2e -- --only helm`. It needs an empty lab that also has the images of 0.2.0.
 """
 
 from __future__ import annotations

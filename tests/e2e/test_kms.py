@@ -1,4 +1,4 @@
-"""A store gets a KMS under writes, and lives through what can happen to one: `tox run -e e2e -- --only kms`.
+"""Turns on a KMS while a store is being written, and injects KMS failures: `tox run -e e2e -- --only kms`.
 
 It needs the lab, to search etcd and the volumes. Vault runs in the lab's hub, and the plugin in the node's image.
 """

@@ -1,7 +1,7 @@
-"""The life of an installation, which test_troubles.py and test_uninstall.py go on with. The tests go on from one another,
-in this order.
+"""Installs a store and uses it. Each test depends on the previous one, and test_troubles.py and test_uninstall.py
+continue from here.
 
-`tox run -e e2e`, with KUBECONFIG and the variables that docs/internals/testing.md lists ("A real cluster").
+Run it with `tox run -e e2e`. docs/internals/testing.md, "A real cluster", lists the variables.
 """
 
 from __future__ import annotations

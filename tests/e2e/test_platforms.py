@@ -1,5 +1,6 @@
-"""A short life of the store on clusters of other kinds. Each test installs from nothing, and runs in a pytest process of
-its own: `tox run -e e2e -- --only ipv6`."""
+"""Installs and briefly uses a store on other kinds of clusters. Each test starts from an empty cluster, in its own
+pytest process: `tox run -e e2e -- --only ipv6`.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Two teams in one store, each an editor in its own namespace only. The team `lab` tries to hurt the other, and to see
-its pods. After the installation of test_life.py; it leaves nothing behind."""
+"""Two teams share a store, and each is an editor only in its own namespace. The team `lab` tries to harm the other, and
+to see its pods. These tests use the installation of test_life.py, and clean up after themselves.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What goes wrong in clusters, arranged: `safe doctor` names the cause first, and the store heals. After test_life.py."""
+"""Common failures in a cluster: `safe doctor` names the cause first, and the store recovers. Runs after test_life.py."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The end of an installation: nothing of it is left."""
+"""Uninstalling leaves nothing behind."""
 
 from __future__ import annotations
 

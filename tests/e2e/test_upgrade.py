@@ -1,7 +1,7 @@
-"""An installation of an earlier release is upgraded by applying the manifests of this version, as docs/upgrading.md says.
+"""Upgrades an installation of an earlier release by applying this version's manifests, as the manual describes.
 
-Runs instead of test_life.py where RAFTSAFE_UPGRADE_FROM names the `safe` of that release. Its images must be there by
-the names that its manifests have. The tests go on from one another.
+It replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that release. That release's images must be loaded
+under the names in its manifests. Each test depends on the previous one.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The other side of what we speak to, in memory."""
+"""In-memory stand-ins for the systems that raftsafe talks to, and helpers that several suites share."""

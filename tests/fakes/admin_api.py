@@ -1,4 +1,4 @@
-"""The admin API over one stand-in node, on HTTPS in this process: the fixtures of the admin API's own tests."""
+"""Serves the admin API of one fake node over HTTPS in this process, using the fixtures of the API's own tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..unit.node.api import conftest as admin
 
 
 class Server:
-    """The admin API over one stand-in node, on a loop in a thread of its own."""
+    """The admin API of one fake node, with an event loop in its own thread."""
 
     def __init__(self, tls: Any, **settings: Any) -> None:
         self.node = admin.Node(**settings)
@@ -33,7 +33,7 @@ class Server:
         return self
 
     def call(self, work: Coroutine[Any, Any, None]) -> None:
-        """Something of the node, on its loop."""
+        """Call a function on the node's event loop."""
         asyncio.run_coroutine_threadsafe(work, self._loop).result(30)
 
     def stop(self) -> None:

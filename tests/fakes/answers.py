@@ -1,4 +1,4 @@
-"""Answers of the admin API, for tests that care about only a few of their fields."""
+"""Builds admin API responses, for tests that care about only a few of their fields."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ EMPTY |= {inspect.VarTupleType: [], inspect.UnionType: None}
 
 
 def made(kind, **fields):
-    """As the client decodes it. A required field that is not given is empty."""
+    """Return a response as the client decodes it. Required fields that are not given are empty."""
     return decode(_filled(inspect.type_info(kind), fields), kind, "a test")
 
 

@@ -1,4 +1,4 @@
-"""The HTTPS in front of tests/fakes/cluster.py: paths, tokens, content types, and what a pod needs to find it."""
+"""Serves tests/fakes/cluster.py over HTTPS: paths, tokens, content types, and the settings that a pod needs to connect."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from . import streams
 from .cluster import Cluster, Document, Key, Refusal
 
 OF_ITSELF = {"/version": {"gitVersion": "v1.36.0"}, "/openid/v1/jwks": {"keys": [{"kid": "1"}]}}
-"""What is no object."""
+"""Responses for the paths that are not objects."""
 APPLY = "application/apply-patch+yaml"
 VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 
@@ -32,10 +32,10 @@ VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DEL
 class _Server(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
-    """Python's 5 are too few when a whole store begins."""
+    """Python's default of 5 is too small when a whole store starts at once."""
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that broke off is no event."""
+        """Ignore clients that disconnect."""
         if not isinstance(sys.exc_info()[1], OSError):
             super().handle_error(request, client_address)
 
@@ -76,7 +76,8 @@ class ApiServer:
         threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True).start()
 
     def account(self, name: str) -> tuple[Path, dict[str, str]]:
-        """The folder of a service account "namespace/name", and the variables the kubelet would set."""
+        """Return the directory of the service account "namespace/name", and the variables that the kubelet would
+        set."""
         folder = self._folder / name.replace("/", "-")
         folder.mkdir()
         token = f"token-of-{name.replace('/', '-')}"
@@ -91,7 +92,7 @@ class ApiServer:
         }
 
     def kubeconfig(self, name: str, user: dict[str, Any], context: str = "test") -> Path:
-        """A kubeconfig with one user; as kubectl has them."""
+        """Write a kubeconfig with one user."""
         authority = base64.b64encode(self._authority.cert_pem.bytes()).decode()
         url = "https://{}:{}".format(*self._server.server_address)
         path = self._folder / name
@@ -107,7 +108,7 @@ class ApiServer:
         return path
 
     def certificate(self, account: str) -> dict[str, str]:
-        """A user of a kubeconfig who is known by a client certificate."""
+        """Return a kubeconfig user that authenticates with a client certificate."""
         leaf = self._authority.issue_cert("client.invalid", common_name=account)
         chain = b"".join(each.bytes() for each in leaf.cert_chain_pems)
         return {
@@ -165,7 +166,7 @@ class ApiServer:
         selector = query.get("labelSelector", "")
         if verb == "watch":
             if "resourceVersion" not in query:
-                # Over an etcd that reports no progress, who wants the newest state waits for it in vain.
+                # If etcd sends no progress notifications, a request for the newest state waits forever.
                 late = {"kind": "Status", "apiVersion": "v1", "reason": "Timeout", "message": "too new", "code": 504}
                 return iter([{"type": "ERROR", "object": late}])
             fields = query.get("fieldSelector", "")
@@ -178,7 +179,7 @@ class ApiServer:
                 raise Refusal(404)
             text = text.read_text() if isinstance(text, Path) else text
             if not text:
-                raise Refusal(204)  # as for a pod that has no machine yet
+                raise Refusal(204)  # as for a pod that is not scheduled yet
             return text[: int(query.get("limitBytes") or 1 << 20)]
         if verb == "get":
             return self.cluster.get(key)
@@ -212,7 +213,7 @@ class ApiServer:
         return {"kind": "Review", "metadata": {}, "spec": spec, "status": {"allowed": allowed}}
 
     def _evict(self, key: Key) -> None:
-        """With a disruption budget of one for all pods with a `component` like its own."""
+        """Evict a pod, with a disruption budget of one for all pods with the same `component`."""
         with self.cluster.changed:
             label = "app.kubernetes.io/component"
             selector = f"{label}={self.cluster.get(key)['metadata']['labels'][label]}"
@@ -254,7 +255,7 @@ def parse_path(path: str) -> tuple[str, str, str, str, str]:
 
 
 def _signed(account: str, plural: str, body: bytes) -> bytes:
-    """A signing request says who made it, whatever it said of that before (registry/certificates, PrepareForCreate)."""
+    """Set a signing request's user to the caller, whatever it contained (registry/certificates, PrepareForCreate)."""
     if plural != "certificatesigningrequests" or not body:
         return body
     document = json.loads(body)
@@ -275,8 +276,8 @@ def _metadata(document: Document) -> Document:
 
 
 def _negotiated(found: Any, accept: str) -> Any:
-    """Metadata alone for who accepts nothing else: of a list, of the objects of a watch, or of one document; each has a
-    word of its own, and a wrong one is refused (apiserver, handlers/response.go). Raises Refusal."""
+    """Return only metadata if the client accepts nothing else. A list, a watch and an object each have their own media
+    type, and a wrong one raises Refusal (apiserver, handlers/response.go)."""
     word = dict(part.partition("=")[::2] for part in accept.split(";")).get("as", "")
     if not word:
         return found
@@ -292,14 +293,14 @@ def _negotiated(found: Any, accept: str) -> Any:
 
 
 def _encoded(found: Document | str) -> tuple[str, bytes]:
-    """A log is text, all else is a document."""
+    """Encode a log as text, and anything else as JSON."""
     return (
         ("text/plain", found.encode()) if isinstance(found, str) else ("application/json", json.dumps(found).encode())
     )
 
 
 def _caller(api: ApiServer, token: str, subject: str | None, impersonated: str | None) -> tuple[str, str | None]:
-    """The token and the subject that count. Any known user may impersonate."""
+    """Return the effective token and subject. Any known user may impersonate."""
     known = subject or token.partition(" ")[2] in api.tokens
     return ("", impersonated) if impersonated and known else (token, subject)
 
@@ -307,7 +308,7 @@ def _caller(api: ApiServer, token: str, subject: str | None, impersonated: str |
 def _handler(api: ApiServer) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         timeout = 30
-        disable_nagle_algorithm = True  # or each answer waits 40 ms: headers and body are written one by one
+        disable_nagle_algorithm = True  # otherwise each response waits 40 ms between headers and body
         protocol_version = "HTTP/1.1"
 
         def _serve(self) -> None:

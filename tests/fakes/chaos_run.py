@@ -1,5 +1,6 @@
-"""What `safe chaos pods` meets in a test: an installation in the API server in memory, the rights of its user, and pods whose
-readers print what the writer's log says."""
+"""A fake cluster for `safe chaos pods`: an installation, its user's permissions, and pods whose readers echo the
+writer's log.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ Harm = Callable[["Machine", Document], None]
 
 
 def rights(needs: tuple[Permission, ...]) -> list[Document]:
-    """RBAC of ops/admin: each need where it is needed and nowhere else."""
+    """Return RBAC objects that give ops/admin each needed permission, only where it is needed."""
     spaces = {"store": "raftsafe", "run": OWN, "cluster": ""}
     out: list[Document] = []
     for where, space in spaces.items():
@@ -87,8 +88,8 @@ class Reader(threading.Thread):
 
 
 class Machine:
-    """`harm`: what becomes of a reader's line. `status`: of pods that do not start. `stays_away`: nodes that were
-    killed and do not become ready again. `struck`: called for each node that was ended."""
+    """`harm` alters a reader's lines. `status` is for pods that do not start. `stays_away` names nodes that do not
+    become ready after a kill. `struck` is called for each node that is stopped."""
 
     def __init__(self, folder: Path, url: str, certificates: Any) -> None:
         self.folder, self._url = folder, url
@@ -126,8 +127,8 @@ class Machine:
 
 
 def install(cluster: Cluster, certificate: str) -> None:
-    """An installation as its manifests have it, after safe-control has put its webhook in force. `certificate`: what the
-    store has published."""
+    """Create the objects of the manifests, with the webhook enabled. `certificate` is the one that the store
+    published."""
     for document in manifests.load():
         if document["kind"] == "StatefulSet":
             cluster.put("apps", "statefulsets", document)
@@ -139,7 +140,7 @@ def install(cluster: Cluster, certificate: str) -> None:
 
 
 def use_kubeconfig(monkeypatch: pytest.MonkeyPatch, api: ApiServer) -> None:
-    """As ops/admin, whatever the environment of the tests names."""
+    """Act as ops/admin, whatever the environment specifies."""
     api.tokens["admin-token"] = "ops/admin"
     monkeypatch.setenv("KUBECONFIG", str(api.kubeconfig("kubeconfig", {"token": "admin-token"})))
     for name in ("SAFE_SERVER", "SAFE_NAMESPACE", "SAFE_CONTEXT", "SAFE_AS_SERVICEACCOUNT"):

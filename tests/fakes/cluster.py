@@ -1,8 +1,7 @@
-"""The rules of an API server for documents in memory: versions, conflicts, finalizers, selectors, watches, rights.
+"""An in-memory API server: resource versions, conflicts, finalizers, selectors, watches and RBAC.
 
-Controllers go wrong exactly where a simple mock is kind: stale writes, deletion that waits, a right that was forgotten
-in the manifests. It authorises by the RBAC documents it is given. It knows no schemas, defaulting or admission; a test
-may bring its own (`admission`).
+It is strict where a simple mock would hide a controller's bugs: stale writes, delayed deletion, and permissions that
+are missing from the manifests. It has no schemas, defaulting or admission, but a test can set `admission`.
 
 https://kubernetes.io/docs/reference/using-api/api-concepts/
 """
@@ -24,7 +23,7 @@ Key = tuple[str, str, str, str]
 
 
 class Refusal(Exception):
-    """`code` is the status of the answer. `reason` tells apart what has the same status."""
+    """`code` is the HTTP status. `reason` distinguishes errors with the same status."""
 
     def __init__(self, code: int, message: str = "", reason: str = "") -> None:
         super().__init__(message)
@@ -46,7 +45,7 @@ def merge(into: Any, patch: Any) -> Any:
 
 
 def selected(document: Document, selector: str) -> bool:
-    """Equality and existence, what label selectors of ours use."""
+    """Match a label selector. Only equality and existence are supported, which is all that we use."""
     labels = document["metadata"].get("labels") or {}
     for part in filter(None, selector.split(",")):
         key, equals, value = part.partition("=")
@@ -59,7 +58,7 @@ def selected(document: Document, selector: str) -> bool:
 
 
 def matching(document: Document, selector: str) -> bool:
-    """Field selectors: = and != on a path; what is not there is the empty string."""
+    """Match a field selector with = and !=. A missing field is the empty string."""
     for part in filter(None, selector.split(",")):
         path, other, value = part.partition("!=") if "!=" in part else part.partition("=")
         found: Any = document
@@ -85,7 +84,7 @@ class Cluster:
 
     # -- for tests ---------------------------------------------------------------------------------------------------
     def put(self, group: str, plural: str, document: Document) -> Document:
-        """Make or replace, as some other client with every right."""
+        """Create or replace an object, as another client with all permissions."""
         namespace, name = document["metadata"].get("namespace", ""), document["metadata"]["name"]
         with self.changed:
             if (group, plural, namespace, name) in self._objects:
@@ -128,7 +127,7 @@ class Cluster:
             return self._store("ADDED", key, self.admission(plural, document))
 
     def replace(self, key: Key, document: Document, part: str = "") -> Document:
-        """PUT, of the whole or of the status."""
+        """Handle a PUT of an object or of its status."""
         with self.changed:
             present = self.get(key)
             given = document["metadata"].get("resourceVersion")
@@ -142,7 +141,7 @@ class Cluster:
             return self.replace(key, {**merged, "metadata": {**merged["metadata"], **_given(patch)}}, part)
 
     def delete(self, key: Key, uid: str = "") -> Document:
-        """A namespace takes all that is in it along. `uid`: of the one that is meant, if only that one is."""
+        """Delete an object, or a namespace with its contents. `uid` is a precondition."""
         with self.changed:
             present = self.get(key)
             if uid not in ("", present["metadata"]["uid"]):
@@ -158,7 +157,8 @@ class Cluster:
     def watch(
         self, group: str, plural: str, namespace: str, selector: str, seconds: float, fields: str = ""
     ) -> Iterator[Document | None]:
-        """First an ADDED for all there is, then what changes; None now and then, so that the caller sees its end."""
+        """Yield ADDED for each existing object, then the changes. Yield None periodically, so that the caller can
+        stop."""
         with self.changed:
             at = len(self.history)
             for each in self.list(group, plural, namespace, selector, fields):
@@ -234,6 +234,6 @@ class Cluster:
 
 
 def _given(patch: Mapping[str, Any]) -> Document:
-    """The version a patch insists on, if it does."""
+    """Return the resource version that a patch requires, if any."""
     version = (patch.get("metadata") or {}).get("resourceVersion")
     return {"resourceVersion": version} if version else {}

@@ -1,4 +1,4 @@
-"""The module `os` as the files of a sidecar see it, with a call that fails or a volume that is full."""
+"""Replaces the `os` module for the sidecar's file code, to make one call fail or the volume fill up."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from sidecar.files import tree as tree_module
 
 
 def calls(monkeypatch, through):
-    """Whose calls the files are made by."""
+    """Make the sidecar's file code use these calls."""
     for module in (files_module, tree_module):
         monkeypatch.setattr(module, "os", through)
 
 
 class Faulty:
-    """The system's calls, of which the `at`th that changes something fails with `number`."""
+    """The real system calls, except that the modifying call number `at` fails with the errno `number`."""
 
     CALLS = ("open", "write", "mkdir", "symlink", "link", "rename", "chmod", "fchmod")
 
@@ -38,7 +38,8 @@ class Faulty:
 
 
 class Full:
-    """The system's calls on a volume with `room` pages left, and room for names. What is removed makes room."""
+    """The real system calls on a volume with `room` free pages, and no limit on names. Removing a file frees its
+    pages."""
 
     def __init__(self, room=0):
         self.room = room

@@ -1,9 +1,8 @@
-"""`safe` as a process, many times for the price of one start: a process that has imported it forks itself for each run.
+"""Runs `safe` quickly, by forking a process that has already imported it.
 
-To start Python and import what `safe` uses takes twice as long as what it is asked here, and these tests run it some
-hundred times. What runs is the command's own `main`, in a process of its own, with the arguments, environment and
-standard files of that run, to its exit code. Tests of the start, of terminals and of shells start `python -m
-statefulset.cli`.
+Starting Python and importing `safe` takes twice as long as a typical command, and the tests run hundreds. Each run is a
+separate process that calls the real `main`, with its own arguments, environment, standard streams and exit code. Tests
+of startup, terminals and shells use `python -m statefulset.cli` instead.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ from collections.abc import Mapping, Sequence
 from ..checkout import ROOT
 
 UNUSED = ("dev", "chaos")
-"""Commands that are not run like this."""
+"""Commands that are never run through a fork."""
 
 
 class Forking:
-    """The process that forks. Whoever makes one must `stop` it; it ends with this process in any case."""
+    """The process that forks. Call `stop` when done. It also exits when this process does."""
 
     def __init__(self) -> None:
         self._control, theirs = socket.socketpair()
@@ -44,7 +43,7 @@ class Forking:
     def run(
         self, args: Sequence[str], stdin: bytes, env: Mapping[str, str], seconds: float = 120
     ) -> tuple[int, bytes, bytes]:
-        """Exit code (negative: of a signal), standard output and error. Raises TimeoutError."""
+        """Return the exit code (negative for a signal), standard output and standard error. Raises TimeoutError."""
         ours, theirs = socket.socketpair()
         source, sink = os.pipe()
         with ours, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
@@ -75,20 +74,20 @@ class Forking:
 
 
 def _feed(sink: int, data: bytes) -> None:
-    with contextlib.suppress(BrokenPipeError), open(sink, "wb") as file:  # who does not read it has ended
+    with contextlib.suppress(BrokenPipeError), open(sink, "wb") as file:  # the command exited without reading
         file.write(data)
 
 
 @functools.cache
 def forking() -> Forking:
-    """The one of this process."""
+    """Return the instance that all tests in this process share."""
     made = Forking()
     atexit.register(made.stop)
     return made
 
 
 def _serve(control: socket.socket) -> list[str]:
-    """Returns in the process of a run, which is ready to begin: its arguments."""
+    """Fork for each request. Returns only in the child that runs the command, with its arguments."""
     while True:
         data, files, _, _ = socket.recv_fds(control, 1, 4)
         if not data:
@@ -125,8 +124,8 @@ def _main() -> None:
             importlib.import_module(target.partition(":")[0])
     importlib.import_module("statefulset.client.http")
     importlib.import_module("statefulset.kube.api")
-    gc.freeze()  # or each run collects at its end what all of them share
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who wait
+    gc.freeze()  # otherwise each run collects the shared objects when it exits
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reaps the intermediate processes
     sys.argv[1:] = _serve(socket.socket(fileno=int(sys.argv[1])))
     __main__.main()
 

@@ -1,5 +1,6 @@
-"""A whole installation in an API server in memory, as `safe doctor` looks at one: every object of the base, two replicas
-of a webhook that shakes hands, and nodes that are elsewhere."""
+"""A complete installation in the in-memory API server, for `safe doctor`: every object of the base manifests, two
+webhook replicas that complete TLS handshakes, and the addresses of store nodes that the test runs.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +53,7 @@ EVERYTHING = [
 
 
 class Webhook:
-    """Shakes hands with a certificate and nothing more."""
+    """A server that only completes TLS handshakes."""
 
     def __init__(self) -> None:
         self.ca = trustme.CA()
@@ -90,8 +91,8 @@ def placed(cluster: Cluster, document: dict[str, Any]) -> None:
 
 @contextlib.contextmanager
 def installation(folder: Path, nodes: Mapping[str, int], authority: str) -> Iterator[ApiServer]:
-    """`nodes`: pod -> the port of this machine where its admin API is. `authority`: that signed their certificates, in
-    PEM. The account ops/admin may do everything; who it is has to be said (`tokens`)."""
+    """`nodes` maps each pod to the local port of its admin API, and `authority` is their CA in PEM. The account
+    ops/admin has all permissions, but the caller must add its token to `tokens`."""
     documents = manifests.load()
     cluster = Cluster(EVERYTHING + [each for each in documents if "Role" in each["kind"]])
     running, hook = ApiServer(folder, cluster), Webhook()

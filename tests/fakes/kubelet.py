@@ -1,8 +1,7 @@
-"""What a StatefulSet's controller, an admission webhook and kubelets do with pods, as far as deleting them shows it.
+"""Simulates the StatefulSet controller, an admission webhook and kubelets, enough to test deleting pods.
 
-Pods take their time to end, come back by themselves with another uid, keep their log only as long as they are there,
-and get SIGTERM first and SIGKILL when their time is up. No images run: what a pod's command stands for is said by the
-test (`Machine`).
+A deleted pod gets SIGTERM, and SIGKILL after its grace period. It loses its log, and is recreated with a new UID. No
+images run: the test's `Machine` decides what a pod's command does.
 
 https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-termination
 """
@@ -30,11 +29,11 @@ FINALIZER = "tests/kubelet"
 LABELS = {"app.kubernetes.io/name": "raftsafe", "app.kubernetes.io/component": "node"}
 INJECTOR = InjectorSettings("localhost/raftsafe/sidecar:0.5.0", "safe-delivery.raftsafe.svc:8400")
 TURN = 0.02
-"""Seconds between two looks: what a process does is not told."""
+"""Seconds between polls of the processes."""
 
 
 class Running(Protocol):
-    """As subprocess.Popen."""
+    """The part of subprocess.Popen that the kubelet uses."""
 
     def poll(self) -> int | None: ...
     def terminate(self) -> None: ...
@@ -43,8 +42,8 @@ class Running(Protocol):
 
 
 class Machine(Protocol):
-    """`start_node` returns when it is ready, `end_node` when it has ended. `start`: what a pod's container does, with its
-    output to `log`, or the status of one that cannot be started."""
+    """`start_node` returns when the node is ready, and `end_node` when it has exited. `start` runs a pod's container
+    with its output in `log`, or returns the status of a pod that cannot start."""
 
     def start_node(self, name: str) -> None: ...
     def end_node(self, name: str, force: bool) -> None: ...
@@ -52,7 +51,7 @@ class Machine(Protocol):
 
 
 def admitted(namespace: str, plural: str, document: Document) -> Document:
-    """With the real injector's patch; and held until the kubelet lets go of it."""
+    """Return the pod with the real injector's patch, and a finalizer that the kubelet removes."""
     if plural != "pods" or document["metadata"].get("namespace") == namespace:
         return document
     document["metadata"]["finalizers"] = [FINALIZER]
@@ -73,12 +72,12 @@ def admitted(namespace: str, plural: str, document: Document) -> Document:
 
 
 HANDED_OVER = 3
-"""Seconds of grace in which a node is taken to do all it does when it is told to stop; with less it is killed."""
+"""The grace period, in seconds, that a node needs to stop gracefully. With less, it is killed."""
 
 
 class Kubelet:
-    """Runs in a thread from `start` to `stop`. `nodes`: names of the store's pods, which come back by themselves.
-    `second`: how many seconds one of a grace period takes."""
+    """Runs in a thread from `start` to `stop`. `nodes` names the store's pods, which are recreated when deleted.
+    `second` is the real duration of one second of a grace period."""
 
     def __init__(
         self,
@@ -171,7 +170,8 @@ class Kubelet:
         self._let_go(pod)
 
     def _grace(self, pod: Document, usual: int) -> int:
-        """The last that was asked for. Of 0 a kubelet never hears, since the pod is gone then: it gives the usual one."""
+        """Return the last requested grace period. A kubelet never sees 0, because the pod is already gone, and uses the
+        default."""
         name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         asked = [grace for plural, each, grace in list(self._api.deleted) if (plural, each) == ("pods", name)]
         return (asked[-1] if asked else None) or usual
@@ -210,7 +210,7 @@ class Kubelet:
 
 
 def command(pod: Document) -> tuple[str, Any]:
-    """Module and argument of a pod of ours."""
+    """Return the module and the argument in the command of one of our pods."""
     python, option, module, asked = pod["spec"]["containers"][0]["command"]
     assert (python, option) == ("python3", "-m")
     return module, json.loads(asked)

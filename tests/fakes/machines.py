@@ -1,4 +1,4 @@
-"""Pods and Nodes as Kubernetes writes them while a machine is Ready, and after it has stopped reporting."""
+"""Pod and Node objects as Kubernetes writes them while a node is Ready, and after it has stopped reporting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Namespaces of a test's own: as root, or as root of a user namespace where the kernel lets everybody make one."""
+"""Creates Linux namespaces for a test: as root, or inside a user namespace if the kernel allows that."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ MOUNTS = ("mount", "-t", "tmpfs", "none", "/tmp")
 
 
 def unshare(*kinds: str) -> list[str]:
-    """What comes before a command that is to run in them. Skips the test, with the kernel's word, if there are none."""
+    """Return the command prefix that creates these namespaces. Skips the test with the kernel's error if it cannot."""
     command = ["unshare", *kinds, *([] if os.geteuid() == 0 else ["--map-root-user"])]
     probe = MOUNTS if "--mount" in kinds else ("true",)
     try:

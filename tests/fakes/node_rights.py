@@ -1,5 +1,4 @@
-"""The API server in memory as a pod of the StatefulSet sees it: with the rights that the manifests give a node, and able to
-be told to fail."""
+"""The in-memory API server with a store node's permissions from the manifests. A test can make requests fail."""
 
 from __future__ import annotations
 
@@ -44,9 +43,9 @@ class Kept(MutableMapping[tuple[str, str], Any]):
 
 
 class Api(ApiServer):
-    """`asked`: method and path of each request. `failing`: status codes for the next requests, first one first.
-    `barrier`: holds every POST until that many have come. `folder`, `env`: the node's account, and what the kubelet
-    puts into its containers."""
+    """`asked` records each request's method and path. `failing` holds status codes for the next requests, in order.
+    `barrier` blocks POSTs until enough have arrived. `folder` is the node's service account, and `env` has the
+    kubelet's variables."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, Cluster([each for each in manifests.load() if "Role" in each["kind"]]))

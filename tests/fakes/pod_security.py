@@ -1,8 +1,8 @@
-"""What the restricted Pod Security Standard says against a pod, as a pure function: our own pods, and pods that
-something of ours is put into, must start in a namespace that enforces it.
+"""Checks a pod against the restricted Pod Security Standard. Our own pods, and the pods that we inject, must start in a
+namespace that enforces it.
 
-The controls are those of https://kubernetes.io/docs/concepts/security/pod-security-standards, baseline and restricted,
-for Linux. Nothing fills in what is missing, as admission plugins may do.
+It has the baseline and restricted controls for Linux from
+https://kubernetes.io/docs/concepts/security/pod-security-standards. Unlike admission plugins, it fills in no defaults.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ SECCOMP: Final = ("RuntimeDefault", "Localhost")
 
 
 def violations(pod: Spec) -> list[str]:
-    """Each reason why a pod of this spec (`spec` of a Pod, or of a template) is refused; empty if it is let in."""
+    """Return each reason to reject a pod with this spec, or an empty list."""
     shared = pod.get("securityContext") or {}
     found = list(_pod(pod, shared))
     for kind in ("initContainers", "containers", "ephemeralContainers"):
@@ -71,7 +71,7 @@ def _pod(pod: Spec, shared: Spec) -> Iterator[str]:
 
 
 def _both(context: Spec) -> Iterator[str]:
-    """What may be said of a pod and of a container, and is wrong in either place."""
+    """Check the settings that both a pod and a container can have."""
     if context.get("runAsUser") == 0:
         yield "runAsUser is 0"
     if (context.get("windowsOptions") or {}).get("hostProcess"):
@@ -110,7 +110,7 @@ def _container(container: Spec, shared: Spec) -> Iterator[str]:
 
 
 def _names_a_host(container: Spec) -> Iterator[bool]:
-    """Of baseline since 1.34: the kubelet must not be sent to other addresses than the pod's."""
+    """The baseline standard, since 1.34, forbids directing the kubelet to any address but the pod's."""
     hooks = container.get("lifecycle") or {}
     handlers = [container.get(f"{kind}Probe") for kind in ("startup", "liveness", "readiness")]
     for handler in [*handlers, hooks.get("postStart"), hooks.get("preStop")]:

@@ -1,4 +1,4 @@
-"""Small C programs: the one that gives a container its variables, and an application that shows what it got."""
+"""Compiles two small C programs: the launcher, and an application that prints its environment."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ int main(void)
 
 
 def build(folder: Path, *options: str) -> tuple[Path, Path]:
-    """Both, in `folder`/libexec and `folder`/bin. Skips the test where nothing compiles them."""
+    """Compile both programs into `folder`/libexec and `folder`/bin. Skips the test if there is no compiler."""
     compiler = shutil.which("musl-gcc") or shutil.which("cc")
     if compiler is None:
         pytest.skip("this needs a C compiler")
@@ -42,5 +42,5 @@ def build(folder: Path, *options: str) -> tuple[Path, Path]:
 
 
 def variables(shown: bytes) -> dict[bytes, bytes]:
-    """What SHOW has printed."""
+    """Parse the output of SHOW."""
     return dict(each.split(b"=", 1) for each in shown.split(b"\0") if each)

@@ -1,4 +1,4 @@
-"""What delivery reads, in memory: a store of records, and a keyring for values that are not encrypted."""
+"""In-memory inputs for delivery: a store of records, and a keyring for unencrypted values."""
 
 from __future__ import annotations
 

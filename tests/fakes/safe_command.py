@@ -1,4 +1,4 @@
-"""`safe` as a process against servers of a test."""
+"""Runs `safe` as a process against a test's servers."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Safe:
     def __init__(self, folder: Path, servers: list[str], tls: Any, token: str = "good-token") -> None:
         self.folder = folder
         self.alone = {"SAFE_DEV_MEMORY": str(folder)}
-        """Without it a `safe dev` that runs on this machine is found, and written to."""
+        """Without this, `safe` would find a `safe dev` that runs on this host, and write to it."""
         tls.ca.cert_pem.write_to_path(str(folder / "ca.pem"))
         (folder / "token").write_text(token + "\n")
         self.env = {
@@ -53,7 +53,7 @@ class Safe:
 
 
 def shell(safe: Safe, line: str) -> subprocess.CompletedProcess[bytes]:
-    """A line as somebody types it; `safe` stands for this program."""
+    """Run a shell command line, in which `safe` runs this program."""
     return subprocess.run(
         ["/bin/sh", "-c", line.replace("safe", IN_SHELL)], env=safe.env, capture_output=True, timeout=60, check=False
     )

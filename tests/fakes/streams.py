@@ -1,9 +1,8 @@
-"""What a kubelet does with a port-forward over a WebSocket: two channels a port, data and errors, and bytes piped; and
-with a command that is run in a container: one channel for what it prints, one for how it ended.
+"""The kubelet's side of port-forward and exec over a WebSocket. A forwarded port has a data channel and an error
+channel. A command has one channel for its output, and one for its exit status.
 
-The real client speaks this, with one port a connection. Framing: RFC 6455, with the library that the client uses.
-Channels (v4.channel.k8s.io): the first byte of a message is the channel; the first message of each channel is the port,
-little endian.
+The real client uses this with one port for each connection. Framing follows RFC 6455. In v4.channel.k8s.io, the first
+byte of a message is the channel, and the first message on each channel is the port, little endian.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ COMMANDS = "v5.channel.k8s.io"
 PRINTED, STATUS = b"\x01", b"\x03"
 DATA, ERROR = b"\x00", b"\x01"
 MAX_WAITING = 1 << 18
-"""Bytes for a client that does not read: no more is read of the far end then."""
+"""The most bytes to buffer for a client that does not read. Reading from the pod pauses beyond this."""
 AGAIN = (ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOError)
 
 
 def answer(handler: BaseHTTPRequestHandler, found: socket.socket | bytes | None, query: dict[str, str]) -> None:
-    """`found`: what a command has printed, or the port that is asked for."""
+    """`found` is a command's output, or the requested port."""
     if isinstance(found, bytes):
         executed(handler, found)
     else:
@@ -58,7 +57,7 @@ def forward(handler: BaseHTTPRequestHandler, far: socket.socket | None, port: in
 
 
 def executed(handler: BaseHTTPRequestHandler, printed: bytes) -> None:
-    """A command that has ended well."""
+    """Send the output of a command that succeeded."""
     _accept(handler, COMMANDS)
     _send(handler, PRINTED + printed)
     _send(handler, STATUS + b'{"metadata":{},"status":"Success"}')
@@ -77,8 +76,8 @@ def _accept(handler: BaseHTTPRequestHandler, protocol: str) -> None:
 
 
 class _Pump:
-    """Both directions in one thread: Python 3.11 does not guard a TLS socket against one that reads and one that writes,
-    and streams broke now and then ("EOF occurred in violation of protocol")."""
+    """Copies both directions in one thread, because in Python 3.11 a TLS socket breaks if one thread reads while
+    another writes."""
 
     def __init__(self, client: Any, far: socket.socket) -> None:
         self._client, self._far = client, far
@@ -88,7 +87,7 @@ class _Pump:
         far.setblocking(False)
 
     def some(self, size: int) -> bytes:
-        """What the client has sent, as much as is there. Raises OSError when it or the far end breaks."""
+        """Return the data that has arrived from the client. Raises OSError if either connection breaks."""
         while not self._found:
             self._turn()
         data = bytes(self._found[:size])

@@ -1,4 +1,6 @@
-"""Certificates, etcd, API server, controllers, scheduler and DNS. They run in the hub, which has no power switch."""
+"""Certificates, etcd, the API server, controllers, the scheduler and DNS. They run in the hub, which is never powered
+off.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the lab needs of the machine that it runs on, and how it runs programs there."""
+"""Checks what the lab needs from its host, and runs programs there."""
 
 from __future__ import annotations
 

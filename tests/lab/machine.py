@@ -1,4 +1,6 @@
-"""One machine: namespaces with their own containerd, kubelet, kube-proxy and volumes; a power switch and a cable."""
+"""One Kubernetes node: namespaces with their own containerd, kubelet, kube-proxy and volumes. It can be powered off and
+disconnected.
+"""
 
 from __future__ import annotations
 

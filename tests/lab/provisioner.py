@@ -1,7 +1,7 @@
-"""provisioner.py MACHINE [--mount-only]: the lab's storage class, on one machine, started by `boot`.
+"""provisioner.py MACHINE [--mount-only]: provisions the lab's storage class on one machine. `boot` starts it.
 
-A volume is an ext4 file system in a sparse file of the claim's size. As with any local storage, a machine that is off or
-cut off neither makes volumes nor removes released ones.
+A volume is an ext4 file system in a sparse file of the PVC's size. As with any local storage, a machine that is off or
+disconnected neither creates volumes nor removes released ones.
 """
 
 from __future__ import annotations

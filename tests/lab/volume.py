@@ -1,4 +1,4 @@
-"""A claim's volume from the outside: its files, and what can happen to them."""
+"""Accesses a PVC's volume from the host, to read its files and inject faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cases of the matrix. Each has its own secret and workloads, and judges only by what a user sees."""
+"""The cases of the matrix. Each has its own secret and workloads, and checks only what a user sees."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a comparison of two starts cannot show: changes, restarts, refusals, and where values must not be.
+"""Fixed scenarios for what random pods cannot show: changes, restarts, rejections, and leaks of values.
 
 Each scenario gets its own namespace, which has no Secrets, and raises LabError if it fails.
 """

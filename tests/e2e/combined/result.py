@@ -1,4 +1,4 @@
-"""What happened during one pair, and whether that is acceptable."""
+"""Records what happened during one pair, and decides whether it passed."""
 
 from __future__ import annotations
 

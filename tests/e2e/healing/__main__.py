@@ -1,4 +1,4 @@
-"""A store in a lab of four machines loses a machine or a disk, while it is written and pods read. Prints a table.
+"""Fails a Kubernetes node or a disk under a store in the lab, during writes and reads. Prints a table.
 
 `safe put` rotates a secret about once per second, and a pod on each machine has its file read every 20 ms. Then one of
 the faults in faults.py hits the leader or a follower. `--replace-after` is 60 s.

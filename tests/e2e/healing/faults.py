@@ -1,4 +1,4 @@
-"""What happens to a member, how `safe doctor` must name it, and what counts as healed."""
+"""The faults to inject into a member, how `safe doctor` must name each, and what counts as recovered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Somebody who rotates a secret all the time with `safe put`, and a pod on every machine whose file is read."""
+"""The load: `safe put` rotates a secret continuously, and its file is read in a pod on every Kubernetes node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one row of the table has seen, and what is wrong with it."""
+"""Records the observations for one row of the table, and decides whether it passed."""
 
 from __future__ import annotations
 

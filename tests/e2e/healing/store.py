@@ -1,4 +1,4 @@
-"""A store in the lab, seen only as its users see it: through `safe` and `kubectl`."""
+"""A store in the lab, accessed only through `safe` and `kubectl`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Python imports this at its start if its folder is in PYTHONPATH: the machine's clock is then off by as many seconds as
-stand in the file MACHINE_CLOCK, from one moment to the next. OpenSSL keeps the real time."""
+"""Shifts a process's wall clock by the seconds in the file that MACHINE_CLOCK names, which a test can change at any
+time. Python imports this at startup if its folder is in PYTHONPATH. OpenSSL still uses the real time.
+"""
 
 from __future__ import annotations
 

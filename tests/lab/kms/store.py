@@ -1,5 +1,6 @@
-"""Real nodes as they run in pods: each has its own identity directory, init container and KMS plugin, and they share
-only the Secret. That is in an API server in memory, with the rights that the manifests give."""
+"""Real store nodes as they run in pods, each with its own identity directory, init container and KMS plugin. They share
+only the Secret, which is in an in-memory API server that enforces the manifests' permissions.
+"""
 
 from __future__ import annotations
 

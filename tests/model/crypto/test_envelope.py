@@ -1,5 +1,6 @@
-"""A sealed file against the list of its records: cut, exchanged, doubled, moved to another file or damaged, a record
-opens as what was sealed at that number of that file, or not at all."""
+"""Compares an encrypted file with the list of its records, after records are truncated, swapped, duplicated, moved or
+damaged. A record decrypts only to what was written at that position of that file.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Keyrings of several nodes against a plain list of what was sealed: whatever the order in which keys and values reach
-them, each value opens on every node that has its key, as what it was, and nowhere as anything else."""
+"""Compares the keyrings of several nodes with a list of what was encrypted. In any order of keys and values, each value
+decrypts correctly on every node that has its key, and never to anything else.
+"""
 
 from __future__ import annotations
 

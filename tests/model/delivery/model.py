@@ -1,4 +1,4 @@
-"""What stands around the hub in its model test: a store, a sidecar, and a naive reading of who may have what."""
+"""The hub's neighbors in its model test: a store, a sidecar, and a naive implementation of the access rules."""
 
 from __future__ import annotations
 

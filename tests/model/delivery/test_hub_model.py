@@ -1,9 +1,9 @@
 """The hub against a model of what each sidecar should hold, over random histories.
 
-Its sidecar is written from the description of the wire: it takes frames from a queue that may be slow, applies a
-batch at its SYNC, forgets what was not committed when its stream ends, and resumes with what it holds. Checked at every
-single frame: it was allowed to be sent at that moment, by a second, naive reading of the rules; versions and indices
-only grow. Checked whenever all is quiet: every sidecar holds exactly what it should.
+The model sidecar follows the wire protocol's description. It reads frames from a queue that may be slow, applies a
+batch at its SYNC, drops an uncommitted batch when its stream ends, and resumes with what it holds. For every frame, the
+test checks that the naive access rules allow it, and that versions and indexes only grow. Whenever the system is idle,
+it checks that every sidecar holds exactly what it should.
 """
 
 from __future__ import annotations

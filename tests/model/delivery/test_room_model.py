@@ -1,7 +1,8 @@
 """The hub and a sidecar's real inventory and write schedule, on a simulated volume, while other namespaces flood it.
 
-Whenever all is quiet the pod has its own and named secrets, and what it is told and what rollouts show is true. A
-sidecar that states its room never sees a failed write, and has exactly what a new pod on a new node would get.
+Whenever the system is idle, the pod has its own and its named secrets, and its notices and the rollout status are
+correct. A sidecar that reports its capacity never sees a failed write, and has exactly what a new pod on a new node
+would get.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """python -m tests.model.fuzz [--seconds 300] [--seed N] [--guided] [--only TARGET]... [--replay FILE --only TARGET]
 
-Feeds the wire, both ends of the protocol, the sidecar's session and the node's listener with real streams that were
-changed at random, two targets at a time, each for its share of the seconds. Guided by coverage if atheris is installed,
-else by a seed alone. Exit code 1 at a finding, whose input is kept and shown. A run that tried hardly anything fails
-too.
+Feeds randomly mutated streams to the frame parser, both ends of the protocol, the sidecar's session and the node's
+listener. Two targets run at a time, each for its share of the seconds. Fuzzing is coverage-guided if atheris is
+installed. Exit code 1 for a finding, whose input is saved, or if too few inputs were tried.
 """
 
 from __future__ import annotations

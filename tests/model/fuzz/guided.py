@@ -1,9 +1,9 @@
-"""One target under atheris: coverage says which inputs are worth keeping, mutate.py changes half of them.
+"""Fuzzes one target with atheris. Coverage selects the inputs to keep, and mutate.py makes most of the mutations.
 
     python -m tests.model.fuzz.guided TARGET CORPUS_FOLDER FOUND_FOLDER SECONDS SEED
 
-libFuzzer ends the process: with 0 when the time is up, with 77 at a finding, whose input it leaves in FOUND_FOLDER.
-__main__.py starts it and reads what it says.
+libFuzzer exits with 0 when the time is up, and with 77 for a finding, whose input it saves in FOUND_FOLDER. __main__.py
+starts this program and reads its output.
 """
 
 from __future__ import annotations

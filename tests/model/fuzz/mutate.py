@@ -1,7 +1,7 @@
-"""Random changes to a stream of frames: of bytes, and of what the bytes mean, so that most of them get past the length
-and the msgpack and reach the code behind.
+"""Mutates a stream of frames, both as bytes and as decoded messages, so that most inputs pass the length and msgpack
+checks.
 
-Flipped bits alone mostly die in the first check. All chance comes from `rng`, so that a seed repeats a run.
+Bit flips alone rarely get past the first check. All randomness comes from `rng`, so a seed reproduces a run.
 """
 
 from __future__ import annotations

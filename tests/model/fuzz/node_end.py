@@ -1,6 +1,6 @@
-"""A node's delivery listener without its socket: the real server and hub on a loop of our own.
+"""A node's delivery listener without a socket: the real server and hub on a private event loop.
 
-So thousands of streams a second go through the code that meets strangers. What it logs as an error is raised here.
+It handles thousands of streams a second. Any error that it logs is raised.
 """
 
 from __future__ import annotations

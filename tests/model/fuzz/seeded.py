@@ -1,7 +1,6 @@
-"""The fuzzer that needs nothing: a seed, a corpus that keeps growing, and mutate.py.
+"""A fuzzer without dependencies: a seed, a growing corpus, and mutate.py.
 
-It is the short run of every test run, and the long one where atheris is not to be had. A finding is the input itself,
-and the seed finds it again.
+`tox run` uses it, and so does the long run if atheris is missing. The same seed reproduces a finding.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Where the mutations begin: streams that real ends would send, made by the code that sends them.
+"""The initial corpus: valid streams, produced by the real code.
 
-An input is 8 bytes that choose everything but the bytes (chunks, time, losses, other workloads' writes), then frames.
+An input is 8 control bytes, followed by frames. The control bytes choose the chunking, timing, losses and other
+workloads' writes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What is fed with bytes from outside, and what must hold whatever they are.
+"""The fuzz targets, and the invariants that hold for any input.
 
-Each target takes one input (see seeds.py) and returns; anything it raises is a finding. A ProtocolError is the one
-answer that broken input may get, and is taken here; what a target checks besides is said by it.
+Each target takes one input (see seeds.py). Any exception is a finding, except a ProtocolError, which the target
+catches.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A few thousand inputs for each target in every test run, and proof that a finding would be one."""
+"""Runs a few thousand inputs for each target, and checks that the fuzzer detects a planted bug."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods with random combinations of annotations. A Case says what its author means; `pod()` spells that out."""
+"""Pods with random combinations of annotations. A Case holds the user's intent, and `pod()` turns it into a manifest."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What the API server, the kubelet and a container runtime make of a pod: expansion, volumes and mounts. A volume is a
-folder, and a path of a container is looked up in its mounts.
+"""Simulates how the API server, the kubelet and the container runtime process a pod: expansion, volumes and mounts. A
+volume is a directory, and container paths are resolved through the mounts.
 
 https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 """

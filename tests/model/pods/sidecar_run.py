@@ -1,5 +1,6 @@
-"""The sidecar's own settings, inventory, renderer and files, fed by a node that has GRANTED. Only the network, the
-template's process and the notifications are left out."""
+"""Runs the sidecar's real settings, inventory, renderer and file code on the secrets in GRANTED, without the network,
+the template process or notifications.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Over combinations of annotations: a pod that can never start is denied with the cause; any other starts and has what
-the annotations say, or a warning that names what it will not get.
+"""For any combination of annotations, a pod that could never start is denied with the cause. Any other pod starts, and
+gets what its annotations request or a warning about what it will not get.
 
-The real admission, then the kubelet's rules (kubelet.py), then the sidecar's real code (sidecar_run.py), against
-oracle.py. MODEL_PODS sets the number of pods for a longer run; a failure names its seed and prints the pod.
+The real admission code, kubelet.py and sidecar_run.py run in turn, and the result is compared with oracle.py.
+MODEL_PODS sets the number of pods for a longer run. A failure prints its seed and the pod.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Real AES-GCM file keys without node.crypto: raft is blind to it, and so are its tests."""
+"""Real AES-GCM file keys that do not use node.crypto, which node.raft does not import either."""
 
 from __future__ import annotations
 

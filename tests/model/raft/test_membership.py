@@ -1,9 +1,8 @@
-"""The membership manager against any order of events: disks come, go and are replaced, sizes are decided, learners
-catch up.
+"""The membership manager under any order of events: volumes appear, vanish and are replaced, the size changes, and
+learners catch up.
 
-Whatever happens, each step is one that the rules allow, two configurations that follow each other share a voter in
-every pair of their majorities, no step is taken that those present could not commit, and once all that is wanted is
-here and level, exactly that votes.
+Every step must follow the rules. Any majorities of two consecutive configurations share a voter, and no step is taken
+that the available members could not commit. Once all wanted members are present and caught up, exactly those vote.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""The WAL against a plain list: whatever byte a crash cuts at, the whole batches before it are there and nothing else;
-whatever byte is changed before the end, the node stops instead of reading on."""
+"""Compares the WAL with a plain list. After a crash at any byte, it has exactly the complete batches before that byte.
+If any byte before the end is changed, the node stops.
+"""
 
 from __future__ import annotations
 

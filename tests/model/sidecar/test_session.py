@@ -1,7 +1,8 @@
-"""Any order of events, reconnects, failed writes and restarts: versions never go back, and nothing is removed unasked.
+"""In any order of events, reconnects, failed writes and restarts, versions never decrease, and nothing is removed
+without a request.
 
-The oracle knows nothing of the session's insides. It sees what was said on each stream and what the session orders, and
-holds each order against what was said.
+The oracle does not know the session's internals. It checks each of the session's actions against the messages on the
+streams.
 """
 
 from __future__ import annotations

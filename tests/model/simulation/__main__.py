@@ -1,4 +1,4 @@
-"""python -m tests.model.simulation --seeds 100 --first 1: runs seeds, prints each failing one, replays with --seeds 1."""
+"""Runs the Raft simulation for a range of seeds, and prints each failing one. Replay one with --seeds 1 --first N."""
 
 from __future__ import annotations
 

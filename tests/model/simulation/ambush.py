@@ -1,8 +1,8 @@
-"""Crashes aimed at the moments between a promise and the disk, and other moments that chance hardly ever makes.
+"""Crashes nodes at moments that random faults rarely hit, such as between an acknowledgement and its disk write.
 
-A node that speaks before its disk has come that far is found out only if it dies right then, which random crashes
-hardly ever do. These lie in wait: they slow the disks down, watch what leaves, and strike just after. A correct node
-loses nothing by it, since nothing leaves early. A node is changed only by what its driver may ask of it.
+A node that acknowledges too early is caught only if it dies at once. So these faults slow down the disks, watch the
+outgoing messages, and crash the node just after one. A correct node loses nothing. They use only the calls that a
+node's driver may make.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Deliberate breakages: each removes one rule, and the simulation must notice.
 
-A simulation that never fails proves little. Every entry here is a mistake that a Raft has been shipped with, made by
-replacing one method; `mutation.py` runs seeds until a check catches it. Counting an answer of an earlier reign is not
-among them: 110 seeds did not meet an order of events in which it does harm.
+Each breakage replaces one method to reproduce a bug that a Raft implementation has shipped with. mutation.py runs seeds
+until a check catches it. Counting a response from an earlier term is not included, because it did no harm in 110 seeds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Clients of the simulated store: each puts and gets one after the other, and writes down what it was answered."""
+"""Clients of the simulated store. Each runs puts and gets in sequence, and records the responses."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Flipped bits and truncated files, and what a pod does about them while it runs and at its start.
+"""Flips bits and truncates files, and simulates how a pod handles that while running and at startup.
 
-The checks are those of every run: a member that starts with less than it has promised is found by the witness.
+The usual checks apply: the witness detects a member that starts with less than it has acknowledged.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""A disk that loses what was not synced, under the real WAL code.
+"""A simulated disk under the real WAL code, which loses unsynced data.
 
-What is written lands in a cache; sync makes it durable; a power loss keeps the durable bytes and a random prefix of
-what was in the cache (a torn write), the death of the process alone keeps all of it. Names are durable once the folder
-is synced.
+Writes go to a cache, and a sync makes them durable. A power loss keeps the durable bytes and a random prefix of the
+cache (a torn write). A process crash keeps everything. File names are durable once the directory is synced.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The real store as the simulated state machine, and the clients' words for it."""
+"""The real store as the simulation's state machine, and the commands that clients send to it."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""python -m tests.model.simulation.mutation: breaks one rule at a time and reports which check noticed, after how many seeds.
+"""Breaks one rule at a time, and reports which check of the simulation noticed, and after how many seeds.
 
-Exits 1 if a breakage survives all seeds: then the simulation would not notice that mistake in the real code either.
+Exit code 1 if a breakage survives all seeds, because the simulation would then miss that bug in the real code too.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Rotations with overlap in the simulated store: each step is decided from the copy of whichever node believes that it
-leads. What any node has ever held must add up to one history, in which neighbouring versions accept each other."""
+"""Rotations with overlap in the simulated store. Any node that believes it leads decides the next step from its own
+copy. All versions that any node has held must form one history, in which adjacent versions accept each other.
+"""
 
 from __future__ import annotations
 

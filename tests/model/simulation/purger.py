@@ -1,4 +1,4 @@
-"""Secrets that are put and purged. Whenever a node says that a purge has reached its disk, the disk is searched."""
+"""Puts and purges secrets. Whenever a node reports a purge as complete, its disk is searched for the value."""
 
 from __future__ import annotations
 

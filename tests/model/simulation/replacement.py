@@ -1,7 +1,7 @@
-"""A machine is cut off and its pod is replaced while the old node still runs. The old node comes back at any point of
-the replacement, and stays; leaders change and all nodes restart meanwhile.
+"""Disconnects a Kubernetes node, and replaces its pod while the old member still runs. The old member returns at any
+point and stays, while leaders change and all members restart.
 
-Replaced nodes are never told to stop here, as those of an older release cannot be.
+Replaced members are never told to stop here, because those of an older release cannot be.
 """
 
 from __future__ import annotations

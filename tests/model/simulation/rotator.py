@@ -1,5 +1,6 @@
-"""Canaries in the simulated store: puts, waves and undos, each decided from the copy of whichever node believes that it
-leads. What any node has ever held must add up to one history, in which no pod goes back to an older version."""
+"""Canaries in the simulated store. Any node that believes it leads decides puts, waves and undos from its own copy. All
+versions that any node has held must form one history, in which no pod returns to an older version.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Many seeds on all cores: each seed is a run of its own, so they are simply shared out."""
+"""Runs many seeds in parallel, on all cores."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The WAL on a disk that tells apart the death of a process and the loss of power."""
+"""The WAL on a disk that distinguishes a process crash from a power loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checker on histories made by hand: it must accept what one map could do and name what none could."""
+"""The linearizability checker accepts valid example histories, and reports invalid ones."""
 
 from __future__ import annotations
 

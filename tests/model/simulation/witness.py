@@ -1,8 +1,9 @@
-"""Sees all disks at once, and checks each claim when it is made: this is committed, I lead, this is what I held.
+"""Inspects all disks to verify each of a node's statements when it is made: a commit, leadership, or its log at
+startup.
 
-Most mistakes in counting lose a write only if just the right nodes fall right then. Here the count is made again from
-what lies on the disks, so that the mistake is enough, and no node's word is taken. A disk is known by its member id, so
-one that is gone still has what it had when it said so.
+Most counting bugs lose a write only if particular nodes fail at a particular moment. The witness recounts from the
+disks instead of trusting any node, so it detects the bug itself. Disks are identified by member ID, so a lost disk
+still counts for what it held at the time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""python -m tests.packaging.images.audit_deps: the locked versions of the images against the database of known vulnerabilities.
+"""python -m tests.packaging.images.audit_deps: look up known vulnerabilities in the images' locked dependencies.
 
-pip-audit calls a package that the database does not answer for "skipped" and ends with 0; here that is exit code 3.
+pip-audit exits with 0 even if it skipped a package that it could not look up. This program exits with 3 then.
 
-Exit codes: 0 nothing known against any package; 1 something known; 3 the database was not reached, or not for all.
+Exit codes: 0 no known vulnerabilities; 1 some; 3 at least one package could not be looked up.
 """
 
 from __future__ import annotations

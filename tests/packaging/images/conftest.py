@@ -1,8 +1,8 @@
-"""The three images, built from a base image that is made here, and containers that run them as a cluster would.
+"""Builds the three images on a locally made base image, and runs them as containers.
 
-Needs root on Debian: installs buildah and debootstrap if they are not there. RAFTSAFE_BASE names another base image.
-RAFTSAFE_LAYOUTS names a directory with the images of a release, which are then tested instead.
-A container here is a mount namespace: the image's file system read-only, memory where the manifests have it, no root.
+It needs root on Debian, and installs buildah and debootstrap if they are missing. RAFTSAFE_BASE selects another base
+image. RAFTSAFE_LAYOUTS names a directory with a release's images, to test those instead. A container here is a mount
+namespace with the image's file system read-only, tmpfs where the manifests have it, and a non-root user.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ class Image:
 
 
 def install(**packages: str) -> None:
-    """What is not there: command=the package that has it."""
+    """Install missing programs. Each argument is `command=package`."""
     if os.getuid() != 0:
         raise AssertionError("this needs root: it makes a base image and mounts what it builds")
     if missing := [package for name, package in packages.items() if shutil.which(name) is None]:
@@ -117,7 +117,7 @@ def _references() -> list[str]:
 
 @pytest.fixture(scope="session")
 def images() -> Iterator[dict[str, Image]]:
-    """What has not changed since the last time is not built again."""
+    """The three images. Unchanged layers are not rebuilt."""
     install(buildah="buildah", debootstrap="debootstrap", runc="runc")
     with contextlib.ExitStack() as closing:
         built = {}
@@ -129,7 +129,7 @@ def images() -> Iterator[dict[str, Image]]:
 
 @pytest.fixture
 def api(tmp_path: Path) -> Iterator[Any]:
-    """The API server in memory of the unit tests."""
+    """The in-memory API server of the unit tests."""
     tmp_path.chmod(0o755)
     running = Api(tmp_path)
     yield running

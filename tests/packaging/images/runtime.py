@@ -1,8 +1,8 @@
-"""An injected pod as a kubelet and a container runtime start it, by runc: subPath, modes and owners of the volumes,
-users and groups, the filter of system calls, no capabilities, the memory limit.
+"""Starts an injected pod with runc, as a kubelet and a container runtime would: subPath, volume modes and owners, users
+and groups, seccomp, no capabilities, and the memory limit.
 
-Whatever is kinder here than there is found out in somebody's cluster. An application that may read its files in a
-folder of mode 0777 may not in the kubelet's.
+It must be as strict as a real cluster. For example, an application that can read its files in a directory of mode 0777
+may be unable to in the kubelet's.
 
 Volumes: kubernetes/pkg/volume/emptydir, projected (modes), volume_linux.go (fsGroup); mounts:
 pkg/kubelet/kubelet_pods.go.

@@ -1,4 +1,4 @@
-"""What is in the images, what they say of themselves, and that they run read-only and without root."""
+"""The images' contents and labels, and that they run read-only and without root."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Injected pods, run as a cluster runs them (runtime.py): who may read the files, and what a restart changes."""
+"""Injected pods under runc (runtime.py): who can read the files, and what a restart changes."""
 
 from __future__ import annotations
 

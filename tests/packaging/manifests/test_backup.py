@@ -1,4 +1,4 @@
-"""The component that takes backups: valid, restricted, with an account that can do this and nothing else."""
+"""The backup component is valid, meets the restricted standard, and has only the permissions that it needs."""
 
 from __future__ import annotations
 

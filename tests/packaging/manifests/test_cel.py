@@ -1,6 +1,6 @@
-"""The CEL expressions of the installation, compiled and evaluated by another implementation of the language than the
-API server's: syntax, and the answer for each kind of object. What an API server adds (types, cost limits) only it can
-show."""
+"""Compiles and evaluates the installation's CEL expressions for each kind of object, with cel-python. Only a real API
+server checks types and cost limits.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Helm chart, rendered by a real helm: what it gives is what `safe install` prints for the same choices."""
+"""The Helm chart, rendered by a real helm, matches the output of `safe install` for the same options."""
 
 from __future__ import annotations
 

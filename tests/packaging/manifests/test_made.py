@@ -1,5 +1,6 @@
-"""What is made in a cluster at run time, by webhook, controller and commands: against the published schemas of the API,
-unknown fields refused, as the manifests are."""
+"""The objects that the webhook, the controller and the commands create at run time match Kubernetes' schemas, with no
+unknown fields.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The component for Prometheus: its resources by the documented fields of the operator's, its expressions by a real parser,
-and every metric and label in them against a node's /metrics."""
+"""The Prometheus component: its resources use the operator's documented fields, its expressions parse, and their
+metrics and labels exist in a node's /metrics.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Every overlay, built by the real kustomize: valid for Kubernetes 1.36, restricted, and with rights that are few."""
+"""Every overlay builds with kustomize, is valid for Kubernetes 1.36, meets the restricted standard, and has minimal
+permissions.
+"""
 
 from __future__ import annotations
 

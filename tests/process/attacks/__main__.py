@@ -1,8 +1,8 @@
 """python -m tests.process.attacks [--only WORD]
 
-Attacks on three real nodes and their sidecars, as `safe dev` starts them, each with the refusal that it met, as a table.
-Exit code 1 if one met another refusal than the arranged one, if the value that was at stake was seen by an attacker or
-in a log, or if afterwards those who are entitled are not served any more.
+Attacks three real nodes and their sidecars, as `safe dev` starts them, and prints how each attack was rejected. Exit
+code 1 if a rejection is not the expected one, if the secret value reaches an attacker or a log, or if authorized
+clients are not served afterwards.
 """
 
 from __future__ import annotations

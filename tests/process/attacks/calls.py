@@ -1,4 +1,4 @@
-"""HTTP at the admin API: paths, sizes, smuggling, replays, and rights that are stretched."""
+"""Attacks on the admin API over HTTP: paths, sizes, request smuggling, replays and privilege escalation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The peer listener, and what is brought to the wrong one of the three."""
+"""Attacks on the peer port, and traffic that is sent to the wrong one of the three ports."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Clients that take their time: what they hold must be taken from them, and others must not notice.
+"""Slow clients must be disconnected, and must not affect other clients.
 
-Each runs in a thread of its own beside the others, since waiting is all they do.
+They run concurrently in threads, because they mostly wait.
 """
 
 from __future__ import annotations

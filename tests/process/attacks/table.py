@@ -1,4 +1,4 @@
-"""One attack, and what came of it: it must meet the very refusal that was arranged for it."""
+"""One attack and its result, which must be exactly the expected rejection."""
 
 from __future__ import annotations
 

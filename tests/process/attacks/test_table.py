@@ -1,4 +1,4 @@
-"""The judge of the attacks: what it lets pass, and what it does not."""
+"""Which results of an attack count as passed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pod's side: its volume and the texts it is configured with; and the audit log on the node's."""
+"""Attacks through a pod's volume and configuration, and on a node's audit log."""
 
 from __future__ import annotations
 

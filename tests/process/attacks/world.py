@@ -1,7 +1,7 @@
-"""What an attacker has: the addresses of the three listeners, credentials of his own that are good for something else,
-and sockets. Built around the real processes of `safe dev`.
+"""The attacker's resources: the addresses of the three ports, credentials that are valid for something else, and
+sockets. The targets are the real processes of `safe dev`.
 
-No client library is used: it would mend what is sent.
+It uses no client library, which would correct malformed requests.
 """
 
 from __future__ import annotations

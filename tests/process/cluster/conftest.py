@@ -1,4 +1,4 @@
-"""Real processes for the tests of this folder, and the `safe dev` command as a person runs it."""
+"""Fixtures for clusters of real processes, and for running `safe dev` as a user would."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PATIENCE = 90.0
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[DevCluster]:
-    """Three nodes and one workload, beside whatever else runs here. Nothing is restarted by itself."""
+    """Three nodes and one workload, isolated from other clusters. Dead processes are not restarted."""
     with DevCluster(Options(port=0, private=True, restart=False)) as made:
         yield made
     assert not made.folders.path.exists()
@@ -34,7 +34,7 @@ def cluster() -> Iterator[DevCluster]:
 
 @pytest.fixture
 def memory() -> Iterator[Path]:
-    """A place in memory that no other `safe dev` of this user looks at."""
+    """A tmpfs directory that no other `safe dev` of this user looks in."""
     base = claims.find_memory(claims.candidates(os.environ))
     path = Path(tempfile.mkdtemp(prefix="raftsafe-test-", dir=base))
     yield path
@@ -42,7 +42,7 @@ def memory() -> Iterator[Path]:
 
 
 class Dev:
-    """A running `safe dev`: its output, and what belongs to it."""
+    """A running `safe dev`, with its output and its processes."""
 
     def __init__(self, memory: Path, *arguments: str) -> None:
         self.memory = memory
@@ -84,7 +84,7 @@ class Dev:
         return self.ended()
 
     def safe(self, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        """`safe` with the variables that `safe dev` told to export."""
+        """Run `safe` with the variables that `safe dev` printed."""
         exported = dict(line.split()[1].split("=", 1) for line in self.lines if line.startswith("  export "))
         return subprocess.run(
             [*programs.command("safe"), *arguments],
@@ -99,7 +99,7 @@ class Dev:
         return Path((self.folders / "data-folder").read_text("utf-8").strip())
 
     def children(self) -> dict[int, str]:
-        """Process id -> command line, of the processes it has started and not ended."""
+        """Return the command lines of its running child processes, by PID."""
         out = {}
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit() and parent_of(int(entry.name)) == self.process.pid:
@@ -124,7 +124,7 @@ def parent_of(pid: int) -> int:
 
 @pytest.fixture(scope="session")
 def born() -> Callable[[int], str]:
-    """The start time of a process, "" if there is none: with the id it names one process and no other."""
+    """Return the start time of a process, or "" if it does not exist. With the PID, that identifies it uniquely."""
 
     def look(pid: int) -> str:
         fields = _stat(pid)

@@ -1,5 +1,6 @@
-"""SAFE_AUDIT_FILE of real nodes: whole and ended after a planned stop, whole without an end after a kill, and nowhere
-in it, in the log or in the metrics the value that went through the node."""
+"""The SAFE_AUDIT_FILE of real nodes is complete after a graceful stop, and lacks only its end marker after a kill. No
+secret value appears in it, in the log or in the metrics.
+"""
 
 from __future__ import annotations
 

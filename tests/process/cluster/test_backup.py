@@ -1,4 +1,4 @@
-"""Backups of real nodes: taken while others write and nodes are killed, and proved with and without the store."""
+"""Backups of real nodes are saved during writes and node failures, and verified with and without the store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The benchmark beside Vault runs, or says why it does not. Its figures are not judged."""
+"""The Vault benchmark runs, or reports why it cannot. Its figures are not checked."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""A new value meets one pod first: a bad one is undone before any other pod has seen it, a good one reaches all although
-the leader dies. Five sidecars, whose applications are asked by HTTP to take their new files."""
+"""A new value goes to one of five pods first. A bad one is undone before any other pod sees it, and a good one reaches
+all pods even if the leader dies. The applications are notified by HTTP.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""`safe chaos pods` with everything real but the cluster: nodes, sidecars, writer and readers are the processes that pods
-would run, found and deleted through an API server in memory which enforces the rights that the command says it needs.
+"""`safe chaos pods` with real nodes, sidecars, writer and readers. Pods are found and deleted through an in-memory API
+server that enforces the command's documented permissions.
 """
 
 from __future__ import annotations

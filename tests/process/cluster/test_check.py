@@ -1,4 +1,4 @@
-"""`safe dev --check` is the whole list of promises in one command, so it is run as one."""
+"""Runs `safe dev --check`, which tests all of the product's promises in one command."""
 
 from __future__ import annotations
 

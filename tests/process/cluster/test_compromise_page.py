@@ -1,4 +1,4 @@
-"""docs/compromise.md, typed word for word against real nodes and sidecars. Only kubectl is played."""
+"""Runs the commands of docs/compromise.md verbatim, against real nodes and sidecars. Only kubectl is faked."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A real node, and real sidecars on small volumes, while another namespace grants them more than they can hold.
 
-As a program this is the scenario, for a mount namespace of its own. Its argument is the `safe-sidecar` of an earlier
-release, if that is to be tested.
+The test runs this module as a program, in its own mount namespace. To test an earlier release, pass its `safe-sidecar`
+as the argument.
 """
 
 from __future__ import annotations

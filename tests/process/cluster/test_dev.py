@@ -1,4 +1,4 @@
-"""`safe dev` as a person runs it: it comes up, says what is in the way, mends itself, and leaves nothing behind."""
+"""`safe dev` as a user runs it: it starts, reports conflicts, restarts dead processes, and leaves nothing behind."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Faults of networks and clocks, arranged between real nodes: the first thing that `safe doctor` says is the cause, and
-its remedy works. It reaches the nodes through an API server in memory (tests/fakes/installation.py)."""
+"""For network and clock faults between real nodes, `safe doctor` names the cause first, and its remedy works. It
+reaches the nodes through an in-memory API server (tests/fakes/installation.py).
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Files that somebody deletes under running nodes. They notice within seconds and write everything anew from memory, so
-that a restart of all loses no acknowledged write."""
+"""If their files are deleted, running nodes rewrite them from memory within seconds, so that restarting all nodes loses
+no acknowledged write.
+"""
 
 from __future__ import annotations
 

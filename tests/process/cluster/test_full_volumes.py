@@ -1,4 +1,4 @@
-"""Three real nodes on small volumes, in a mount namespace of their own. As a program this runs one scenario."""
+"""Three real nodes on small volumes. Each test runs this module as a program, in its own mount namespace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Identity and rights with real processes: three nodes, a sidecar, `safe`, and the stand-in for the API server."""
+"""Identity and permissions with real processes: three nodes, a sidecar, `safe`, and a fake API server."""
 
 from __future__ import annotations
 

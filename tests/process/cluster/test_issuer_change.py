@@ -1,6 +1,6 @@
-"""The API server's --service-account-issuer is changed as its documentation says: the new one first, the old one second.
+"""Changes the API server's --service-account-issuer as Kubernetes documents it: the new issuer first, then the old.
 
-Real nodes and sidecars. The tokens of these pods live for seconds, so that open streams are renewed with others.
+Nodes and sidecars are real. The pods' tokens expire within seconds, so open streams are renewed during the test.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Every key of a store is turned while it is written and read, and nodes are killed in the middle."""
+"""Rotates every key of a store during writes and reads, while nodes are killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A store under a KMS: real nodes, init containers, plugins and Vault. The tests go on from one another."""
+"""A store with a KMS: real nodes, init containers, plugins and Vault. Each test depends on the previous one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The test plugin and the node's client, each against a Go program that neither was written with."""
+"""Checks the test plugin and the node's client, each against an independent Go implementation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The level of a real store: a new one begins at the newest, it outlives a restart, and keeps out a version that cannot read it."""
+"""A new store starts at the newest level, keeps it after a restart, and rejects a release that cannot read it."""
 
 from __future__ import annotations
 

@@ -1,9 +1,7 @@
-"""The end-to-end tests (tests/e2e) with everything real but Kubernetes: their own functions, in their own order,
-against real nodes, sidecars and safe-control, behind an API server in memory.
+"""Runs the functions of tests/e2e in order against real nodes, sidecars and safe-control, with an in-memory API server.
 
-On a cluster there is one attempt, by people who send back what it printed; a mistake of the tests themselves must not
-be what they meet. Left out: what takes claims or a fourth node, `safe chaos pods` (test_chaos_pods.py), and the doctor:
-there are no pods of safe-control here.
+This finds bugs in those tests before they run on a real cluster. It omits the tests that need PVCs or a fourth node,
+`safe chaos pods` (see test_chaos_pods.py), and doctor, because safe-control has no pods here.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What real nodes tell Prometheus of the time that things take: a change is answered, on a disk, and in a pod's files."""
+"""The latency metrics of real nodes: until a change is acknowledged, on disk, and in a pod's files."""
 
 from __future__ import annotations
 

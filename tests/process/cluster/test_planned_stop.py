@@ -1,4 +1,4 @@
-"""A planned stop of the leader, as every rolling upgrade does it: no write is lost, none fails, none applies twice."""
+"""Stops the leader gracefully, as a rolling update does. No write is lost, fails or is applied twice."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The disks of two of three nodes are gone for good, and the store goes on from the third. Real nodes, a real sidecar."""
+"""Recovers a store of real nodes from one volume, after the other two are lost."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""docs/recovery.md, followed word for word on real nodes. Only Kubernetes is played: a pod is a process here, a claim is
-its folder, and the Secret is the folder of the identity. Every machine whose pod is deleted counts as dead, so a command
-that would wait for its kubelet is an error."""
+"""Follows docs/recovery.md verbatim on real nodes. Kubernetes is faked: a pod is a process, a PVC is its directory, and
+the Secret is the identity's directory. The Kubernetes node of a deleted pod counts as dead, so a command that would
+wait for its kubelet is an error.
+"""
 
 from __future__ import annotations
 

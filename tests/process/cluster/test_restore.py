@@ -1,5 +1,6 @@
-"""Everything is lost, and comes back from a backup. Real nodes, a real sidecar: it follows at once, and keeps nothing
-that the store has not got any more."""
+"""Restores a completely lost store from a backup. A real sidecar follows immediately, and keeps nothing that the
+restored store lacks.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Damaged files that were set aside on a small volume, in a mount namespace. As a program this is the scenario."""
+"""Damaged files that were set aside on a small volume. The test runs this module as a program, in a mount namespace."""
 
 from __future__ import annotations
 

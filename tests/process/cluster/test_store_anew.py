@@ -1,6 +1,6 @@
-"""A store that is not the one the pods knew: built anew, or restored from an older backup. Real nodes, a real sidecar.
+"""Real sidecars meet a store that was recreated, or restored from an older backup.
 
-The pod must never keep an old value without a word, lose a file that nobody took away, or be counted as done.
+A pod must never silently keep an old value, lose a file that nobody withdrew, or be wrongly counted as up to date.
 """
 
 from __future__ import annotations

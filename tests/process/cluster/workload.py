@@ -1,4 +1,4 @@
-"""Secrets of the workload demo/web of `safe dev`, and what its pod has of them."""
+"""The secrets of the workload demo/web in `safe dev`, and the files in its pod."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""python -m tests.process.daytwo [--seed N] [--only NAME]: what a store needs for years, each thing broken off in the middle.
+"""Interrupts backups, restores, recoveries and key rotations with kill -9.
 
-Three nodes and four sidecars are real processes; writers and readers go on all the time. In each phase a command is at
-work while a node, or the command itself, is killed. Exit code 1 if anything acknowledged is lost, if any pod ever saw a
-missing, torn or older file, or if a phase did not come to its end. `--only` names a phase, or what it begins with.
+Three nodes and four sidecars run as real processes, under continuous writes and reads. In each phase, a node or the
+command itself is killed while a command runs. Exit code 1 if an acknowledged write is lost, if a pod sees a missing,
+torn or older file, or if a phase does not finish. `--only` takes the name of a phase, or a prefix of it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Backups saved and restored, and a store formed anew from one node, while nodes and the command die."""
+"""Saves and restores backups, and recovers a store from one node, while a node or the command is killed."""
 
 from __future__ import annotations
 

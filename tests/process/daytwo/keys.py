@@ -1,4 +1,4 @@
-"""Keys: each is turned and retired while the leader or the command dies."""
+"""Rotates and retires each key while the leader or the command is killed."""
 
 from __future__ import annotations
 

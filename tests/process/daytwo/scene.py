@@ -1,4 +1,4 @@
-"""What the steps share: the store, `safe`, and a way to kill somebody while a command is at work."""
+"""What the steps share: the store, `safe`, and a way to kill a process while a command runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""python -m tests.process.product --seeds 20 --steps 600: the whole product against a model written from the manual."""
+"""Compares the whole product with a model that is written from the manual."""
 
 import argparse
 import functools

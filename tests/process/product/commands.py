@@ -1,4 +1,4 @@
-"""The steps that change secrets: each types a command, and compares what it says with what the model predicts."""
+"""The steps that change secrets. Each runs a command, and compares its output with the model's prediction."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""`safe-node` with small limits and short pauses. A canary or a rotation takes its next step only when the test allows it,
-by naming the secret in the file of the first argument; the decision itself is the node's."""
+"""`safe-node` with small limits and short pauses. A canary or a rotation advances only when the test names its secret
+in the file given as the first argument. The node still makes the decision.
+"""
 
 import contextlib
 import functools

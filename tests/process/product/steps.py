@@ -1,4 +1,4 @@
-"""The steps of one run, drawn from its seed. They do not depend on the state, so any part of them is a run too."""
+"""Generates the steps of a run from its seed. They do not depend on the state, so any subset is a valid run."""
 
 from __future__ import annotations
 

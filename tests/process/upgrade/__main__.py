@@ -1,8 +1,8 @@
-"""python -m tests.process.upgrade [--from REV] [--seed N] [--quick]: a store is upgraded and taken back while it is used.
+"""Upgrades and downgrades a store while it is in use.
 
-Three nodes and four sidecars of an older version are replaced one by one by those of this checkout, then back, then up
+Three nodes and four sidecars of an older release are upgraded to this checkout one by one, downgraded, and upgraded
 again. While versions are mixed, the leader is killed and disks are wiped, so that old and new nodes catch up from each
-other. Then the store's level rises, and a node of the older version must stay out until it is upgraded.
+other. Then the store's level rises, and an older node must be unable to join until it is upgraded.
 
 Exit code 1 if a write fails or is lost, a file is missing, torn or older than before, a response differs from the old
 version's, or the nodes' final states differ. Timing never fails the run. Exit code 3: the clone lacks the older version;

@@ -1,6 +1,6 @@
-"""The admin API as a patient client uses it: the same request, with the same Idempotency-Key, to one node after another.
+"""A client of the admin API that retries on one node after another, with the same Idempotency-Key.
 
-What a node answers with 429 or 5xx, and what gets no answer, is sent again. Only the last word counts.
+It retries after a 429, a 5xx or no response. Only the final response counts.
 """
 
 from __future__ import annotations

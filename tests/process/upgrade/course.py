@@ -1,6 +1,6 @@
-"""What is done to the store, in which order, while writers and readers go on. One seed chooses the nodes and pods.
+"""The sequence of upgrades and faults, while writers and readers run. The seed chooses the nodes and pods.
 
-A later test of upgrades is a line in Course.run: which build a node gets, and what is expected of it then.
+To test another case, add a line to Course.run with the build that a node gets and the expected result.
 """
 
 from __future__ import annotations

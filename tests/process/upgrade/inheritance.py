@@ -1,4 +1,4 @@
-"""A store that has everything, written on the old version, and what every later version must answer about it.
+"""Data that uses every feature, written by the old release, and the responses that later releases must give for it.
 
 History, windows, grants, deleted and purged secrets, batches, a sealed value, refusals. Each request is sent again with
 its Idempotency-Key, and each read is compared with the first answer.

@@ -1,7 +1,7 @@
-"""What goes on while versions change: writes of every kind through every node, and reads that must show them.
+"""The load during an upgrade: writes of every kind through every node, and reads that must show them.
 
-A writer owns its secrets, so the writes of each have an order. All fields of one write carry its number (marks.content),
-by which files and answers are recognised.
+Each secret has one writer, so its writes are ordered. Every field of a write contains the write's number, which
+identifies it in files and responses.
 """
 
 from __future__ import annotations

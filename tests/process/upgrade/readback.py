@@ -1,4 +1,4 @@
-"""What was acknowledged, asked for again at the end: every node from its own copy, and the state on every disk."""
+"""Reads every acknowledged write back at the end, from each node's own copy, and compares the states on disk."""
 
 from __future__ import annotations
 

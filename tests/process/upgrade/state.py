@@ -1,6 +1,8 @@
-"""python -m tests.process.upgrade.state IDENTITY CLUSTER FOLDER: what a stopped node has on its disk, as one line: index and digest of its state.
+"""Prints the log index and a digest of the state on a stopped node's disk.
 
-The canonical state is no part of the API. So this program reads a data folder as a node does at its start.
+    python -m tests.process.upgrade.state IDENTITY CLUSTER FOLDER
+
+The API does not expose the canonical state, so this reads the data directory as a node does at startup.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the upgrade shares with tests/process/daytwo: something is done to a store while it is used, and then all is judged."""
+"""Runs an operation on a store under load, and checks the outcome. tests/process/daytwo uses it too."""
 
 from __future__ import annotations
 

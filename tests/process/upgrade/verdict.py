@@ -1,6 +1,6 @@
-"""Sorts what happened into phases and says what was wrong. Pure, so made-up runs show that each rule bites.
+"""Groups events into phases, and reports the failures. It is pure, so unit tests can trigger each rule.
 
-Nothing fails for being slow: what took longer than anybody would accept is named, and the machine may be the reason.
+Slowness is reported but never fails a run, because the host may be the cause.
 """
 
 from __future__ import annotations

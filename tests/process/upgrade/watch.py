@@ -1,4 +1,4 @@
-"""A process that reads every file of every pod each 20 ms, and what it saw."""
+"""A process that reads every pod's files every 20 ms, and its observations."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ class Served:
         return ssl.create_default_context(cafile=self.ca)
 
     def fill(self) -> None:
-        """Secrets with a history, one of them deleted, so that calls meet something."""
+        """Create secrets with several versions, and delete one, so that requests find data."""
         for name in NAMES:
             for number in range(3):
                 body = {"fields": {"value": base64.b64encode(b"v%d" % number).decode()}, "grants": ["pay/api"]}
@@ -52,7 +52,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     ca = tmp_path_factory.mktemp("tls") / "ca.pem"
     tls.ca.cert_pem.write_to_path(str(ca))
     with pytest.MonkeyPatch.context() as patched:
-        # The server shares this process with the search for cases, which keeps its loop waiting.
+        # Generating test cases in this process can stall the server's event loop.
         patched.setattr(stall_detector, "STALL_SECONDS", 3600.0)
         server = Server(tls).start()
         served = Served(server.url, str(ca), server.node)

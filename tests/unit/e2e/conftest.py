@@ -26,7 +26,7 @@ ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 class Machine:
-    """`unknown`: images that are not there. `instead`: text in a command -> what it is on this machine."""
+    """`unknown` names missing images. `instead` maps text in a pod's command to its replacement on this host."""
 
     def __init__(self, environment: dict[str, str], instead: dict[str, str]) -> None:
         self.environment, self.instead = environment, instead
@@ -58,7 +58,7 @@ class Machine:
 
 @pytest.fixture
 def far(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[ApiServer, Machine]]:
-    """A cluster with a kubelet and a controller of service accounts, and KUBECONFIG that leads to it."""
+    """A cluster with a kubelet and a service account controller, and a KUBECONFIG for it."""
     cluster = Cluster()
     api = ApiServer(tmp_path, cluster)
     account, environment = api.account("raftsafe-e2e/default")

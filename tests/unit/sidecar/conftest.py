@@ -114,7 +114,7 @@ class FakeNode:
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def kill(self) -> None:
-        """As a crash looks from outside: nobody listens, every stream is reset."""
+        """Simulate a crash: stop listening, and reset every stream."""
         if self._server is not None:
             self._server.close()
         for peer in self.peers:
@@ -123,7 +123,7 @@ class FakeNode:
         await asyncio.sleep(0)
 
     def live(self) -> list[Peer]:
-        """Those that were greeted; a put reaches the others by their greeting."""
+        """Return the streams that have been greeted. The others get a put with their greeting."""
         return [peer for peer in self.peers if not peer.gone and peer.wire.state is State.GREETED]
 
     def greet(self, peer: Peer, hello: m.Hello) -> None:
@@ -147,7 +147,7 @@ class FakeNode:
         peer.write(peer.wire.send(m.Sync(self.index, self.stale, True)))
 
     def loses_touch(self) -> None:
-        """It hears no leader any more, and says so."""
+        """Report to the sidecars that this node has lost contact with the leader."""
         self.stale = True
         for peer in self.live():
             peer.write(peer.wire.send(m.Stale(True)))
@@ -224,7 +224,7 @@ class Rig:
             return {}
 
     def holds(self, value: bytes) -> bool:
-        """Whether any file of the volume has it, while the sidecar works there: what vanishes under the walk is gone."""
+        """Return whether any file in the volume contains the value. Files that vanish during the search are skipped."""
 
         def unless_gone(error: OSError) -> None:
             if not isinstance(error, FileNotFoundError):

@@ -1,4 +1,4 @@
-"""Any history of generations, interrupted anywhere: a reader at any step sees one whole generation."""
+"""A reader always sees one complete generation of files, in any history that is interrupted at any point."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Manifests: ours come back as they were, and any other bytes are none, never an exception."""
+"""A manifest survives a round trip. Any other bytes count as no manifest, and never raise an exception."""
 
 from __future__ import annotations
 

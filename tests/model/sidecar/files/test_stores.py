@@ -1,7 +1,7 @@
-"""Two stores in turns behind one name, with streams, writes and processes that break anywhere.
+"""Two stores alternate behind one name, while streams, writes and processes fail at any point.
 
-Once a set of a store is in place: each of its secrets lies there with that store's value, whatever the numbers; what it
-has taken away is gone; and what is there beside them is known to be of a store before.
+Once a store's set of secrets is written, each has that store's value regardless of version numbers, the secrets that it
+withdrew are gone, and any other file is known to come from an earlier store.
 """
 
 from __future__ import annotations

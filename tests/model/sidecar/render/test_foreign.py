@@ -1,4 +1,4 @@
-"""Whatever other namespaces grant, a file of all secrets is made, and holds the pod's own values unchanged."""
+"""A file of all secrets is rendered with the pod's own values unchanged, whatever other namespaces grant."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Any value in a template: each filter's own reader gives back exactly what was put in, or the value is refused."""
+"""For any value in a template, each filter's output parses back to that value, or the value is rejected."""
 
 from __future__ import annotations
 

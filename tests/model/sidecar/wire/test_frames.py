@@ -1,4 +1,4 @@
-"""Any chunking gives the same frames; any garbage gives ProtocolError and nothing else."""
+"""Any chunking gives the same frames, and invalid bytes raise only ProtocolError."""
 
 from __future__ import annotations
 

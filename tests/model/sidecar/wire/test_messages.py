@@ -1,4 +1,4 @@
-"""Every message survives the wire; every other body is refused with ProtocolError and nothing else."""
+"""Every message survives a round trip, and any other body raises only ProtocolError."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Any order of messages, in any chunking: the two ends agree on what is allowed, and never fall over."""
+"""For any order and chunking of messages, both ends agree on what is allowed, and neither crashes."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""python -m tests.process.chaos.canary [--seed N] [--pods N] [--rounds N]: canaries in 100 pods while nodes are killed.
+"""Runs canaries in 100 pods while nodes are killed.
 
-Each round is three rotations, one of them bad. Exit code 1 if more than one pod ever had a bad value or was told to reload
-for it, if a good one did not reach all, or if a file was missing, torn, mixed, or older for another reason than an undo.
+Each round has three rotations, one of them with a bad value. Exit code 1 if more than one pod gets a bad value or is
+notified of it, if a good value does not reach all pods, or if a file is missing, torn, mixed, or older without an undo.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The pods of a canary run: real sidecars, applications that know a bad value when they read it, and a reader of all files."""
+"""The pods of a canary run: real sidecars, applications that detect a bad value, and a reader of all files."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""python -m tests.process.chaos.delivery [--seed N] [--pods N] [--quick] [--parted]: delivery under everything that can happen to the nodes.
+"""Checks delivery while store nodes are killed, frozen, restarted and partitioned.
 
-Three nodes and 200 sidecars are real processes with real TLS and files in memory. Writers rotate secrets all the time,
-readers look at every file every 20 ms. Exit code 1 if a file was ever missing, torn, mixed or older, if an acknowledged
-write did not arrive, if a stream was back later than docs/reference/promises.md says, or if too little happened to tell.
-Needs root, for a network namespace of its own and iptables.
+Three nodes and 200 sidecars run as real processes, with TLS and files in memory. Writers rotate secrets continuously,
+and readers check every file every 20 ms. Exit code 1 if a file is missing, torn, mixed or older, if an acknowledged
+write does not arrive, if a stream reconnects later than docs/reference/promises.md allows, or if too little happened
+for a verdict. Exit code 3 without root, which it needs for its own network namespace and iptables.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What is done to the nodes, in which order, while the writers and readers go on.
+"""The sequence of faults that is injected while the writers and readers run.
 
-One seed says which node is first and how long each thing lasts; the rest is the same at every run.
+The seed chooses the order of nodes and the length of each phase.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Three nodes and many sidecars as real processes, each node cut off at will by dropping its packets.
+"""Three nodes and many sidecars as real processes. Any node can be disconnected by dropping its packets.
 
-Addresses tell one node's packets from another's. Node i is dialled by sidecars at 127.20.0.1+i and by node j at
-127.10+j.0.1+i; admins reach it by its port. It runs in a network namespace made for it, because the rules drop packets.
+Each link has its own address: sidecars dial node i at 127.20.0.1+i, and node j dials it at 127.10+j.0.1+i.
+Administrators use its port. The firewall rules exist only in the test's own network namespace.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""python -m tests.process.chaos.rotation [--seed N] [--pods N] [--rotations N]: pods sign and verify each other's messages while
-their key rotates, store nodes are killed and cut off, sidecars hang, and pods come and go.
+"""Pods sign and verify each other's messages while their key rotates, store nodes are killed and disconnected, sidecars
+hang, and pods are replaced.
 
-It runs with overlap and then without. Exit code 1 if a message is rejected with overlap, or none is without it.
-Every fifth sidecar is that of 0.2.0, if the Git history has it.
+It runs with overlap and then without. Exit code 1 if a message is rejected with overlap, or if none is rejected without
+it. Every fifth sidecar is from 0.2.0, if the Git history has that release.
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ class OneMember:
         return self.index
 
     async def wait_applied(self, index: int, timeout: float) -> bool:
-        return self.store.index + self.resized >= index  # an entry about members is none of the store's
+        return self.store.index + self.resized >= index  # membership entries do not reach the store
 
     def lowest_level(self) -> int:
         return self.peers_read
@@ -241,7 +241,7 @@ class Connected:
 
 
 class Keys:
-    """node.keys.rotator has the real one, which needs nodes."""
+    """A fake of node.keys.rotator, which needs real nodes."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str]] = []
@@ -275,7 +275,7 @@ class CurrentHub:
 
 
 class Node:
-    """Everything behind one admin API, to be looked at and broken by a test."""
+    """Everything behind one admin API, for a test to inspect and break."""
 
     def __init__(
         self,
@@ -284,7 +284,7 @@ class Node:
         root: bytes = bytes(range(32)),
         level: int = NEWEST,
         **settings: Any,
-    ) -> None:  # a loaded machine is no refusal
+    ) -> None:  # so that a busy host causes no timeout
         self.clock = SystemClock()
         self.store = new_store(level)
         self.raft = OneMember(self.store)
@@ -330,7 +330,7 @@ class Node:
 
 
 class Tls:
-    """A certificate for localhost and who believes it."""
+    """A certificate for localhost, and the contexts that trust it."""
 
     def __init__(self) -> None:
         self.ca = trustme.CA()
@@ -386,7 +386,7 @@ class Answer:
 
 
 class Lines(logging.Handler):
-    """Everything that is logged, as text, with exceptions and all."""
+    """Captures all log output as text, including exceptions."""
 
     def __init__(self) -> None:
         super().__init__(logging.DEBUG)
@@ -399,7 +399,7 @@ class Lines(logging.Handler):
 
 @pytest.fixture(autouse=True)
 def never_stalled(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy test host can pause this process for a second, which a node takes for a suspension."""
+    """A busy host can pause this process for a second, which a node would mistake for a suspension."""
     monkeypatch.setattr(stall_detector, "STALL_SECONDS", 3600.0)
 
 
@@ -412,7 +412,7 @@ async def serving(node: Node, tls: Tls) -> AsyncIterator[Api]:
         try:
             yield Api(node, session, server)
         finally:
-            # First, or the stop would give this client its time to ask once more.
+            # Close the client first, because the server would wait for its next request.
             await session.close()
             await server.stop()
 

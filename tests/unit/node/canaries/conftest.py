@@ -17,7 +17,7 @@ CONTENT: dict[str, Any] = {"fields": (("value", 1),), "generation": 1, "write_id
 
 @pytest.fixture
 def make_record() -> Callable[..., Record]:
-    """`canary`: what of it is not as at its begin."""
+    """`canary` overrides fields of a canary that has just started."""
 
     def make(index: int = 10, **canary: Any) -> Record:
         return Record(

@@ -64,7 +64,8 @@ class World:
             after = self.hub.rebuild(after)
 
     def run(self, budget: int = 512) -> int:
-        """Everything the hub has to do, readers taking all of it at once unless `slow`. Returns the slices it took."""
+        """Run the hub until it is idle, and return the number of slices. Readers consume everything unless they are
+        `slow`."""
         self.hub.collect_changes()
         slices = 0
         while self.hub.busy:
@@ -74,7 +75,7 @@ class World:
         return slices
 
     def drain(self, number: int) -> None:
-        """A slow reader has taken all that was sent."""
+        """Let a slow reader consume everything that was sent."""
         self.hub.drained(number, 0)
         self.run()
 
@@ -85,7 +86,7 @@ class World:
 
     @staticmethod
     def said(messages: list[m.NodeMessage]) -> list[Any]:
-        """A batch in short: (name, version) of secrets, (name, code) of the rest, and the syncs."""
+        """Summarize a batch: (name, version) for secrets, (name, code) for other messages, and the syncs."""
         short: list[Any] = []
         for message in messages:
             match message:
@@ -142,7 +143,7 @@ def identity(namespace: str, serviceaccount: str, pod: str | None, expires: floa
 
 
 class SetClock(SystemClock):
-    """The real clock with a wall that can be moved."""
+    """The real clock, with an adjustable wall time."""
 
     ahead_ms = 0
 

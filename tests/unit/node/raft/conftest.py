@@ -68,7 +68,7 @@ class Trio:
         self.nodes: dict[str, RaftNode] = {}
 
     def add_names(self, count: int) -> dict[str, Address]:
-        """Addresses for `count` nodes in all; `peers` says which of them a node is told of."""
+        """Allocate addresses for `count` nodes in total. `peers` selects the ones that a node is configured with."""
         names = [f"safe-{i}" for i in range(len(self.peers), count)]
         more = {n: Address("127.0.0.1", p) for n, p in zip(names, free_ports(len(names)), strict=True)}
         return {**self.peers, **more}

@@ -41,7 +41,7 @@ class Log:
         return c.AddKey(generation=generation, wrapped=wrapped, **self.common())
 
     def do(self, command: c.Command) -> dict[str, Any]:
-        packed = encode(command, NEWEST)  # what it does is asked here, and not which store takes it
+        packed = encode(command, NEWEST)  # these tests check a command's effect, not its level
         answer: dict[str, Any] = msgpack.unpackb(self.store.apply(self.store.index + 1, packed))
         return answer
 
@@ -52,7 +52,7 @@ class Log:
         return version
 
     def code(self, command: c.Command) -> str:
-        """The code of a refusal, which must have changed nothing but the answers."""
+        """Return the code of a rejection, and check that it changed only the remembered responses."""
         before, size = list(self.store.list()), self.store.stored_bytes
         self.store.drain_changes()
         answer = self.do(command)

@@ -49,7 +49,7 @@ class Signer:
         return self.sign_raw({"alg": self.algorithm, "kid": self.kid, **headers}, payload)
 
     def sign_raw(self, header: object, payload: bytes) -> str:
-        """Any header over a right signature; PyJWT would not write most of the wrong ones."""
+        """Sign any header correctly. PyJWT refuses to write most invalid ones."""
         signing = b64(json.dumps(header).encode()) + "." + b64(payload)
         algorithm = jwt.PyJWS().get_algorithm_by_name(self.algorithm)
         return signing + "." + b64(algorithm.sign(signing.encode(), self.private))
@@ -108,7 +108,7 @@ class Issuer:
         return web.Response(status=404)
 
     def bend(self, path: str, body: bytes = b"", status: int = 200, **headers: str) -> None:
-        """Another answer on this path."""
+        """Replace the response for this path."""
 
         async def answer(_: web.Request) -> web.Response:
             return web.Response(body=body, status=status, headers=headers)
@@ -116,7 +116,7 @@ class Issuer:
         self.override[path] = answer
 
     def claims(self, **more: object) -> dict[str, object]:
-        """As of a projected token of the pod shop/web-0. A value of None leaves the claim out."""
+        """Return the claims of a projected token for the pod shop/web-0. None omits a claim."""
         claims: dict[str, object] = {
             "iss": self.url,
             "aud": ["raftsafe"],
@@ -184,7 +184,7 @@ async def issuer(authority: tuple[trustme.CA, Path], rsa_signer: Signer, ec_sign
 
 @pytest.fixture
 async def keys(issuer: Issuer, clock: ManualClock) -> AsyncIterator[KeySet]:
-    """Not started: it fetches when it is asked, so that a test knows when."""
+    """The key cache is not started, so it fetches only when a test asks it to."""
     key_set = KeySet(issuer.url, issuer.ca_file, issuer.token_file, clock)
     yield key_set
     await key_set.stop()
@@ -197,5 +197,5 @@ def verifier(keys: KeySet, issuer: Issuer, clock: ManualClock) -> Iterator[Verif
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy machine must not decide a test; the one about the timeout sets its own."""
+    """A long timeout, so that a busy host cannot fail a test. The test of the timeout sets its own."""
     monkeypatch.setattr("node.tokens.keys.FETCH_TIMEOUT_SECONDS", 60.0)

@@ -84,7 +84,7 @@ class Writable(Store):
 
 @pytest.fixture
 def store(tmp_path: Path, server: Any, tls: Any) -> Iterator[Store]:
-    """As the controller has it."""
+    """Return the store as the controller sees it."""
     tls.ca.cert_pem.write_to_path(str(tmp_path / "store.crt"))
     (tmp_path / "store.token").write_text("good-token")
     connection = Connection((server.url,), tmp_path / "store.crt", tmp_path / "store.token")
@@ -94,7 +94,7 @@ def store(tmp_path: Path, server: Any, tls: Any) -> Iterator[Store]:
 
 @pytest.fixture
 def admit(server: Any) -> Callable[..., None]:
-    """The store takes canaries, and this takes that of shop/db to a wave, as the leader does."""
+    """Advance the canary of shop/db to a wave, as the leader does."""
 
     def to(wave: int, **more: Any) -> None:
         origin = {"rid": os.urandom(16), "t": int(time.time() * 1000), "actor": "node safe-0", "name": "shop/db"}
@@ -106,7 +106,7 @@ def admit(server: Any) -> Callable[..., None]:
 
 @contextlib.contextmanager
 def installed(folder: Path) -> Iterator[ApiServer]:
-    """An API server with the RBAC of the base and what an installation has made."""
+    """An API server with the base manifests' RBAC, and the objects of an installation."""
     documents = manifests.load()
     running = ApiServer(folder, Cluster([each for each in documents if "Role" in each["kind"]]))
     for document in documents:
@@ -144,7 +144,7 @@ def control(tmp_path: Path, api: ApiServer, request: pytest.FixtureRequest) -> I
 
 @dataclasses.dataclass
 class Working:
-    """An installation with one replica at work."""
+    """An installation with one running replica."""
 
     api: ApiServer
     server: AdminServer
@@ -153,7 +153,8 @@ class Working:
 
 @pytest.fixture(scope="module")
 def working(tmp_path_factory: pytest.TempPathFactory, tls: Any) -> Iterator[Working]:
-    """One for all tests that look at names of their own and leave it as they found it: a start takes seconds."""
+    """A shared installation, because starting one takes seconds. Tests must use their own names, and leave it
+    unchanged."""
     folder = tmp_path_factory.mktemp("working")
     server = AdminServer(tls).start()
     server.node.raft.size = 3

@@ -23,7 +23,7 @@ def pod(annotations: dict[str, str] | None = None, **spec: Any) -> dict[str, Any
 
 
 def ask(what: dict[str, Any], namespace: str = "shop", operation: str = "CREATE", policies=None) -> dict[str, Any]:
-    """The answer of the webhook, through JSON both ways, as it goes over the wire."""
+    """Return the webhook's response. The request and the response both go through JSON."""
     request = {
         "uid": "u-1",
         "kind": {"group": "", "version": "v1", "kind": "Pod"},
@@ -39,7 +39,7 @@ def ask(what: dict[str, Any], namespace: str = "shop", operation: str = "CREATE"
 
 
 def patched(what: dict[str, Any], response: dict[str, Any]) -> dict[str, Any]:
-    """The pod as it is created then."""
+    """Return the pod with the webhook's patch applied."""
     assert response["allowed"], response
     if "patch" not in response:
         return what
