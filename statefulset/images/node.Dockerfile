@@ -1,8 +1,8 @@
 # A node, its init container, and the `safe` command for `kubectl exec`.
-# From the top folder: buildah bud -f statefulset/images/node.Dockerfile -t localhost/raftsafe/node:0.5.0 .
+# From the repository's root: buildah bud -f statefulset/images/node.Dockerfile -t localhost/raftsafe/node:0.5.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
-# Down to "AS build" the same in all three images: Debian and Python are one layer for all of them.
+# The lines up to "AS build" are the same in all three images, so that they share the layer with Debian and Python.
 FROM ${BASE} AS debian
 # The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
@@ -14,7 +14,7 @@ FROM scratch AS system
 COPY --from=debian /system /
 
 FROM debian AS build
-# Where the package index has an authority of its own: the path of its certificate.
+# The path of a CA certificate, if the package index uses a private CA.
 ARG PIP_CERT
 WORKDIR /build
 COPY statefulset/images/packages statefulset/images/build.lock statefulset/images/node.lock ./

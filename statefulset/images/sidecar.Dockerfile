@@ -1,8 +1,8 @@
-# The sidecar: its package, msgpack, uvloop, Jinja2 for pods with templates, and nothing else. In every pod with secrets.
-# From the top folder: buildah bud -f statefulset/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.5.0 .
+# The sidecar, which runs in every pod with secrets. It has only msgpack, uvloop, and Jinja2 for templates.
+# From the repository's root: buildah bud -f statefulset/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.5.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
-# Down to "AS build" the same in all three images: Debian and Python are one layer for all of them.
+# The lines up to "AS build" are the same in all three images, so that they share the layer with Debian and Python.
 FROM ${BASE} AS debian
 # The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
@@ -13,7 +13,7 @@ RUN /build/system /system
 FROM scratch AS system
 COPY --from=debian /system /
 
-# For containers that get their secrets as variables: static, as it runs in images of any kind.
+# The launcher for containers that get secrets as variables. It is static, so that it runs in any image.
 FROM debian AS launcher
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends gcc musl-tools
 COPY statefulset/images/safe-env.c ./
@@ -22,7 +22,7 @@ RUN mkdir -p /launcher/libexec /launcher/share/doc/musl \
  && cp /usr/share/doc/musl-dev/copyright /launcher/share/doc/musl
 
 FROM debian AS build
-# Where the package index has an authority of its own: the path of its certificate.
+# The path of a CA certificate, if the package index uses a private CA.
 ARG PIP_CERT
 WORKDIR /build
 COPY statefulset/images/packages statefulset/images/build.lock statefulset/images/sidecar.lock ./
