@@ -11,7 +11,6 @@ import pytest
 from statefulset.cli import group, spellings
 
 from .test_docs import FENCE, PAGES, ROOT
-from .test_manual_tables import names
 
 CALL = re.compile(r"(?:^|[ (]|\.venv/bin/)safe ([^|#;&<>)\n]*)", re.MULTILINE)
 
@@ -53,7 +52,8 @@ def test_a_page_shows_only_commands_and_options_that_exist(page: Path) -> None:
 
 
 def test_every_command_is_in_the_overview() -> None:
-    assert sorted(names("commands.md", "Commands")) == sorted(group.COMMANDS)
+    overview = (ROOT / "docs/commands.md").read_text("utf-8").split("\n## Commands\n")[1].partition("\n## ")[0]
+    assert sorted(re.findall("`(.+?)`", overview)) == sorted(group.COMMANDS)
 
 
 def test_a_wrong_command_or_option_is_found() -> None:
