@@ -138,7 +138,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--secrets", type=int, default=100_000)
     parser.add_argument("--mib", type=int, default=1024)
-    parser.add_argument("--smoke", action="store_true", help="omit the key rotation, which needs a large store")
+    parser.add_argument("--smoke", action="store_true", help="fill only a sixteenth, and omit the key rotation")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # so that the volumes are removed
     print(f"{'step, with the peaks of any node':58} {'time':>7} {'disk':>10} {'memory':>10}")
@@ -146,7 +146,8 @@ def main():
         backup = store.folders.data / "full.backup"
         store.must("backup", "keygen", store.folders.data / "recovery.key")
         with store.step("fill"):
-            fill(store, options.secrets - 1, options.mib * MIB // options.secrets - OVERHEAD)
+            stored_bytes = options.mib * MIB // (16 if options.smoke else 1)
+            fill(store, options.secrets - 1, stored_bytes // options.secrets - OVERHEAD)
         secrets = max(each["secrets"] for each in store.status().values())
         if not options.smoke:
             with store.step("rotate the data key; a member stops and catches up"):
