@@ -2,8 +2,8 @@
 
     python -m tests.bench.audit [--quick] [--json FILE] [--only ROW]...
 
-Rows: rotation, exposure. Wants a machine that does nothing else. `--quick` only shows that it all works. Exit code 0
-whatever the figures are, 1 if a row could not be measured.
+Rows: rotation, exposure. Run it on an idle host. `--quick` is too short for reliable figures. The exit code is 0
+whatever the figures are, and 1 if a row could not be measured.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Child processes of a benchmark, spoken to in lines of JSON: one question, one answer.
+"""A benchmark's child processes, which answer each line of JSON with one line.
 
 Every node is a process of its own, with its own interpreter and modules. A child dies with this process, and ends when
 its standard input closes.

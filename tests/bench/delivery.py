@@ -2,9 +2,9 @@
 
     python -m tests.bench.delivery [--quick] [--json FILE] [--only ROW]... [--repetitions N]
 
-Rows: swap, thousand, cost. Debian's etcd is the peer of `swap`, in the same run; it is installed if it is
-missing and this is root. Wants a machine that does nothing else. `--quick` shows that it all works, its figures say
-little. Exit code 0 whatever the figures are, 1 if a row could not be measured.
+Rows: swap, thousand, cost. `swap` is compared with Debian's etcd, which is installed if it is missing and this runs as
+root. Run it on an idle host. `--quick` is too short for reliable figures. The exit code is 0 whatever the figures are,
+and 1 if a row could not be measured.
 """
 
 from __future__ import annotations

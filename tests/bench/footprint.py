@@ -2,11 +2,11 @@
 
     python -m tests.bench.footprint [--quick] [--json FILE] [--only ROW]...
 
-Rows: injected, sidecar, node, control, images, list, version, put. Each starts what it needs, or says why it is left
-out: `injected` and `list` want KUBECONFIG, a cluster with an installed store; `control` and the Kubernetes peer of `put`
-want KUBE_APISERVER, the path of a kube-apiserver or a command that starts one; `images` wants them built. Wants root and
-a machine that does nothing else. `--quick` shows that it all works, its figures say little. Exit code 0 whatever the
-figures are, 1 if a row could not be measured.
+Rows: injected, sidecar, node, control, images, list, version, put. A row is skipped, with the reason, if it lacks
+something. `injected` and `list` need KUBECONFIG, for a cluster with an installed store. `control`, and the comparison
+of `put` with Kubernetes, need KUBE_APISERVER: the path of a kube-apiserver, or a command that starts one. `images`
+needs the built images. Run it as root on an idle host. `--quick` is too short for reliable figures. The exit code is 0
+whatever the figures are, and 1 if a row could not be measured.
 """
 
 from __future__ import annotations

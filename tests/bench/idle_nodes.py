@@ -1,10 +1,10 @@
-"""What an idle node costs: memory, a processor's time, and how often it wakes up.
+"""Measures an idle node's memory, CPU time and wakeups.
 
     python -m tests.bench.idle_nodes [--seconds 20] [--settle 10] [--dev]
 
-Three nodes without workloads and callers, on one machine. What they share (libraries, mapped files) counts a third for
-each in Pss, and whole in Rss: what a node takes that has a machine to itself. Root alone can read it, since nodes are
-not dumpable. With --dev, the nodes are those of the command `safe dev`, which also runs a sidecar and shows their state.
+Three nodes run on one host, without workloads or clients. Shared libraries and mapped files count a third for each node
+in Pss, and fully in Rss, which is what a node on its own host would use. This needs root, because nodes are not
+dumpable. With --dev, it measures the nodes of `safe dev`, which also runs a sidecar and displays their status.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""What one real sidecar costs beside three real nodes: an hour of updates in minutes, then nothing at all.
+"""Measures a real sidecar with three real nodes: an hour's updates within minutes, and then an idle period.
 
     python -m tests.bench.one_sidecar [--updates 2000] [--idle 60] [--steady 120] [--secrets 50] [--plain]
 
-Growth is judged by a ratio in one run: resident memory after the last fifth of the updates to that after the first
-fifth, each once it has settled. Unless --plain, the sidecar also renders an env file of all secrets and looks for a
-process to signal, in vain.
+Growth is the ratio of resident memory after the last fifth of the updates to that after the first fifth, each once it
+has settled. Without --plain, the sidecar also renders an env file of all secrets, and searches for a process to signal
+that does not exist.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How much of everything: the full run, and `--quick`, which shows that it works and little more."""
+"""The sizes and durations of the full run and of `--quick`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the rows of a benchmark and prints their table: what all benchmarks have in common."""
+"""Runs a benchmark's rows, and prints their table."""
 
 from __future__ import annotations
 

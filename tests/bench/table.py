@@ -1,4 +1,4 @@
-"""What was measured, and the table that is printed: medians and spreads, ours beside the peer's, and the ratio.
+"""Formats measurements as a table: medians and spreads, ours and the compared system's, and their ratio.
 
 A run does not fail because a figure is bad.
 """

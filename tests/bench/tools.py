@@ -1,4 +1,4 @@
-"""Programs of the distribution that a row needs: found, or installed, or said to be missing."""
+"""Finds the Debian programs that a row needs, installs them, or reports them as missing."""
 
 from __future__ import annotations
 

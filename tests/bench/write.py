@@ -2,11 +2,11 @@
 
     python -m tests.bench.write [--quick] [--json FILE] [--only ROW]... [--sizes N,N,...] [--repetitions N]
 
-Rows: raft, put, kill, freeze, cut, term, big, growth, apply, restore. `--sizes` are the secrets in the stores of
-`growth`. Peers run in the same run: the released pysyncobj for `raft`, Debian's etcd for `put`, and release 0.2.0 from
-this repository's history for `restore`. Wants a machine that does nothing else;
-wrk, etcd-server and iptables are installed if they are missing and this is root. `--quick` shows that it all works, its
-figures say little. Exit code 0 whatever the figures are, 1 if a row could not be measured.
+Rows: raft, put, kill, freeze, cut, term, big, growth, apply, restore. `--sizes` sets the numbers of secrets for
+`growth`. `raft` is compared with the released pysyncobj, `put` with Debian's etcd, and `restore` with release 0.2.0
+from the Git history. Run it on an idle host. As root, it installs wrk, etcd-server and iptables if they are missing.
+`--quick` is too short for reliable figures. The exit code is 0 whatever the figures are, and 1 if a row could not be
+measured.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""PUTs of each store as bytes of HTTP/1.1: the same load for each, made by the same code."""
+"""Builds each store's PUT requests as HTTP/1.1 bytes, so that all stores get the same load."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A client that puts one secret after the other and goes to another node when its own does not take the next.
+"""A client that puts secrets in sequence, and fails over to another node.
 
-What it counts as failed: an error status, and a connection that closed after the request was sent. What it does not:
-a connection refused or closed before a byte of the request had left; then the same request goes to the next node.
+An error status counts as a failure, and so does a connection that closes after the request was sent. If a connection is
+refused or closes before that, the request goes to the next node.
 """
 
 from __future__ import annotations

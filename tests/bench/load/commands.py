@@ -1,4 +1,4 @@
-"""What a command costs from its start to its end: processor and time, of commands that take turns."""
+"""Measures the CPU time and elapsed time of commands, running them alternately."""
 
 from __future__ import annotations
 

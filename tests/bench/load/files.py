@@ -1,4 +1,4 @@
-"""How long after an acknowledgement each of many files was in place."""
+"""Measures the delay between an acknowledgement and the update of each of many files."""
 
 from __future__ import annotations
 

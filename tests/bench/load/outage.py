@@ -1,7 +1,7 @@
-"""How long nobody acknowledges: PUTs every few ms at the surviving nodes while something happens to the leader.
+"""Measures how long writes are unavailable after a leader fails.
 
-A client that waits for its last answer would measure that one request. Here a new PUT leaves every few ms over a
-connection that is warm and idle, whatever became of those before it; only one that was sent after the event counts.
+A PUT goes to the surviving nodes every few milliseconds over an idle, open connection, without waiting for earlier
+ones. Otherwise a single stuck request would determine the result. Only requests that were sent after the failure count.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Sidecars for the rows of delivery: real processes, and many in one process where there would be thousands."""
+"""Sidecars for the delivery benchmarks: real processes, or many in one process when thousands are needed."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""When a file is renamed into place, told by inotify(7) to the loop that waits for it.
+"""Uses inotify(7) to report when a file is renamed into place.
 
-A change time is exact to a tick of the kernel only, up to 10 ms too early, which is more than a swap takes. An event is
-stamped when it is read here: too late by as long as this process waits for a processor, and never too early, for us and
-the peers alike.
+A file's change time can be up to 10 ms early, which is longer than an update takes. So an event is timestamped when it
+is read here. That can be late if this process waits for a CPU, but is never early, for any of the compared systems.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""A warm HTTPS connection on asyncio that costs little: whole requests as bytes, one at a time, status and times.
+"""A minimal HTTPS client on asyncio, which sends prebuilt requests one at a time, and returns statuses and timings.
 
-Clients share the machine with the nodes they measure, and a library's client costs more than a node.
+Clients share the host with the nodes, and a library's client would use more CPU than a node.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Many clients from one cheap program: a `wrk` for each node, all at once."""
+"""Generates the load of many clients cheaply, with one `wrk` process for each node."""
 
 from __future__ import annotations
 

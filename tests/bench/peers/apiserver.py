@@ -1,10 +1,10 @@
-"""Peer of the rows about puts and safe-control: a real Kubernetes API server on loopback, on one etcd of Debian.
+"""A real Kubernetes API server on loopback with one etcd, for the rows about puts and safe-control.
 
-It does what ours does for a write: TLS, a service account's token, RBAC, values encrypted at rest, fsync. It has one
-copy of the data where ours has three, and writes no audit log.
+A write involves the same work as ours: TLS, a service account token, RBAC, encryption at rest and fsync. But it keeps
+one copy of the data instead of three, and writes no audit log.
 
-KUBE_APISERVER says how to start it: the path of a kube-apiserver, or a command with arguments. No limit of requests in
-flight is in the way of the load.
+KUBE_APISERVER is the path of a kube-apiserver, or a command with arguments. No limit on in-flight requests restricts
+the load.
 """
 
 from __future__ import annotations

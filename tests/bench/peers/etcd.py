@@ -1,6 +1,6 @@
-"""Peer of the rows about puts: three nodes of Debian's etcd, TLS on both sides, data on the same disk as ours, fsync as released.
+"""Three nodes of Debian's etcd to compare puts with: TLS for clients and peers, the same disk, and default fsync.
 
-The puts go through its JSON gateway, as ours go through our JSON API.
+Puts go through its JSON gateway, because ours go through a JSON API.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Peer of row `raft`: three processes of pysyncobj as released, in every way that may be its fastest."""
+"""Three processes of the released pysyncobj for the row `raft`, in each configuration that may be its fastest."""
 
 from __future__ import annotations
 

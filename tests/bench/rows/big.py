@@ -1,6 +1,6 @@
-"""Row `big`: what 100 000 secrets of 1 KiB cost: stalls, starts, a blank node, memory.
+"""Row `big`: stalls, startup time, catching up an empty node, and memory, with 100,000 secrets of 1 KiB.
 
-Whole nodes (workers/loaded.py); the secrets go in below the admin API, everything else is as in a pod.
+It runs complete nodes (workers/loaded.py), but loads the secrets without going through the admin API.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Our own three nodes for the rows that go through the API: real processes, as `safe dev` starts them."""
+"""Three real nodes, as `safe dev` starts them, for the rows that use the API."""
 
 from __future__ import annotations
 

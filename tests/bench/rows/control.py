@@ -1,6 +1,6 @@
-"""Row `control`: what an idle `safe-control` keeps in memory, beside a real store and a real API server.
+"""Row `control`: the memory of an idle `safe-control`, with a real store and a real API server.
 
-It has what it has in a cluster: the rights and objects of the manifests, its service account's token, the lease.
+As in a cluster, it has the permissions and objects of the manifests, its service account token, and the Lease.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Row `cost`: what one real sidecar with 50 secrets takes, before and after as many updates as an hour at one a second.
+"""Row `cost`: a real sidecar with 50 secrets, before and after an hour's updates at one a second.
 
-Resident memory by /proc; a second and more after the last swap, when a sidecar has given back what it only needed for
-it. Idle time of processor over some twenty seconds, heartbeats included, all else quiet.
+Resident memory is read from /proc once the sidecar has released its temporary memory. Idle CPU time is measured for
+about 20 seconds, including heartbeats.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Row `growth`: what a put, a node and its start cost with ever more small secrets in the store, and what the store says
-beyond its limit.
+"""Row `growth`: how a put, a node and its startup scale with the number of small secrets, and the error beyond the
+store's limit.
 
-A size beyond the limit is measured in nodes whose store takes more than a released one.
+Sizes beyond the limit are measured on nodes with a raised limit.
 """
 
 from __future__ import annotations

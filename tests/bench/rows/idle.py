@@ -1,4 +1,4 @@
-"""Rows `sidecar` and `node`: what they keep in memory and take of a processor while nothing happens."""
+"""Rows `sidecar` and `node`: their memory and CPU use when idle."""
 
 from __future__ import annotations
 

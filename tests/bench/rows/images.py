@@ -1,4 +1,4 @@
-"""Row `images`: how large the three images are on a machine's disk, if they have been built here."""
+"""Row `images`: the size of the three images on disk, if they have been built on this host."""
 
 from __future__ import annotations
 

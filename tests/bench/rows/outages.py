@@ -1,7 +1,7 @@
-"""Rows `kill` and `freeze`: from what happens to the leader to the next acknowledged PUT at another node.
+"""Rows `kill` and `freeze`: the time from a leader's failure to the next acknowledged PUT on another node.
 
-`kill`: SIGKILL, so the kernel closes its connections. `freeze`: SIGSTOP, so nothing tells the others but silence.
-The cluster is healed before every repetition. rows/cut.py has the third of the kind.
+`kill` sends SIGKILL, so the kernel closes the connections. `freeze` sends SIGSTOP, so the peers notice only the
+silence. The cluster recovers before each repetition. rows/cut.py measures a partition.
 """
 
 from __future__ import annotations

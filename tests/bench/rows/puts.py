@@ -1,5 +1,5 @@
-"""Row `put`: PUTs of 64 clients and of one to our three nodes, beside three nodes of etcd and beside a Kubernetes API
-server, all with the same generator and values. What takes the time of ours is told by the row `put` of write.py.
+"""Row `put` of footprint.py: PUTs from 64 clients and from one, compared with three etcd nodes and a Kubernetes API
+server under the same load. The row `put` of write.py shows where our time goes.
 """
 
 from __future__ import annotations

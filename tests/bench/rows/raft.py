@@ -1,4 +1,4 @@
-"""Row `raft`: commits a second of node.raft alone, beside the released library at its best.
+"""Row `raft`: commits per second of node.raft alone, compared with the released library's fastest configuration.
 
 Three processes each, callers inside the leader's. Ours: TLS 1.3, sealed log, fsync, request ids. Stock: plain TCP,
 memory only or its journal (which it never fsyncs), and no request ids. Every repetition starts new clusters.

@@ -1,7 +1,7 @@
-"""Row `sidecars`: what an idle sidecar keeps in memory, ten of them beside one store.
+"""Row `sidecars`: the memory of an idle sidecar, measured with ten of them.
 
-They are the programs of a pod, with a secret each to hold, and none of them does anything meanwhile. Pss (proc(5)) counts
-a page that n processes share as an nth of it, so ten of them are ten pods on one machine.
+Each is a real process that holds one secret. Pss (proc(5)) divides a shared page among the processes that use it, so
+this matches ten pods on one Kubernetes node.
 """
 
 from __future__ import annotations

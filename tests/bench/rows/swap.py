@@ -1,8 +1,8 @@
-"""Row `swap`: an acknowledged PUT to the file in place, with 1 and with 100 sidecars, beside two peers in the same run:
-a watch of etcd that writes a file, and a poller that asks etcd every 20 s.
+"""Row `swap`: the time from an acknowledged PUT to the updated file, with 1 and with 100 sidecars. It is compared with
+an etcd watch that writes a file, and with polling etcd every 20 s.
 
-Sidecars are processes of their own; the peers' watchers are a hundred streams of one process, which is less work.
-Each write waits until the one before is everywhere; a poller is written past, as it would be.
+Each sidecar is its own process, whereas the etcd watchers share one, which is cheaper. Each write waits until the
+previous one has arrived everywhere, except at the pollers.
 """
 
 from __future__ import annotations

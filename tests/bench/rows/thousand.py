@@ -1,7 +1,7 @@
-"""Row `thousand`: one rotation of a secret that 1000 sidecars have, until the last of them has it in place.
+"""Row `thousand`: the time until one rotation has reached the last of 1,000 sidecars.
 
-100 are real processes; 900 are the sidecar's own client in three processes (workers/clients.py), which write real
-files: a thousand processes would be 22 GiB, and what they cost besides is memory and not time.
+100 are real processes. The other 900 run the sidecar's client in three processes (workers/clients.py) and write real
+files, because 1,000 processes would need 22 GiB.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The child's end of children.Child, on asyncio: a line of JSON in, a line of JSON out, the end of input ends it."""
+"""The child's side of children.Child, on asyncio. It answers lines of JSON, and exits at the end of its input."""
 
 from __future__ import annotations
 

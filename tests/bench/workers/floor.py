@@ -1,4 +1,4 @@
-"""One HTTPS server of the same library as the admin API whose handler answers at once: the floor of the row `put`."""
+"""An HTTPS server with the admin API's library and an empty handler: the lower bound for the row `put`."""
 
 from __future__ import annotations
 

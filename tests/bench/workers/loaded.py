@@ -1,8 +1,7 @@
-"""A whole node as `safe-node` runs it, with a way in: secrets are loaded without HTTP, and its loop is watched.
+"""A complete node that can load secrets without HTTP, and whose event loop is monitored for stalls.
 
-Started by rows/big.py. Options: `env`, the environment of the node; `most`, how many secrets its store takes, which
-may be more than a released one does. Secrets are sealed by the node's own keyring and go through its Raft, its log and
-its store, as the admin API would have it.
+rows/big.py starts it. The option `env` is the node's environment, and `most` is its limit on secrets, which may exceed
+the released one. Secrets go through the node's real keyring, Raft log and store.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""One node with a part of what a PUT passes through, and nothing else: the floors of the row `put`.
+"""A node that does only part of the work of a PUT, to show where the row `put` spends its time.
 
-The table uses them to show where the time goes. Each part has what the one before has: `raft`
-replicates the body as it came, `sealed` takes JSON apart, seals the value and proposes a command, `store` applies it on
-three nodes. No token, right, limit, deadline, repeat, audit line or sidecar is in any of them.
+Each part adds to the previous one: `raft` replicates the raw body, `sealed` parses the JSON, encrypts the value and
+proposes a command, and `store` applies it on three nodes. None has tokens, permissions, limits, deadlines, idempotency,
+auditing or sidecars.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The peers of row swap: processes that keep a key of etcd in a file, by a watch or by asking every so many seconds.
+"""The processes that the row `swap` is compared with. They copy an etcd key to a file, by watching or polling.
 
-Small stand-ins for what people run today, and lighter than those: many in one process, one small file each, renamed
-over the old one. `options`: `ca_file`, `ports`, `key`, `watch` and `poll` (folders of the files), `period` in seconds.
+They are lighter than real tools: many share a process, and each renames one small file over the old one. Their
+`options` are `ca_file`, `ports`, `key`, `watch` and `poll` (the files' directories), and `period` in seconds.
 """
 
 from __future__ import annotations

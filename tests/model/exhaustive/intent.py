@@ -1,4 +1,4 @@
-"""What a user expects of a secret, from the commands and their answers alone. It never looks at the store."""
+"""What a user expects of a secret, derived only from the commands and their responses, and never from the store."""
 
 from __future__ import annotations
 

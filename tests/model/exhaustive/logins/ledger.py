@@ -1,4 +1,4 @@
-"""What the user has asked for and was told. The invariants compare the database and the pods with this."""
+"""The user's requests and the responses to them. The invariants compare the database and the pods with this."""
 
 from __future__ import annotations
 
