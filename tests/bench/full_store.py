@@ -26,6 +26,8 @@ from pathlib import Path
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
+from ..waiting import until
+
 MIB, GIB = 1 << 20, 1 << 30
 MEMORY = 4 * GIB
 OVERHEAD = 180
@@ -84,11 +86,8 @@ class Store(DevCluster):
         assert done.code == 0, done.err
         return done.out
 
-    def until(self, condition):
-        deadline = time.monotonic() + PATIENCE
-        while not condition(self.status()):
-            assert time.monotonic() < deadline, self.status()
-            time.sleep(0.5)
+    def wait_for_status(self, condition):
+        until(lambda: condition(self.status()), self.status, seconds=PATIENCE, pause=0.5)
 
     def logged(self, words):
         return sum((self.folders.logs / f"{name}.log").read_text().count(words) for name in self.names)
@@ -116,9 +115,11 @@ def catch_up_under_load(store):
     beyond_the_log = max(each["applied"] for each in store.status().values()) + 100
     client = store.client(PATIENCE, store.running())
     client.change("POST", "/v1/keys", body={"key": "data", "action": "rotate"})
-    store.until(lambda _: all(int(max(each.glob("*.rss")).name.split("-")[1]) > beyond_the_log for each in others))
+    store.wait_for_status(
+        lambda _: all(int(max(each.glob("*.rss")).name.split("-")[1]) > beyond_the_log for each in others)
+    )
     store.restart(name)
-    store.until(lambda status: healthy(status) and store.logged("keys.resealed"))
+    store.wait_for_status(lambda status: healthy(status) and store.logged("keys.resealed"))
     assert store.logged("installed a snapshot"), "the member has caught up from the log alone"
 
 
@@ -131,7 +132,7 @@ def rejoin(store):
         file.seek(100)
         file.write(flipped)
     store.restart(name)
-    store.until(lambda status: healthy(status) and status[name]["disk"]["repairs"])
+    store.wait_for_status(lambda status: healthy(status) and status[name]["disk"]["repairs"])
 
 
 def main():
@@ -157,7 +158,9 @@ def main():
         with store.step("purge one secret, until it is erased everywhere"):
             store.must("purge", "lab/s-0", "--yes")
             store.wait_applied(PATIENCE)
-            store.until(lambda status: healthy(status) and not any(one["disk"]["erasing"] for one in status.values()))
+            store.wait_for_status(
+                lambda status: healthy(status) and not any(one["disk"]["erasing"] for one in status.values())
+            )
         with store.step("back up and verify"):
             store.must("backup", "save", backup, "--prove")
         disk = store.status()[store.names[0]]["disk"]

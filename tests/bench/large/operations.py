@@ -14,6 +14,7 @@ from node.model import routes
 from statefulset.dev import programs
 from statefulset.dev.processes import bound
 
+from ...waiting import poll, until
 from ..children import BenchError
 from ..load.pods import peak_resident_kib
 from . import writes
@@ -70,7 +71,13 @@ class Operations:
         with self._measured("canary"):
             self._safe("put", SECRET, "--canary", "--generate")
             self._wait_for_version(SECRET, self._phases.version, OPERATION_TIMEOUT_SECONDS)
-            self._wait_until(self._has_canary_ended, "the canary did not end")
+            until(
+                self._has_canary_ended,
+                "the canary ends",
+                seconds=OPERATION_TIMEOUT_SECONDS,
+                pause=POLL_SECONDS,
+                error=BenchError,
+            )
 
     def _has_canary_ended(self) -> bool:
         secrets = self._store.ask(routes.GET_SECRET, SECRET).values()
@@ -110,8 +117,7 @@ class Operations:
         began, port = time.monotonic(), str(self._system.stream_ports[member])
 
         def follow_until(is_done: Callable[[], bool]) -> None:
-            while not is_done() and time.monotonic() < began + seconds:
-                time.sleep(POLL_SECONDS)
+            poll(is_done, seconds=began + seconds - time.monotonic(), pause=POLL_SECONDS)
 
         follow_until(lambda: self._fleet.state().streams[port] > 0)
         self._record(Figure("a node returns: one change meanwhile, s"), self._phases.change(self._system.leader()), "")
@@ -125,13 +131,6 @@ class Operations:
 
     def _wait_for_version(self, name: str, version: int, timeout: float) -> None:
         self._fleet.wait(lambda state: state.holders == self._fleet.size, timeout, name, version)
-
-    def _wait_until(self, is_done: Callable[[], bool], failure: str) -> None:
-        deadline = time.monotonic() + OPERATION_TIMEOUT_SECONDS
-        while not is_done():
-            if time.monotonic() > deadline:
-                raise BenchError(f"{failure} within {OPERATION_TIMEOUT_SECONDS:g} s")
-            time.sleep(POLL_SECONDS)
 
     def _safe(self, *arguments: str) -> int:
         """Run a `safe` command, and return its peak memory in KiB.

@@ -12,6 +12,7 @@ from typing import Final
 from statefulset.dev.reviews import TOKENS
 from statefulset.injector.patch import TOKEN_SECONDS
 
+from ...waiting import poll
 from ..generator.fleet import Fleet, State
 from ..load.pods import cpu_seconds, peak_resident_kib, resident_kib
 from . import results, writes
@@ -61,9 +62,7 @@ class Phases:
         began = time.monotonic()
         state = self.fleet.wait(self._are_all_connected, CONNECT_TIMEOUT_SECONDS)
         self.record(results.CONNECT, state.last_synced_at - began, f"failed attempts: {describe(state.failures)}")
-        deadline = time.monotonic() + FIRST_REVIEWS_TIMEOUT_SECONDS
-        while self._has_unreviewed_tokens() and time.monotonic() < deadline:
-            time.sleep(0.2)
+        poll(lambda: not self._has_unreviewed_tokens(), seconds=FIRST_REVIEWS_TIMEOUT_SECONDS, pause=0.2)
         time.sleep(SETTLE_SECONDS)
 
     def _are_all_connected(self, state: State) -> bool:

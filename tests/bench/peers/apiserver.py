@@ -19,7 +19,6 @@ import shlex
 import shutil
 import ssl
 import subprocess
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -33,6 +32,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from statefulset.dev.processes import bound
 
+from ...waiting import until
 from ..children import HOST, BenchError, end, free_ports
 from ..load.api import Kube, client_context
 from ..load.wire import Wire
@@ -158,14 +158,23 @@ def _options(folder: Path, port: int, etcd_port: int) -> list[str]:
 
 
 def _wait(process: subprocess.Popen[bytes], port: int, admin: ssl.SSLContext, log: Path) -> None:
-    deadline, url = time.monotonic() + READY, f"https://{HOST}:{port}/readyz"
-    while True:
-        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5, context=admin):
-            return
-        if process.poll() is not None or time.monotonic() > deadline:
-            tail = log.read_text("utf-8", "replace")[-1500:]
-            raise BenchError(f"the API server was not ready within {READY:g} s: {tail}")
-        time.sleep(0.2)
+    def is_ready() -> bool:
+        if process.poll() is not None:
+            raise BenchError(f"the API server exited: {tail()}")
+        with urllib.request.urlopen(f"https://{HOST}:{port}/readyz", timeout=5, context=admin):
+            return True
+
+    def tail() -> str:
+        return log.read_text("utf-8", "replace")[-1500:]
+
+    until(
+        is_ready,
+        lambda: f"the API server is ready: {tail()}",
+        seconds=READY,
+        pause=0.2,
+        ignore=OSError,
+        error=BenchError,
+    )
 
 
 def api(made: Server) -> Kube:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import json
 import subprocess
-import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +17,7 @@ import trustme
 
 from statefulset.dev.processes import bound
 
+from ...waiting import until
 from ..children import HOST, BenchError, free_ports
 from ..load.api import Etcd, client_context
 
@@ -74,13 +74,16 @@ def cluster(program: str, folder: Path, names: tuple[str, ...] = NAMES) -> Itera
 
 
 def _wait(api: Etcd, folder: Path) -> None:
-    deadline = time.monotonic() + READY
-    for name in api.ports:
-        while not _healthy(api, name):
-            if time.monotonic() > deadline:
-                tail = (folder / f"{name}.log").read_text("utf-8", "replace")[-1000:]
-                raise BenchError(f"{name} was not ready within {READY:g} s: {tail}")
-            time.sleep(0.1)
+    def logs() -> str:
+        return "\n".join((folder / f"{name}.log").read_text("utf-8", "replace")[-1000:] for name in api.ports)
+
+    until(
+        lambda: all(_healthy(api, name) for name in api.ports),
+        lambda: f"etcd is ready: {logs()}",
+        seconds=READY,
+        pause=0.1,
+        error=BenchError,
+    )
 
 
 def _healthy(api: Etcd, name: str) -> bool:

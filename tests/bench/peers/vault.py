@@ -14,6 +14,7 @@ import httpx
 
 from statefulset.dev.processes import bound
 
+from ... import waiting
 from ...lab.kms.vault import MISSING, OFFLINE, PROGRAM
 from ..children import HOST, TAIL, BenchError, disk, free_ports
 from ..load import pods
@@ -69,17 +70,22 @@ class Process:
         self.kill()
         self._process.wait()
 
-    def until(self, what: str, condition: Callable[[], Any]) -> Any:
-        """The first true result; a failed request counts as false. Raises BenchError with the end of the log."""
-        deadline, last = time.monotonic() + READY, ""
-        while time.monotonic() < deadline and self._process.poll() is None:
-            try:
-                if found := condition():
-                    return found
-            except httpx.HTTPError as error:
-                last = f" ({error})"
-            time.sleep(0.1)
-        raise BenchError(f"gave up waiting until {what}{last}\n{self.tail()}")
+    def until(self, condition: Callable[[], Any], what: str) -> Any:
+        """Return the first true result, ignoring failed requests. Raises BenchError with the end of the log."""
+
+        def attempt() -> Any:
+            if self._process.poll() is not None:
+                raise BenchError(f"exited while waiting until {what}\n{self.tail()}")
+            return condition()
+
+        return waiting.until(
+            attempt,
+            lambda: f"{what}\n{self.tail()}",
+            seconds=READY,
+            pause=0.1,
+            ignore=httpx.HTTPError,
+            error=BenchError,
+        )
 
     def tail(self) -> str:
         return "\n".join(
@@ -156,13 +162,13 @@ class Cluster:
         self._wait_healthy()
 
     def _wait_listening(self, name: str) -> None:
-        self.nodes[name].until("it listens", lambda: self._ask(name, "sys/seal-status"))
+        self.nodes[name].until(lambda: self._ask(name, "sys/seal-status"), "it listens")
 
     def _wait_healthy(self) -> None:
         """Until every node is a voter, has caught up and accepts a write."""
         for name, node in self.nodes.items():
-            node.until("it has caught up as a voter", lambda name=name: self._caught_up(name))
-            node.until("it writes", lambda name=name: self._ask(name, "secret/data/bench/first", data={"value": ""}))
+            node.until(lambda name=name: self._caught_up(name), "it has caught up as a voter")
+            node.until(lambda name=name: self._ask(name, "secret/data/bench/first", data={"value": ""}), "it writes")
 
     def _caught_up(self, name: str) -> bool:
         leader = self.leader()
@@ -177,7 +183,7 @@ class Cluster:
         def active() -> str:
             return next((name for name in NAMES if self._http.get(f"{self.url(name)}/v1/sys/health").is_success), "")
 
-        return str(self.nodes[NAMES[0]].until("a node is active", active))
+        return str(self.nodes[NAMES[0]].until(active, "a node is active"))
 
     def api(self) -> Vault:
         return Vault(self.ports, self._context, self.token, pids=tuple(node.pid for node in self.nodes.values()))

@@ -26,7 +26,7 @@ def running(cluster: Cluster, count: int, keys: Sequence[str], interval: str = "
             stack.callback(agents[folder].stop)
         for folder, agent in agents.items():
             for key in keys:
-                agent.until(f"it has rendered {key}", (folder / key).exists)
+                agent.until((folder / key).exists, f"it has rendered {key}")
         yield agents
 
 

@@ -19,6 +19,7 @@ from statefulset.dev import ports as dev_ports
 from statefulset.dev import programs
 from statefulset.dev.issuer import Issuer
 
+from ...waiting import until
 from ..children import BenchError, Child, disk, stop_all
 from ..plan import Plan
 from ..table import Line, Sample
@@ -59,13 +60,10 @@ class Nodes:
         return time.monotonic() - child.started
 
     def leader(self) -> str:
-        deadline = time.monotonic() + READY
-        while time.monotonic() < deadline:
-            for name, child in self.children.items():
-                if child.ask("state").get("leader"):
-                    return name
-            time.sleep(POLL)
-        raise BenchError(f"no leader within {READY:g} s")
+        def find() -> str | None:
+            return next((name for name, child in self.children.items() if child.ask("state").get("leader")), None)
+
+        return until(find, "a leader", seconds=READY, pause=POLL, error=BenchError)
 
     def memory(self, what: str) -> list[float]:
         """VmRSS (now) or VmHWM (the most it has been) of each node, MB."""

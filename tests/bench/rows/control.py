@@ -21,6 +21,7 @@ from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 from statefulset.dev.processes import bound
 
+from ...waiting import until
 from ..children import HOST, BenchError, disk, end
 from ..idle_nodes import costs
 from ..peers import apiserver
@@ -89,13 +90,19 @@ def started(server: apiserver.Server, store: DevCluster) -> Iterator[int]:
 
 
 def _wait(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
-    """Until its probe says so; the kubelet does not verify the certificate either."""
+    """Wait for the readiness probe. Like the kubelet, this does not verify the certificate."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    deadline, url = time.monotonic() + READY, f"https://{HOST}:{port}/readyz"
-    while True:
-        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=5, context=context):
-            return
-        if process.poll() is not None or time.monotonic() > deadline:
-            raise BenchError(f"safe-control was not ready within {READY:g} s: {log.read_text('utf-8')[-1500:]}")
-        time.sleep(0.2)
+
+    def is_ready() -> bool:
+        if process.poll() is not None:
+            raise BenchError(f"safe-control exited: {tail()}")
+        with urllib.request.urlopen(f"https://{HOST}:{port}/readyz", timeout=5, context=context):
+            return True
+
+    def tail() -> str:
+        return log.read_text("utf-8", "replace")[-1500:]
+
+    until(
+        is_ready, lambda: f"safe-control is ready: {tail()}", seconds=READY, pause=0.2, ignore=OSError, error=BenchError
+    )

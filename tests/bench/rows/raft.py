@@ -7,11 +7,11 @@ memory only or its journal (which it never fsyncs), and no request ids. Every re
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Callable, Iterator, Mapping
 
 from node.crypto.identity import create_identity
 
+from ...waiting import until
 from ..children import BenchError, Child, disk, free_ports, stop_all
 from ..peers import stock
 from ..plan import CALLERS, SIZES, Plan
@@ -42,14 +42,12 @@ def ours() -> Iterator[dict[str, Child]]:
 
 
 def leader(children: Mapping[str, Child]) -> Child:
-    """Who leads, once somebody does. Raises BenchError."""
-    deadline = time.monotonic() + ELECTION
-    while time.monotonic() < deadline:
-        for child in children.values():
-            if child.ask("state")["leader"]:
-                return child
-        time.sleep(0.05)
-    raise next(iter(children.values())).error_with_logs(f"no leader within {ELECTION:g} s")
+    """Wait for a leader, and return it. Raises BenchError."""
+
+    def find() -> Child | None:
+        return next((child for child in children.values() if child.ask("state")["leader"]), None)
+
+    return until(find, "a leader", seconds=ELECTION, error=next(iter(children.values())).error_with_logs)
 
 
 def measure(children: Mapping[str, Child], plan: Plan, rates: Rates) -> None:

@@ -12,12 +12,12 @@ import dataclasses
 import operator
 import random
 import statistics
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import uvloop
 
+from ...waiting import until
 from ..children import Child, disk
 from ..load import files, pods
 from ..load.api import Api
@@ -93,11 +93,13 @@ def _peer(api: Api, folder: Path, watch: int, poll: int) -> Iterator[list[Place]
         }  # fmt: skip
         child = Child("workers.watchers", options, folder / "watchers.log")
         try:
-            deadline = time.monotonic() + 30
-            while child.ask("state")["watching"] < watch:
-                if time.monotonic() > deadline:
-                    raise child.error_with_logs("not all watches began")
-                time.sleep(0.1)
+            until(
+                lambda: child.ask("state")["watching"] >= watch,
+                "all watches begin",
+                seconds=30,
+                pause=0.1,
+                error=child.error_with_logs,
+            )
             yield [Place(path) for path in paths]
         finally:
             child.stop()

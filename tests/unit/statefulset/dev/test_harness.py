@@ -14,6 +14,8 @@ from statefulset.dev.errors import DevError
 from statefulset.dev.harness import DevCluster, Options, kill_marked, session_of
 from statefulset.dev.processes import Program, Supervisor
 
+from ....waiting import until
+
 
 def test_only_a_process_with_the_mark_is_ended() -> None:
     command = [sys.executable, "-c", "print(1, flush=True); import time; time.sleep(600)"]
@@ -54,16 +56,13 @@ def test_what_a_child_left_is_found_by_its_session_without_reading_its_environme
     assert supervisor.sessions() == {process.pid}
     assert process.wait(30)
     deadline = time.monotonic() + 30
-    while not log.read_text().strip() and time.monotonic() < deadline:
-        time.sleep(0.01)
+    until(lambda: log.read_text().strip(), seconds=30, pause=0.01)
     left = int(log.read_text())
     assert session_of(left) == process.pid
     assert supervisor.sessions() == {process.pid}
     assert not kill_marked(left, b"mark", {left})
     assert kill_marked(left, b"mark", supervisor.sessions())
-    while session_of_any(left) and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert not session_of_any(left)
+    until(lambda: not session_of_any(left), seconds=deadline - time.monotonic(), pause=0.01)
     supervisor.stop([])
 
 
