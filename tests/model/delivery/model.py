@@ -18,7 +18,7 @@ from ...fakes import records
 
 @dataclasses.dataclass(frozen=True)
 class Record(records.Record):
-    """Version 0 until it is written. What the others have while a version is tried has the window of the canary."""
+    """The version is 0 until the first write. During a canary, the pods outside it use the canary's window."""
 
     version: int = 0
 
@@ -29,7 +29,7 @@ class Record(records.Record):
 
 
 def naive_due(record: Record | None, sidecar: Sidecar) -> Record | None:
-    """Whoever was let in has the newest, and the others what there was before it."""
+    """Pods in the canary get the newest version, and the others get the one before it."""
     if record is None or record.trying is None:
         return record
     canary, pod = record.trying, f"{sidecar.identity[0]}/{sidecar.pod}"
@@ -113,7 +113,7 @@ class Store:
 
 
 class Sidecar:
-    """One process: survives its streams."""
+    """One sidecar process, whose state outlives its streams."""
 
     def __init__(self, identity: tuple[str, str], want: frozenset[str], number: int) -> None:
         self.identity = identity
@@ -188,7 +188,8 @@ class Sidecar:
                     self.check_promise()
 
     def check_promise(self) -> None:
-        """A full set holds all that was granted when it was asked for, as far as that has not changed since."""
+        """A full set contains every secret that was granted when it was requested, unless that secret has changed
+        since."""
         for name, record in self.due.items():
             if self.store.get(name) is record and name not in self.denied:
                 assert self.held.get(name) == naive_due(record, self).version, "called full, and was not"

@@ -11,13 +11,13 @@ OURS, VAULTS = "/run/secrets/raftsafe", "/vault/secrets"
 
 
 def full(item):
-    """The secret that a name, or an item of `env`, stands for."""
+    """Return the full name of the secret that a name, or an item of `env`, refers to."""
     name = item.split()[0].partition(":")[0]
     return name if "/" in name else f"shop/{name}"
 
 
 def own_files(name):
-    """The table under "Files"."""
+    """Return the files that the manual's table of files specifies."""
     place = name.removeprefix("shop/") if name.startswith("shop/") else f"@{name}"
     return {place if field == "value" else f"{place}/{field}": text for field, text in GRANTED[name].items()}
 
@@ -63,14 +63,14 @@ class Oracle:
         self.mode = case.mode or ("init" if (case.inject, case.once) == ("true", "true") else "native")
 
     def places(self, container):
-        """Where it has files."""
+        """Return the paths at which it has files."""
         named = container == "web" or not self.case.only_web
         if not self.vault:
             return [OURS]
         return [VAULTS] * named + [OURS] * (self.loose and (named or not self.case.env))
 
     def causes(self):
-        """Why the pod can never start: a denial has to contain one of these."""
+        """Return the reasons why the pod can never start. A denial must contain one of them."""
         case = self.case
         side_reads = "" in case.env or "side" in case.env
         found = {
@@ -87,7 +87,7 @@ class Oracle:
         return causes + ["vault.hashicorp.com", "no container side"] * bool(causes and self.ignored)
 
     def listed(self):
-        """The secrets that the pod is limited to before its rendered files are looked at; empty: none."""
+        """Return the secrets that the pod is limited to, ignoring its rendered files. Empty means no limit."""
         case = self.case
         names = {*map(full, case.secrets)} or (set() if self.loose else set(self.files.values()))
         return names and names | {full(name) for each in case.env.values() for name in each}
@@ -127,7 +127,7 @@ class Oracle:
         return written, warned
 
     def folder(self, place):
-        """Path -> (format, content) of all that is there."""
+        """Return (format, content) for the path of each expected file."""
         found = {}
         for rule in self.case.rules:
             tree = data([*map(full, rule.secrets)] or self.secrets(), len(rule.secrets) == 1)
@@ -150,7 +150,7 @@ class Oracle:
         return found if self.places(container) else {}
 
     def warnings(self):
-        """Each of these has to be in a warning."""
+        """Return the texts that must each appear in a warning."""
         case, stays = self.case, self.mode != "init"
         found = {
             "raftsafe.io/notify": case.notify and (not stays or (case.notify == "restart" and case.job)),

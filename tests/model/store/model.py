@@ -47,7 +47,7 @@ def rotation_for(recipe: dict[str, Any], rotation: Rotation | None, written: int
 
 
 class Model:
-    """Plain dicts and the rules in words: answers are a code or ("ok", name, version, index)."""
+    """The store's rules over plain dicts. A response is an error code or ("ok", name, version, index)."""
 
     def __init__(self) -> None:
         self.secrets: dict[str, dict[str, Any]] = {}
@@ -103,7 +103,7 @@ class Model:
         return ("ok", command.name, after["version"], after["index"])
 
     def batch(self, index: int, command: c.Batch) -> Any:
-        """All or nothing: the same changes one by one, or the state of before."""
+        """Apply the changes one by one, or restore the previous state if one fails."""
         if any(self.secrets.get(name, {"index": 0})["index"] != expected for name, expected in command.expect):
             return "conflict"
         before = copy.deepcopy(self.secrets)
@@ -164,7 +164,7 @@ class Model:
         return None
 
     def canary(self, secret: dict[str, Any], command: c.Put) -> dict[str, Any]:
-        """Who has something newer than the others already gets the newest; after a deletion nobody has."""
+        """Pods that already have a newer version than the others get the newest. After a deletion, no pod has one."""
         version, running = secret["version"], self.running(secret)
         again = {"version": version + 1, "index": self.index, "since_ms": command.t}
         if running and not secret["deleted"]:
@@ -306,7 +306,8 @@ class Model:
         return None
 
     def forget(self) -> None:
-        """Tombstones serve names without a record; beyond the limit the oldest only raise the floor."""
+        """Keep tombstones for names without a record. Beyond the limit, drop the oldest ones and raise the floor
+        instead."""
         self.purged = [(name, version) for name, version in self.purged if name not in self.secrets]
         while len(self.purged) > LIMITS.tombstones:
             self.floor = max(self.floor, self.purged.pop(0)[1])
@@ -318,7 +319,7 @@ def content_of(one: Any) -> dict[str, Any]:
 
 
 def shown(store: Store) -> dict[str, dict[str, Any]]:
-    """The store in the words of the model."""
+    """Return the store's state in the model's representation."""
     out = {}
     for record in store.list(limit=1000):
         out[record.name] = {

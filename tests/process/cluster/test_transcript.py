@@ -1,7 +1,8 @@
-"""The first ten minutes of docs/tutorial.md, run as they stand there: each command, what it prints, and its exit code.
+"""Runs the commands of docs/tutorial.md verbatim, and checks their output and exit codes.
 
-Lines that begin with `$ ` in the block after the marker are given to bash; what follows is compared with what came,
-both outputs together, after times are made equal. So the page cannot promise what the program does not do."""
+In the block after the marker, each line that begins with `$ ` runs in bash. The lines that follow it must match its
+combined standard output and error, apart from times.
+"""
 
 from __future__ import annotations
 

@@ -166,7 +166,7 @@ def patch(secret, changes, window):
 
 
 def apply(secret, fields, grants, window, canary, **new):
-    """(secret, the word for it)."""
+    """Return the new secret, and the word that the command prints for it."""
     if secret is None or secret.deleted or secret.current.fields != fields:
         word = "created" if secret is None or secret.deleted else "updated"
         return put(secret, fields, grants=grants, window=window, canary=canary, **new), word
@@ -195,7 +195,7 @@ def promote(secret, now):
 
 
 def previous(secret):
-    """The version that a rollback means if it names none."""
+    """Return the version that a rollback restores by default."""
     older = [one for one in existing(secret, deleted_too=True).versions[:-1] if one.past != "tried"]
     if secret.canary:
         older = [one for one in older if one.number == secret.canary.before]
@@ -248,7 +248,8 @@ def revoke(secret, grants):
 
 
 def restore(saved, there, *, replacing, named, newcomer, **new):
-    """(secret, the word for it; "" for none). `saved`: in the backup. `named`: by --secret."""
+    """Return the new secret, and the word that the command prints for it, if any. `saved` is the secret in the backup,
+    and `named` says whether --secret named it."""
     saved = None if saved is None or saved.deleted else saved
     if saved is not None and there is not None and _is_same(saved, there):
         return there, "same"
@@ -330,7 +331,7 @@ def quota(quotas, namespace, resource):
 
 
 def held(state, namespace):
-    """Resource -> (least, most)."""
+    """Return (least, most) for each resource that is in use."""
     weights = [weight(one) for name, one in state.items() if one and name.startswith(f"{namespace}/")]
     return {"secrets": (len(weights),) * 2, "bytes": (sum(one[0] for one in weights), sum(one[1] for one in weights))}
 
@@ -344,13 +345,14 @@ def rotated(before, after):
 
 
 def pruned(secret, kept=()):
-    """With only these of its older versions, and the one that its canary goes back to."""
+    """Return the secret with only these older versions, and the one that undoing its canary would restore."""
     needed = {*kept, secret.current.number, secret.trial and secret.trial.before}
     return replace(secret, versions=tuple(one for one in secret.versions if one.number in needed))
 
 
 def within_quotas(quotas, before, after):
-    """Whether it fits, if need be without the older versions of what is rotated; None if that is too close to call."""
+    """Return whether it fits, if necessary without the older versions of rotated secrets, or None if that is too close
+    to call."""
     if grows_within_quotas(quotas, before, after):
         return True
     bare = grows_within_quotas(quotas, before, after | {name: pruned(after[name]) for name in rotated(before, after)})

@@ -1,4 +1,4 @@
-"""`safe` against nodes that are older, newer or broken: what it sends, and what it makes of their answers."""
+"""`safe` against nodes that are older, newer or broken: what it sends, and how it reads their responses."""
 
 from __future__ import annotations
 

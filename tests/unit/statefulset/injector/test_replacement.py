@@ -1,4 +1,4 @@
-"""What the webhook makes of a pod with `raftsafe.io/replace-secrets`. tests/e2e/charts compares such pods in a cluster."""
+"""How the webhook patches a pod with `raftsafe.io/replace-secrets`. tests/e2e/charts compares such pods in a cluster."""
 
 from __future__ import annotations
 
