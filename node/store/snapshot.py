@@ -123,14 +123,15 @@ def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[b
     The call takes a few milliseconds, because records are immutable and only containers are copied. The chunks are
     built lazily, possibly in another thread. For a backup, `keys` replaces the wrapped data keys.
     """
-    records, sorted_names, tombstones = state.records.copy(), list(state.names), list(state.tombstones.items())
+    records, sorted_names = state.records.copy(), list(state.names)
+    purged_names, purged_versions = list(state.tombstones), list(state.tombstones.values())
     data_keys, answers = sorted((state.keys if keys is None else keys).items()), state.answered.rows()
     level, record_columns, version_columns = (
         state.level,
         _columns_at(Record, state.level),
         _columns_at(Version, state.level),
     )
-    sizes = _Header(state.index, state.floor, len(data_keys), len(tombstones), len(sorted_names), len(state.answered))
+    sizes = _Header(state.index, state.floor, len(data_keys), len(purged_names), len(sorted_names), len(state.answered))
     header: dict[str, Any] = {"format": 1, **msgspec.structs.asdict(sizes)}
     # Format 1 has neither key. They are added below for the levels that have them.
     del header["columns"], header["quotas"]
@@ -143,7 +144,7 @@ def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[b
     def rows() -> Iterator[tuple[Any, ...]]:
         """Yield all rows in their canonical order. A record's row ends with the number of its older versions."""
         yield from ((KEY, *key) for key in data_keys)
-        yield from ((TOMBSTONE, *tombstone) for tombstone in tombstones)
+        yield from ((TOMBSTONE, *tombstone) for tombstone in zip(purged_names, purged_versions, strict=True))
         for name in sorted_names:
             record = records[name]
             yield (RECORD, *[column.get(record) for column in record_columns], len(record.history))
@@ -159,7 +160,7 @@ def estimate(state: State) -> int:
     A record's weight covers its fields, grants and older versions. The numbers here bound the rest of each kind of row:
     names, numbers, and perhaps a canary and a rotation.
     """
-    row_bytes = state.count * 448 + len(state.tombstones) * 336 + len(state.keys) * (MAX_WRAPPED_BYTES + 16)
+    row_bytes = state.count * 448 + len(state.tombstones) * 16 + len(state.keys) * (MAX_WRAPPED_BYTES + 16)
     canaries = filter(None, (state.records[name].canary for name in state.canaries))
     canary_bytes = sum(4352 + 336 * len(canary.pods) + patterns_weight(canary.attributes) for canary in canaries)
     rotation_bytes = (len(state.rotations) + len(state.canaries)) * MAX_ROTATION_BYTES if state.rotations else 0
@@ -171,6 +172,7 @@ def estimate(state: State) -> int:
     )
     size = (
         state.weight
+        + state.tombstone_chars
         + kept_bytes
         + row_bytes
         + canary_bytes
@@ -403,7 +405,7 @@ class _Loader:
         purged = validate(row, _Tombstone)
         if purged.name in self.state.tombstones:
             raise _damage_error("a name is purged twice")
-        self.state.tombstones[purged.name] = purged.version
+        self.state.add_tombstone(purged.name, purged.version)
 
     def _begin_record(self, row: tuple[Any, ...]) -> None:
         """Read the row of a record, which stays pending. The last item is the number of older versions that follow."""

@@ -25,15 +25,16 @@ class AnsweredRequests:
     Results expire by log index and never by time, because the index is the only clock that all nodes share.
     """
 
-    __slots__ = ("_bytes", "_order", "_results")
+    __slots__ = ("_bytes", "_indexes", "_results", "_rids")
 
     def __init__(self) -> None:
         self._bytes = 0
         """The total size of the results."""
         self._results: dict[bytes, bytes] = {}
-        """The encoded results, by request ID."""
-        self._order: deque[tuple[int, bytes]] = deque()
-        """(log index, request ID) of each result, oldest first."""
+        """The encoded results by request ID, oldest first."""
+        # The log index and the request ID of each result, oldest first. Pairs would take a quarter more memory.
+        self._indexes: deque[int] = deque()
+        self._rids: deque[bytes] = deque()
 
     def __len__(self) -> int:
         return len(self._results)
@@ -51,10 +52,11 @@ class AnsweredRequests:
 
         Raises ValueError if the request ID is known, or if `index` is not above all earlier ones.
         """
-        if rid in self._results or (self._order and self._order[-1][0] >= index):
+        if rid in self._results or (self._indexes and self._indexes[-1] >= index):
             raise ValueError("a result out of order")
         self._results[rid] = result
-        self._order.append((index, rid))
+        self._indexes.append(index)
+        self._rids.append(rid)
         self._bytes += len(result)
 
     def prune(self, index: int, window: int, size: int) -> None:
@@ -62,15 +64,15 @@ class AnsweredRequests:
 
         The log has one command per entry, so at most `window` results are kept.
         """
-        while self._order and (self._order[0][0] <= index - window or self._bytes > size):
-            self._bytes -= len(self._results.pop(self._order.popleft()[1]))
+        while self._indexes and (self._indexes[0] <= index - window or self._bytes > size):
+            self._indexes.popleft()
+            self._bytes -= len(self._results.pop(self._rids.popleft()))
 
     def rows(self) -> Iterator[tuple[int, bytes, bytes]]:
         """Return (index, request ID, result), oldest first. The containers are copied now, and the rows are built
         lazily.
         """
-        results = self._results.copy()
-        return ((index, rid, results[rid]) for index, rid in self._order.copy())
+        return zip(list(self._indexes), list(self._rids), list(self._results.values()), strict=True)
 
 
 class State:
@@ -78,7 +80,7 @@ class State:
 
     __slots__ = (
         "answered", "canaries", "floor", "index", "keys", "level", "live", "names", "quotas", "records", "release",
-        "rotations", "skipped", "tombstones", "usage", "weight", "with_applier",
+        "rotations", "skipped", "tombstone_chars", "tombstones", "usage", "weight", "with_applier",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -102,6 +104,8 @@ class State:
         """The names of the records with an applier: a workload that makes another system accept each new version."""
         self.tombstones: dict[str, int] = {}
         """The highest version of each purged name, oldest first."""
+        self.tombstone_chars = 0
+        """The total length of those names."""
         self.floor = 0
         """The highest version of any tombstone that has been dropped."""
         self.keys: dict[int, bytes] = {}
@@ -132,7 +136,8 @@ class State:
         old = self.records.get(record.name)
         if old is None:
             self.names.add(record.name)
-            self.tombstones.pop(record.name, None)
+            if record.name in self.tombstones:
+                self._pop_tombstone(record.name)
         else:
             self.weight -= old.weight
             self.live -= not old.deleted
@@ -172,10 +177,19 @@ class State:
             self.usage[namespace] = remaining
         self.weight -= old.weight
         self.live -= not old.deleted
-        self.tombstones[name] = old.version
+        self.add_tombstone(name, old.version)
         while len(self.tombstones) > max_tombstones:
             oldest = next(iter(self.tombstones))
-            self.floor = max(self.floor, self.tombstones.pop(oldest))
+            self.floor = max(self.floor, self._pop_tombstone(oldest))
+
+    def add_tombstone(self, name: str, version: int) -> None:
+        """Remember the highest version of a name that has neither a record nor a tombstone."""
+        self.tombstones[name] = version
+        self.tombstone_chars += len(name)
+
+    def _pop_tombstone(self, name: str) -> int:
+        self.tombstone_chars -= len(name)
+        return self.tombstones.pop(name)
 
     def highest(self, name: str) -> int:
         """Return the highest version that `name` can ever have had."""

@@ -4,6 +4,7 @@ from node.store import commands as c
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST
 from node.store.proposing import is_essential
+from node.store.store import Store
 
 
 def test_removal_of_access_and_retries_are_essential(log):
@@ -29,3 +30,15 @@ def test_a_snapshot_is_no_larger_than_its_estimate(log):
         log.version(log.make(c.Purge, name))
     size = sum(map(len, log.store.capture()))
     assert size <= log.store.snapshot_bytes() <= 1.2 * size
+
+
+def test_purged_names_reserve_little_more_space_than_they_take(log):
+    """The reserve on the volume follows the estimate, and a store remembers 100,000 of these names."""
+    for number in range(500):
+        log.version(log.put(f"preview/s{number}"))
+        log.version(log.make(c.Purge, f"preview/s{number}"))
+    log.version(log.put("preview/s0"))
+    chunks, loaded = list(log.store.capture()), Store()
+    loaded.adopt(Store.load(chunks))
+    size = sum(map(len, chunks))
+    assert size <= loaded.snapshot_bytes() == log.store.snapshot_bytes() <= 1.4 * size
