@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from node.delivery import policy
 from node.delivery.receipts import Receipt
 from node.delivery.shares import NO_SHARE
@@ -83,13 +85,17 @@ class Subscription:
     """Whether it reports that it has a `verify` check."""
 
 
-class Send(NamedTuple):
+class Send(Struct, frozen=True, gc=False):
     """Append this frame to the subscriber's stream. Others may get the same object."""
 
     subscriber: int
     frame: bytes
     record: Record | None = None
     """The version whose value is in the frame, for the audit log."""
+
+    def __repr__(self) -> str:
+        """Omit the frame, which may contain a value."""
+        return f"Send({self.subscriber}, {len(self.frame)} bytes)"
 
 
 class Close(NamedTuple):

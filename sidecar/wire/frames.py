@@ -122,26 +122,32 @@ class FrameReader:
         """
         if self._broken:
             raise ProtocolError("the stream was broken earlier")
-        self._buffer += data
-        frames: list[tuple[int, dict[str, Any]]] = []
-        start = 0
         try:
-            with memoryview(self._buffer) as view:
-                while (end := self._find_frame_end(view, start)) is not None:
-                    with view[start + HEADER : end] as payload:
-                        frames.append(decode(payload))
-                    start = end
+            if not self._buffer and self._find_frame_end(data, 0) == len(data):  # the usual case needs no buffer
+                return [decode(data[HEADER:])]
+            self._buffer += data
+            return self._take_frames()
         except ProtocolError:
             self._broken = True
             self._buffer = bytearray()
             raise
+
+    def _take_frames(self) -> list[tuple[int, dict[str, Any]]]:
+        """Remove the complete frames from the buffer, and return them decoded."""
+        frames: list[tuple[int, dict[str, Any]]] = []
+        start = 0
+        with memoryview(self._buffer) as view:
+            while (end := self._find_frame_end(view, start)) is not None:
+                with view[start + HEADER : end] as payload:
+                    frames.append(decode(payload))
+                start = end
         if start == len(self._buffer):
             self._buffer = bytearray()  # a new buffer, because the old one would keep its largest allocation
         elif start:
             del self._buffer[:start]
         return frames
 
-    def _find_frame_end(self, view: memoryview, start: int) -> int | None:
+    def _find_frame_end(self, view: bytes | bytearray | memoryview, start: int) -> int | None:
         """Return the end of the frame at `start`, or None if it is incomplete. Raises ProtocolError for a bad
         length.
         """
