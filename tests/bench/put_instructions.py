@@ -36,13 +36,14 @@ from .tools import need
 
 VALUE_BYTES: Final = 64
 ROWS: Final = (
-    ("new secrets, 1 client", "a", 1),
-    ("new secrets, 8 clients", "b", 8),
-    ("changes, 8 clients", "b", 8),
+    ("new secrets, 1 client", True, 1),
+    ("new secrets, 8 clients", True, 8),
+    ("changes, 8 clients", False, 8),
 )
-"""The label, the prefix of the secrets' names, and the number of concurrent clients."""
+"""The label, whether it creates secrets or changes those of the row before, and the number of concurrent clients."""
+MAX_REPEATS: Final = 5
 WARM_UP_PUTS: Final = 5
-STALL_SECONDS: Final = 1.0
+STALL_SECONDS: Final = 1.5
 """A node refuses puts for a moment after Callgrind has stopped it, as it does to write its counts."""
 IDLE_SECONDS: Final = 6.0
 TIMEOUT_SECONDS: Final = 600.0
@@ -52,6 +53,10 @@ SETTINGS: Final = {"SAFE_HEARTBEAT": "1", "SAFE_ELECTION": "10:15", "SAFE_DISK_S
 @dataclasses.dataclass(frozen=True)
 class Plan:
     puts: int = 400
+
+
+class Refused(BenchError):
+    """A put failed, usually because its node had stalled."""
 
 
 class CountedCluster(ReleaseCluster):
@@ -92,7 +97,7 @@ async def _put(api: Safe, wire: Wire, keys: Iterator[str]) -> None:
     for key in keys:
         status, body = await wire.ask(api.put(key, VALUE_BYTES))
         if status != OK:
-            raise BenchError(f"a put was answered with {status}: {body.decode()}")
+            raise Refused(f"a put was answered with {status}: {body.decode()}")
 
 
 async def _warm_connection(api: Safe, member: str) -> Wire:
@@ -103,18 +108,17 @@ async def _warm_connection(api: Safe, member: str) -> Wire:
             await asyncio.sleep(STALL_SECONDS)
             try:
                 await _put(api, wire, iter(["warm-up"] * WARM_UP_PUTS))
-            except (BenchError, Broken, NotSent):
+            except (Refused, Broken, NotSent):
                 wire.close()
             else:
                 return wire
 
 
-async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[float]:
-    """Return the instructions of a put for each of ROWS, without those that idle nodes execute in the same time."""
-    api, counts = cluster.api(store), []
-    for _, prefix, clients in ROWS:
-        wires = await asyncio.gather(*(_warm_connection(api, leader) for _ in range(clients)))
-        keys = (f"{prefix}-{number}" for number in range(plan.puts))
+async def _count_puts(store: CountedCluster, leader: str, names: Sequence[str], clients: int) -> float:
+    """Return the instructions of a put, without those that idle nodes execute in the same time. Raises Refused."""
+    api, keys = cluster.api(store), iter(names)
+    wires = await asyncio.gather(*(_warm_connection(api, leader) for _ in range(clients)))
+    try:
         store.take_count()
         began = time.monotonic()
         await asyncio.sleep(STALL_SECONDS)
@@ -123,10 +127,28 @@ async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[fl
         busy, ended = store.take_count(), time.monotonic()
         await asyncio.sleep(IDLE_SECONDS)
         idle_per_second = store.take_count() / (time.monotonic() - ended)
+    finally:
         for wire in wires:
             wire.close()
-        counts.append((busy - idle_per_second * (ended - began)) / plan.puts)
-    return counts
+    return (busy - idle_per_second * (ended - began)) / len(names)
+
+
+async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[float]:
+    """Return the instructions of a put for each of ROWS. A row in which a put was refused is measured again."""
+    counts: list[float] = []
+    for attempt in range(len(ROWS) + MAX_REPEATS):
+        label, creates, clients = ROWS[len(counts)]
+        if creates:
+            names = [f"{attempt}-{number}" for number in range(plan.puts)]
+        try:
+            counts.append(await _count_puts(store, leader, names, clients))
+        except Refused as error:
+            said(f"{label}: repeated, because {error}")
+            continue
+        said(f"{label}: {counts[-1]:,.0f}")
+        if len(counts) == len(ROWS):
+            return counts
+    raise BenchError(f"puts were refused in more than {MAX_REPEATS} attempts")
 
 
 def _measure(build: builds.Build, folder: Path, plan: Plan) -> list[float]:

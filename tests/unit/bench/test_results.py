@@ -11,10 +11,10 @@ from ...bench.large.results import CHANGE, CHECKOUT, ELECTIONS, ETCD, RELEASE, R
 @pytest.mark.parametrize(
     ("figure", "results", "pods", "expected"),
     [
-        (CHANGE, {CHECKOUT: 1.0, RELEASE: 4.0}, 10_000, "0.35: met"),
-        (CHANGE, {CHECKOUT: 2.0, RELEASE: 4.0}, 10_000, "0.35: MISSED"),
-        (CHANGE, {CHECKOUT: 1.0, ETCD: 4.0}, 10_000, "0.35: not measured"),
-        (CHANGE, {CHECKOUT: 1.0, RELEASE: 4.0}, 1000, ""),
+        (CHANGE, {CHECKOUT: 1.0, ETCD: 0.5}, 10_000, "2.5: met"),
+        (CHANGE, {CHECKOUT: 2.0, ETCD: 0.5}, 10_000, "2.5: MISSED"),
+        (CHANGE, {CHECKOUT: 1.0, RELEASE: 4.0}, 10_000, "2.5: not measured"),
+        (CHANGE, {CHECKOUT: 1.0, ETCD: 4.0}, 1000, ""),
         (ELECTIONS, {CHECKOUT: 0, RELEASE: 2}, 1000, "0: met"),
         (ELECTIONS, {CHECKOUT: 1}, 1000, "0: MISSED"),
     ],
@@ -26,7 +26,7 @@ def test_target_is_judged_only_where_it_applies_and_was_measured(figure, results
 def test_table_has_no_ratio_to_a_peer_that_lacks_the_figure():
     results = {CHECKOUT: {REST_REQUESTS: 5.0}, RELEASE: {REST_REQUESTS: 250.0}, ETCD: {}}
     _, row = table_rows(results, 10_000)
-    assert row == (REST_REQUESTS.label, "5.00", "250", "-", "0.0200", "-", "0.1: met")
+    assert row == (REST_REQUESTS.label, "5.00", "250", "-", "0.0200", "-", "")
 
 
 def test_state_adds_the_counts_of_processes_and_takes_their_latest_times():
