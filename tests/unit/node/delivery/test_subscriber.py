@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from node.delivery.subscriber import Subscriber, Subscription
+from node.delivery.subscriber import Send, Subscriber, Subscription
 
 
 def test_receipt_is_a_copy():
@@ -24,3 +24,7 @@ def test_streams_of_one_process_have_the_same_key():
 def test_subscriber_uses_slots():
     subscriber = Subscriber(7, Subscription("shop", "web", "web-1", "i"), {}, 0, stale=False)
     assert not hasattr(subscriber, "__dict__")
+
+
+def test_the_repr_of_an_action_omits_its_frame():
+    assert "hunter2" not in repr(Send(1, b"hunter2"))
