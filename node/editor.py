@@ -229,7 +229,8 @@ class Editor:
         now_ms = self._origin["t"]
         versions = [] if self._was_withdrawn_unrecorded(record) else overlap.versions_in_use(record, now_ms)
         uses = overlap.logins_in_use(record, [(version, self.decrypt(version)) for version in versions], now_ms)
-        uses += self._reinstated_uses(record)
+        if self.is_reinstated(record):
+            uses.append(overlap.Use(self.decrypt(record.released())))
         if beside and beside == self._unreleased_settled(record):  # an undo will need room for all its logins
             uses += overlap.uses_of(record.settled(), beside, now_ms)
         attributes = edited.change.over(base.attributes)
@@ -246,14 +247,14 @@ class Editor:
             rotation = replace(rotation, forced=True)
         return Edited(fields, edited.change, rotation)
 
-    def _reinstated_uses(self, record: Record) -> list[overlap.Use]:
-        """Return the released login if `rotate --now` has withdrawn it, and a later command has brought it back."""
+    def is_reinstated(self, record: Record) -> bool:
+        """Return whether `rotate --now` has withdrawn the released login, and a later command has brought it back."""
         released, settled = record.released(), record.settled()
         if record.kept is None or not record.kept.withdrawn or not overlap.is_live(released, self._origin["t"]):
-            return []
-        fields, names = self.decrypt(released), released.attributes.patterns
-        is_back = overlap.login_in(fields, "", names) in overlap.logins_of(self.decrypt(settled), names)
-        return [overlap.Use(fields)] if names and is_back else []
+            return False
+        names = released.attributes.patterns
+        login = overlap.login_in(self.decrypt(released), "", names)
+        return bool(names) and login in overlap.logins_of(self.decrypt(settled), names)
 
     def _unreleased_settled(self, record: Record) -> Fields:
         """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""

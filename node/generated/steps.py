@@ -170,6 +170,14 @@ def replace_now(
     return Step(editor.command(record, Action.ROTATE_NOW, edit), audit)
 
 
+def replace_again(
+    encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record
+) -> Step:
+    """Repeat a `rotate --now` whose values have expired unreleased, unless a later command has taken it back."""
+    is_taken_back = Editor(encryptor, decryptor, clock, origin, record.name).is_reinstated(record)
+    return (reissue_step if is_taken_back else replace_now)(encryptor, decryptor, clock, origin, record)
+
+
 class _NewValues:
     """Generates each new value once, so that pods inside and outside a canary get the same one."""
 

@@ -54,9 +54,9 @@ def retires_meanwhile(record: Record, wall_ms: int) -> bool:
 
 def must_replace_again(record: Record, wall_ms: int) -> bool:
     """Return whether applications keep values that `rotate --now` has replaced, because the replacement has expired."""
-    if record.kept is None or not record.kept.withdrawn or record.kept.rotation is None:
+    if record.kept is None or not record.kept.withdrawn or overlap.is_live(record.settled(), wall_ms):
         return False
-    return overlap.is_outside_window(record, wall_ms) and not overlap.is_live(record.settled(), wall_ms)
+    return overlap.is_outside_window(record, wall_ms) and bool(overlap.replaced_at_once(record).attributes.patterns)
 
 
 def must_reissue(record: Record, wall_ms: int) -> bool:

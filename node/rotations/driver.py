@@ -30,7 +30,7 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, due_step, next_step, note_step, reissue_step, replace_now
+from node.generated.steps import Step, due_step, next_step, note_step, reissue_step, replace_again
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import applier, turns
@@ -81,7 +81,7 @@ def _repair(record: Record, wall_ms: int) -> Callable[..., Step] | None:
     """Return what builds the step that the wait for an applier needs, if the version that waits cannot be released."""
     if applier.must_reissue(record, wall_ms):
         return reissue_step
-    return replace_now if applier.must_replace_again(record, wall_ms) else None
+    return replace_again if applier.must_replace_again(record, wall_ms) else None
 
 
 def _due_ms(record: Record, version: Record | None, wall_ms: int) -> int | None:
