@@ -50,7 +50,8 @@ class Comparison:
         Then the other system has the values of that store, whatever this one has released.
         """
         assert self._reader.header is not None, "the header precedes the first record"
-        return not existing.is_applied and self._reader.header.store != self._api.services.key_metadata.store
+        was_applied = existing.is_applied or existing.unconfirmed == "recovered"
+        return not was_applied and self._reader.header.store != self._api.services.key_metadata.store
 
     def has_in_history(self, saved: Record, existing: Record) -> bool:
         """Return whether an older version in the store has the values of `saved`."""

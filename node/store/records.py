@@ -175,8 +175,9 @@ class Record(Stored, frozen=True):
     """While `is_held`: the released version, if there is one. None if the wait began below EVIDENCE."""
     kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
     """While `is_held`: the version that was on trial when the wait began. The pods of its canary still have it."""
-    unconfirmed: Annotated[Literal["", "new", "forced"], since(Level.EVIDENCE)] = ""
-    """Set while the applier has confirmed nothing since it was "new", or since a user "forced" a version past it."""
+    unconfirmed: Annotated[Literal["", "new", "forced", "recovered"], since(Level.EVIDENCE)] = ""
+    """Set while the applier has confirmed nothing since it was "new", since a user "forced" a version past it, or since
+    the store was "recovered" from one node."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
 

@@ -216,7 +216,7 @@ class Store:
         """Turn the only surviving copy of a store into a new store with these keys, as `replace_keys` allows."""
         self.replace_keys(keys)
         for record in self.with_applier():
-            self._state.put(after_recovery(record, wall_ms))
+            self._state.put(after_recovery(record, wall_ms, self.level))
 
     @property
     def stored_bytes(self) -> int:

@@ -62,6 +62,8 @@ def recover(gone: tuple[str, ...], dry_run: bool, yes: bool, as_json: bool, time
             output.say(_describe_survivor(best, others))
         if best.pods_ahead:
             output.note(_describe_pods_ahead(best))
+        if best.with_applier:
+            output.note(_describe_appliers(best))
         if dry_run:
             if as_json:
                 output.say_json({"survivor": to_json(best), "left_over": list(map(to_json, others)), "done": False})
@@ -91,8 +93,16 @@ def _describe_pods_ahead(best: Survivor) -> str:
     reverts = "may revert" if best.unsure else "reverts"
     return (
         f"warning: at least {best.pods_ahead} of the pods have seen changes that {best.node} {lacks}. Recovery "
-        f"{reverts} their files to the older values, which removes newer secrets. Copy what you need from them first. "
-        "With an applier, logins then fail until it has applied the older values; repeat any `safe rotate --now`"
+        f"{reverts} their files to the older values, which removes newer secrets. Copy what you need from them first"
+    )
+
+
+def _describe_appliers(best: Survivor) -> str:
+    """Return the warning about logins. It does not depend on `pods_ahead`, which misses pods that do not connect."""
+    return (
+        f"warning: {output.counted(best.with_applier, 'secret has', 'secrets have')} an applier. Where {best.node} "
+        "lacks a change, logins fail until the older values are applied and loaded, so recreate pods that read them "
+        "only at startup, and repeat any `safe rotate --now`"
     )
 
 

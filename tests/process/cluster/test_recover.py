@@ -48,6 +48,7 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     mount = cluster.workloads["web"].mount
     put(cluster, "kept", b"old")
     put(cluster, "changed", b"in time")
+    assert cluster.safe("put", "other/db", "--applier", "other/applier", stdin=b"waits").code == 0
     put(cluster, "kept", b"old")  # with it a disk learns at once that those before are committed
     cluster.wait_applied()
     assert cluster.safe("recover", "--yes").code == 1, "nothing is lost"
@@ -67,9 +68,9 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     assert poll(lambda: cluster.status().get("safe-2", {}).get("emptied") == ["safe-0", "safe-1"])
     assert "safe recover" in first_finding(cluster)
     shown = cluster.safe("recover", "--dry-run")
-    assert shown.code == 0 and "safe-2, with 2 secrets" in shown.out and "safe-0, safe-1 (new disks)" in shown.out
+    assert shown.code == 0 and "safe-2, with 3 secrets" in shown.out and "safe-0, safe-1 (new disks)" in shown.out
     assert poll(lambda: "of the pods have seen changes that safe-2 lacks" in cluster.safe("recover", "--dry-run").err)
-    assert "With an applier, logins then fail" in cluster.safe("recover", "--dry-run").err
+    assert "1 secret has an applier" in shown.err and "recreate pods that read them only at startup" in shown.err
     assert cluster.safe("recover").code == 2, "nobody was asked"
     pid = cluster.node("safe-2").pid
     done = cluster.safe("recover", "--yes")

@@ -508,12 +508,61 @@ def test_git_schedules_its_change_again_after_now(generated, overlap):
         assert (world.pods[WEB].loaded.password == b"first-and-long-enough") == (generated == "token")
 
 
-def test_now_ends_the_login_even_if_its_replacement_expires_before_the_applier_returns():
+def put_that_expires(world):
+    events.put(world, f"{events.OVERLAP} --expires {events.in_seconds(world, 600)}")
+
+
+def test_now_is_not_repeated_once_a_rollback_has_taken_it_back():
     with new_worlds() as loop:
         world = reach(loop, "idle")
+        in_use = world.outside.accepted
+        for event in (events.delete_applier, events.rotate_now, events.rollback, put_that_expires, events.wait):
+            happen(world, event)
+        happen(world, events.replace_applier)
+        assert {pod.loaded for pod in world.connected} == world.outside.accepted == in_use
+
+
+def test_recovered_store_is_no_standby_of_itself():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        for name in ("the applier is deleted", "put without overlap", "backup", "a healthy applier starts"):
+            happen(world, events.EVENTS[name])
+        earlier = world.outside.backup.file
+        for event in (events.delete_applier, events.take_backup, events.recover):
+            happen(world, event)
+        events.change(world, "backup restore - --replace --yes", earlier)
+        world.settle()
+        assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted
+
+
+def test_applier_that_git_has_added_confirms_after_a_recovery():
+    with new_worlds() as loop:
+        world = World(loop)
+        world.start_pod(WEB)
+        happen(world, events.SETUP["apply from Git without access"])
+        happen(world, lambda world: events.change(world, f"grant {NAME} shop/app"))
+        for event in (events.apply, events.take_backup, events.recover, events.replace_applier):
+            happen(world, event)
+        assert world.member.record.applying is None and world.pods[APPLIER].files == world.pods[WEB].files
+
+
+def test_recovery_starts_no_wait_for_an_expired_secret():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        happen(world, events.expire)
+        world.member.store.recover(world.member.store.keys, world.outside.clock.wall_ms())
+        assert "not confirmed" not in world.safe(f"get {NAME}").text
+
+
+@pytest.mark.parametrize("is_generated", [True, False])
+def test_now_ends_the_login_even_if_its_replacement_expires_before_the_applier_returns(is_generated):
+    with new_worlds() as loop:
+        world = reach(loop, "idle" if is_generated else "set by hand")
+        if not is_generated:
+            happen(world, events.toggle_applier)
         (leaked,) = world.outside.accepted
-        happen(world, events.delete_applier)
-        happen(world, lambda world: events.put(world, f"{events.OVERLAP} --expires {events.in_seconds(world, 600)}"))
+        for event in (events.delete_applier, put_that_expires):
+            happen(world, event)
         for event in (events.rotate_now, events.wait, events.replace_applier):
             happen(world, event)
         assert {login_of(pod.files) for pod in world.connected} == world.outside.accepted != {leaked}
