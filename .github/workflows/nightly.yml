@@ -74,6 +74,8 @@ jobs:
           - integrations
           - images
           - release
+          - bench-control -- --quick
+          - bench-api -- --quick
           - bench-instructions -- --quick
     runs-on: ubuntu-24.04
     timeout-minutes: 300

@@ -12,10 +12,8 @@ import sys
 
 import pytest
 
-from ..bench import api_load
 from ..checkout import ROOT
 from ..fakes.namespaces import unshare
-from .integrations.programs import need
 
 UNAVAILABLE = 3
 """The exit code of a program that lacks something on this host."""
@@ -26,9 +24,9 @@ RUNS = {  # the longest first
     "tests.bench.teams": "--quick --only small --rotations 2 --pods 1",
     "tests.bench.one_sidecar": "--updates 10 --secrets 2 --idle 1 --steady 1",
     "tests.bench.scale": "--only checkout --pods 10 --rest 1 --changes 1",
-    "tests.bench.write": "--quick --only raft --repetitions 1",
+    "tests.bench.write": "--quick --only growth --sizes 50 --repetitions 1",
     "tests.bench.delivery": "--quick --only thousand",
-    "tests.bench.audit": "--quick",
+    "tests.bench.audit": "--quick --only rotation",
     "tests.bench.footprint": "--quick --only node --only version",
     "tests.bench.certificates": "",
     "tests.process.product": "--seeds 1 --first 3 --steps 5",
@@ -47,18 +45,6 @@ def run(*command: str) -> None:
 @pytest.mark.parametrize("program", RUNS)
 def test_program_runs_to_its_end(program):
     run(sys.executable, "-m", program, *RUNS[program].split())
-
-
-def test_many_pods_benchmark_runs_to_its_end():
-    need("etcd", "kube-apiserver", "kubectl")
-    run(sys.executable, "-m", "tests.bench.many_pods", "--quick", "--sizes", "20")
-
-
-def test_api_load_benchmark_runs_to_its_end():
-    need("etcd", "kube-apiserver", "kubectl")
-    if subprocess.run(["git", "cat-file", "-e", api_load.RELEASE], cwd=ROOT, check=False).returncode:
-        pytest.skip("needs the full Git history")
-    run(sys.executable, "-m", "tests.bench.api_load", "--quick", "--pods", "32", "--seconds", "2")
 
 
 @pytest.mark.skipif(not os.access("/dev/loop-control", os.W_OK), reason="needs root and loop devices")

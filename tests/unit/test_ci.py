@@ -26,6 +26,8 @@ SCHEDULED_ONLY = {
     "images": "builds the lab's base image and all three images",
     "integrations": "needs the lab's programs, and databases",
     "audit-deps": "needs the vulnerability database",
+    "bench-control": "needs the lab's API server",
+    "bench-api": "needs the lab's API server",
     "bench-instructions": "needs Valgrind and an idle host",
 }
 
