@@ -252,9 +252,9 @@ class Editor:
         released, settled = record.released(), record.settled()
         if record.kept is None or not record.kept.withdrawn or not overlap.is_live(released, self._origin["t"]):
             return False
-        names = released.attributes.patterns
-        login = overlap.login_in(self.decrypt(released), "", names)
-        return bool(names) and login in overlap.logins_of(self.decrypt(settled), names)
+        fields = self.decrypt(released)
+        names = overlap.replaced_at_once(record).attributes.patterns or fields
+        return overlap.login_in(fields, "", names) in overlap.logins_of(self.decrypt(settled), names)
 
     def _unreleased_settled(self, record: Record) -> Fields:
         """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""

@@ -202,12 +202,13 @@ def after_recovery(record: Record, t: int, level: int) -> Record:
     """Make the applier confirm a secret again, because it may have applied a version that only the lost nodes had."""
     if not record.released().version:  # it has applied none, and pods may keep the values of a store that was lost
         return record
+    record = _not_provisional(record)
     if record.is_applied and level >= Level.EVIDENCE:
         record = replace(record, unconfirmed="recovered")
     if record.applying is None and not overlap.is_live(record, t):  # the applier cannot get it
         return record
     waiting = record.applying or Applying(confirmed=0, released=record.version, since_ms=t)
-    return replace(_not_provisional(record), applying=replace(waiting, confirmed=0))
+    return replace(record, applying=replace(waiting, confirmed=0))
 
 
 def note_progress(record: Record, command: c.NoteApplier, index: int, level: int = Level.APPLICATIONS) -> Record:

@@ -11,7 +11,7 @@ from node.rotations import applier
 from ..world import APPLIER, NAME
 from . import events
 from .invariants import happen
-from .pods import WEB, login_of
+from .pods import WEB, WORKER, login_of
 from .search import STATES, new_worlds, reach, replay, search
 from .world import World
 
@@ -520,6 +520,18 @@ def test_now_is_not_repeated_once_a_rollback_has_taken_it_back():
             happen(world, event)
         happen(world, events.replace_applier)
         assert {pod.loaded for pod in world.connected} == world.outside.accepted == in_use
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_rollback_of_now_keeps_the_overlap_of_a_login_that_was_set_by_hand(expires):
+    with new_worlds() as loop:
+        world = reach(loop, "set by hand")
+        in_use = world.pods[WORKER].loaded
+        for name in ("add or remove the applier", "the applier is deleted", "put", "rotate --now", "rollback --to 1"):
+            happen(world, events.EVENTS[name])
+        for event in (put_that_expires if expires else events.put, events.wait, events.replace_applier):
+            happen(world, event)
+        assert in_use in world.outside.accepted
 
 
 def test_recovered_store_is_no_standby_of_itself():
