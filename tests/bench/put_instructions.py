@@ -1,6 +1,6 @@
 """Counts the instructions that three nodes execute for a put, beside release 0.3.0.
 
-    python -m tests.bench.put_instructions [--quick] [--json FILE] [--puts N]
+    python -m tests.bench.put_instructions [--quick] [--json FILE] [--puts N] [--repetitions N]
 
 The nodes run under Valgrind's Callgrind, so work in the kernel is not counted. Raft's timers are slowed down to match.
 The puts go to the leader. Run it on an idle host, or the nodes stall and refuse them. Exit code 0 whatever the figures
@@ -15,7 +15,7 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -45,14 +45,15 @@ MAX_REPEATS: Final = 5
 WARM_UP_PUTS: Final = 5
 STALL_SECONDS: Final = 1.5
 """A node refuses puts for a moment after Callgrind has stopped it, as it does to write its counts."""
-IDLE_SECONDS: Final = 6.0
+IDLE_SECONDS: Final = 5.0
 TIMEOUT_SECONDS: Final = 600.0
 SETTINGS: Final = {"SAFE_HEARTBEAT": "1", "SAFE_ELECTION": "10:15", "SAFE_DISK_STALL": "60", "PYTHONHASHSEED": "0"}
 
 
 @dataclasses.dataclass(frozen=True)
 class Plan:
-    puts: int = 400
+    puts: int = 120
+    repetitions: int = 3
 
 
 class Refused(BenchError):
@@ -93,7 +94,7 @@ class CountedCluster(ReleaseCluster):
         return total
 
 
-async def _put(api: Safe, wire: Wire, keys: Iterator[str]) -> None:
+async def _put(api: Safe, wire: Wire, keys: Sequence[str]) -> None:
     for key in keys:
         status, body = await wire.ask(api.put(key, VALUE_BYTES))
         if status != OK:
@@ -107,7 +108,7 @@ async def _warm_connection(api: Safe, member: str) -> Wire:
             wire = await Wire.dial(api.ports[member], api.context)
             await asyncio.sleep(STALL_SECONDS)
             try:
-                await _put(api, wire, iter(["warm-up"] * WARM_UP_PUTS))
+                await _put(api, wire, ["warm-up"] * WARM_UP_PUTS)
             except (Refused, Broken, NotSent):
                 wire.close()
             else:
@@ -115,14 +116,16 @@ async def _warm_connection(api: Safe, member: str) -> Wire:
 
 
 async def _count_puts(store: CountedCluster, leader: str, names: Sequence[str], clients: int) -> float:
-    """Return the instructions of a put, without those that idle nodes execute in the same time. Raises Refused."""
-    api, keys = cluster.api(store), iter(names)
+    """Return a put's instructions in thousands, without those of idle nodes in the same time. Raises Refused."""
+    api = cluster.api(store)
     wires = await asyncio.gather(*(_warm_connection(api, leader) for _ in range(clients)))
     try:
         store.take_count()
         began = time.monotonic()
         await asyncio.sleep(STALL_SECONDS)
-        await asyncio.gather(*(_put(api, wire, keys) for wire in wires))
+        # The clients send together. Otherwise they fall into groups by chance, which changes the size of Raft's batches.
+        for first in range(0, len(names), clients):
+            await asyncio.gather(*(_put(api, wire, [name]) for wire, name in zip(wires, names[first:], strict=False)))
         await asyncio.sleep(1)  # for the work that follows a put, such as its audit line
         busy, ended = store.take_count(), time.monotonic()
         await asyncio.sleep(IDLE_SECONDS)
@@ -130,14 +133,14 @@ async def _count_puts(store: CountedCluster, leader: str, names: Sequence[str], 
     finally:
         for wire in wires:
             wire.close()
-    return (busy - idle_per_second * (ended - began)) / len(names)
+    return (busy - idle_per_second * (ended - began)) / len(names) / 1000
 
 
-async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[float]:
-    """Return the instructions of a put for each of ROWS. A row in which a put was refused is measured again."""
+async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[list[float]]:
+    """Return the samples of each of ROWS. A sample in which a put was refused is taken again."""
     counts: list[float] = []
-    for attempt in range(len(ROWS) + MAX_REPEATS):
-        label, creates, clients = ROWS[len(counts)]
+    for attempt in range(len(ROWS) * plan.repetitions + MAX_REPEATS):
+        label, creates, clients = ROWS[len(counts) % len(ROWS)]
         if creates:
             names = [f"{attempt}-{number}" for number in range(plan.puts)]
         try:
@@ -146,12 +149,12 @@ async def _count_rows(store: CountedCluster, leader: str, plan: Plan) -> list[fl
             said(f"{label}: repeated, because {error}")
             continue
         said(f"{label}: {counts[-1]:,.0f}")
-        if len(counts) == len(ROWS):
-            return counts
+        if len(counts) == len(ROWS) * plan.repetitions:
+            return [counts[row :: len(ROWS)] for row in range(len(ROWS))]
     raise BenchError(f"puts were refused in more than {MAX_REPEATS} attempts")
 
 
-def _measure(build: builds.Build, folder: Path, plan: Plan) -> list[float]:
+def _measure(build: builds.Build, folder: Path, plan: Plan) -> list[list[float]]:
     with CountedCluster(build, folder / "store") as store:
         leader = store.leader(TIMEOUT_SECONDS)
         store.tell_callgrind("instrumentation", "on")
@@ -167,10 +170,11 @@ def run(plan: Plan, progress: Callable[[str], None]) -> list[Line]:
         progress(RELEASE)
         theirs = _measure(builds.of_revision(RELEASE, folder / "build"), folder, plan)
     return [
-        Line("put", label, "1000 instructions", Sample.of([own / 1000]), Sample.of([old / 1000]), "0.3.0")
+        Line("put", label, "1000 instructions", Sample.of(own), Sample.of(old), "0.3.0")
         for (label, _, _), own, old in zip(ROWS, ours, theirs, strict=True)
     ]
 
 
 if __name__ == "__main__":
-    sys.exit(run_rows(__doc__.partition("\n")[0], {"put": run}, Plan(), Plan(100), {"puts": positive}))
+    fields = {"puts": positive, "repetitions": positive}
+    sys.exit(run_rows(__doc__.partition("\n")[0], {"put": run}, Plan(), Plan(48, 1), fields))
