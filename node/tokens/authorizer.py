@@ -56,7 +56,7 @@ SYSTEM_USER_PREFIX: Final = "system:"
 """The prefix of Kubernetes' own user names: service accounts, nodes, controllers and anonymous callers."""
 
 
-@functools.lru_cache(maxsize=MAX_CACHED_RIGHTS)
+@functools.lru_cache(maxsize=256)  # small, because it also keeps namespaces that are long gone
 def _namespace_wide_right(verb: str, resource: str, subresource: str, namespace: str) -> Right:
     """Return the right for all secrets in a namespace. It is cached because every request needs one of a few."""
     return Right(verb, resource, subresource, namespace, "")
