@@ -196,7 +196,7 @@ spec:
           resources:
             requests:
               cpu: 100m
-              memory: 128Mi
+              memory: 160Mi
             limits:
               memory: 4Gi
           terminationMessagePolicy: FallbackToLogsOnError
