@@ -41,7 +41,7 @@ GENERATE_COST: Final = 10
 """The rate limit units (node.api.limits) for generating the value of one field."""
 
 
-def decrypt_version(api: AdminApi, name: str, content: Version) -> dict[str, bytes]:
+def decrypt_version(api: AdminApi, name: str, content: Version | Record) -> dict[str, bytes]:
     """Return the plaintext fields of one version of the secret `name`."""
     return api.services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
 
@@ -152,8 +152,8 @@ async def check_write(
     settled = record and record.settled()
     if settled is None or settled.deleted:
         return await checks.check(fields, now_ms, None, change.window[0])
-    before = _fields_to_compare(api, name, settled.content())
-    return await checks.check(fields, now_ms, before, change.over(settled.attributes).window[0])
+    not_before_ms = None if change is NONE else change.over(settled.attributes).window[0]
+    return await checks.check(fields, now_ms, _fields_to_compare(api, name, settled), not_before_ms)
 
 
 async def check_stored(api: AdminApi, name: str, version: int, change: Attributes) -> list[checks.Finding]:
@@ -170,7 +170,7 @@ async def check_stored(api: AdminApi, name: str, version: int, change: Attribute
     return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
 
 
-def _fields_to_compare(api: AdminApi, name: str, content: Version) -> Fields | None:
+def _fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:
     """Return the fields of a version, or None if it cannot be decrypted. A write must be able to replace it anyway."""
     try:
         return decrypt_version(api, name, content)
