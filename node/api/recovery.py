@@ -57,7 +57,7 @@ async def inspect_survivor(api: AdminApi, call: Call[Nothing, Nothing]) -> Survi
         in_touch_ms=status.in_touch_ms,
         # Not the end of the log: a later leader may have committed other entries at the indexes after `applied`.
         pods_ahead=api.services.sidecars.pods_ahead(status.applied),
-        with_applier=sum(not record.deleted for record in store.with_applier()),
+        with_applier=len(store.with_applier()),
     )
 
 

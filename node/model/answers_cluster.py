@@ -137,7 +137,7 @@ class Survivor(Answer, frozen=True, kw_only=True):
     pods_ahead: Annotated[
         int, doc("Pods that tried to connect, and have seen changes that this node has not applied.")
     ] = 0
-    with_applier: Annotated[int, doc("How many of the secrets have an applier.")] = 0
+    with_applier: Annotated[int, doc("The secrets with an applier, deleted ones included.")] = 0
 
 
 class Recovering(Answer, frozen=True, kw_only=True):

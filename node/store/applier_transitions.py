@@ -47,6 +47,7 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
         record = replace(record, applying=replace(record.applying, confirmed=0, cause=""))
     if level >= Level.EVIDENCE and old is not None and record is not old:
         record = _without_lost_withdrawn(old, _with_confirmation(old, record, command, t), t)
+        record = _awaiting_confirmation(record, t) if record.unconfirmed == "recovered" else record
     return _with_one_applier(record)
 
 
@@ -155,12 +156,15 @@ def _with_needed_versions(record: Record, old: Record) -> Record:
 
 
 def patch(kept: Kept | None, record: Record, command: c.PatchMeta) -> Kept | None:
-    """Return a kept version after a patch of the validity window."""
+    """Return a kept version after a patch of the validity window, or of the length of the overlap."""
     if kept is None:
         return None
     change = change_for_older(kept.attributes, record, command)
     window = Attributes(not_before_ms=change.not_before_ms, expires_ms=change.expires_ms)
-    return replace(kept, attributes=window.over(kept.attributes))
+    attributes, length = window.over(kept.attributes), command.attributes.overlap
+    if attributes.overlap and length and length != record.attributes.overlap:
+        attributes = replace(attributes, overlap=length)
+    return replace(kept, attributes=attributes)
 
 
 def change_for_older(older: Attributes, record: Record, command: c.PatchMeta) -> Attributes:
@@ -205,7 +209,12 @@ def after_recovery(record: Record, t: int, level: int) -> Record:
     record = _not_provisional(record)
     if record.is_applied and level >= Level.EVIDENCE:
         record = replace(record, unconfirmed="recovered")
-    if record.applying is None and not overlap.is_live(record, t):  # the applier cannot get it
+    return _awaiting_confirmation(record, t)
+
+
+def _awaiting_confirmation(record: Record, t: int) -> Record:
+    """Make the applier confirm the record from the beginning, once it is neither deleted nor expired."""
+    if record.applying is None and not overlap.is_live(record, t):
         return record
     waiting = record.applying or Applying(confirmed=0, released=record.version, since_ms=t)
     return replace(record, applying=replace(waiting, confirmed=0))

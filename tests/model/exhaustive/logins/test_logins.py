@@ -558,12 +558,33 @@ def test_applier_that_git_has_added_confirms_after_a_recovery():
         assert world.member.record.applying is None and world.pods[APPLIER].files == world.pods[WEB].files
 
 
-def test_recovery_starts_no_wait_for_an_expired_secret():
+@pytest.mark.parametrize(
+    ("withdrawal", "end"), [(events.expire, events.extend), (events.toggle_deletion, events.toggle_deletion)]
+)
+def test_wait_after_a_recovery_begins_when_a_withdrawn_secret_returns(withdrawal, end):
     with new_worlds() as loop:
         world = reach(loop, "idle")
-        happen(world, events.expire)
+        for event in (withdrawal, events.delete_applier):
+            happen(world, event)
         world.member.store.recover(world.member.store.keys, world.outside.clock.wall_ms())
         assert "not confirmed" not in world.safe(f"get {NAME}").text
+        happen(world, end)
+        assert "not confirmed" in world.safe(f"get {NAME}").text
+
+
+def test_longer_overlap_applies_while_a_later_version_is_scheduled():
+    with new_worlds() as loop:
+        world = reach(loop, "idle")
+        for event in (events.put, events.restart_worker):
+            happen(world, event)
+        scheduled = f"{events.OVERLAP} --not-before {events.in_seconds(world, 50_000)}"
+        happen(world, lambda world: events.put(world, scheduled))
+        events.change(world, f"patch {NAME} --overlap 90m")
+        counts = []
+        for _ in range(2):
+            happen(world, events.wait)
+            counts.append(len(world.outside.accepted))
+        assert counts == [2, 1]
 
 
 @pytest.mark.parametrize("is_generated", [True, False])
