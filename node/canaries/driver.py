@@ -35,6 +35,7 @@ from node.raft.node import RaftNode
 from node.staleness import current_members
 from node.store import commands
 from node.store.commands import one_line
+from node.store.overlap import is_live
 from node.store.records import Record
 from node.store.store import Store
 from node.ticks import next_tick
@@ -238,8 +239,12 @@ class CanaryDriver:
     async def _advance(self, record: Record, reports: dict[str, CanaryReport | None], defect: str) -> None:
         """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
 
-        `defect` is the reason why its certificate is unusable, which undoes the canary at once, or "".
+        `defect` is the reason why its certificate is unusable, which undoes the canary at once, or "". So does an
+        expiry that applies only to the version on trial.
         """
+        now_ms = self._clock.wall_ms()
+        if not is_live(record, now_ms) and record.settled().is_valid(now_ms):
+            defect = defect or "it has expired, and the version before it has not"
         step = Rollback(defect) if defect else await self._decide(record, reports)
         if step is None or record is not self._store.get(record.name):
             return

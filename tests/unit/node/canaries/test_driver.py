@@ -337,6 +337,17 @@ def test_a_canary_begins_when_its_version_is_valid() -> None:
     assert world.record.sealed == b"new"
 
 
+def test_a_canary_is_undone_when_only_its_own_version_expires() -> None:
+    world = World()
+    world.put(b"old")
+    content = {"fields": (("value", 1),), "generation": 1, "write_id": b"new", "sealed": b"new"}
+    world.do(c.Put, name=NAME, canary=True, expires_ms=int(world.now + 2) * 1000, **content)
+    for _ in range(4):
+        world.step(1)
+    assert world.record.canary.undone and "expired" in world.record.canary.why
+    assert world.record.sealed == b"old" and world.record.is_valid(int(world.now) * 1000)
+
+
 @pytest.mark.parametrize(("level", "more"), [(NEWEST, ["shop/a", "shop/b", "shop/c", "shop/d"]), (4, [])])
 def test_the_canaries_of_one_namespace_do_not_hold_up_those_of_another(level, more):
     world, lab = World(level), [f"lab/s{number}" for number in range(40)]
