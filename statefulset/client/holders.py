@@ -124,7 +124,8 @@ def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consume
     facts = evidence.facts_of(pod, consumer)
     if not facts.notify and receipt is not None and receipt.notified:  # from a store node before 0.5.0
         facts = facts._replace(notify="sent")
-    return facts._replace(started_with_value=pod.pinned or (consumer is not None and consumer.started_with_value))
+    has_started = pod.pinned or (consumer is not None and consumer.started_with_value)
+    return facts._replace(started_with_value=has_started, names_secret=not pod.outside_canary)
 
 
 def _record_proof(result: Holders, name: str, facts: PodFacts) -> bool:
@@ -133,7 +134,7 @@ def _record_proof(result: Holders, name: str, facts: PodFacts) -> bool:
     if proof.gap is Gap.UNCHECKED_SIGNAL:
         result.only_signalled.append(name)
     if facts.started_with_value:
-        result.grounds.add("started with it")
+        result.grounds.add("started with it" if facts.names_secret else "do not name it as a secret that they read")
     elif proof.tries:
         result.grounds.add("passed their health check" if facts.verifies else "were notified")
     return proof.tries

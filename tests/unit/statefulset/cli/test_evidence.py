@@ -29,7 +29,7 @@ class Kubernetes:
         return self.permits_restarts
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
-            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell=""):  # fmt: skip
+            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="", **receipt):  # fmt: skip
         pod = f"{name}-{len(self.lists['pods'])}"
         env = {"SAFE_TARGET": "/run", "SAFE_NOTIFY": notify, "SAFE_VERIFY": "http" if verify else "none"}
         sidecar = {"name": "safe", "env": [{"name": key, "value": value} for key, value in env.items()]}
@@ -54,6 +54,7 @@ class Kubernetes:
                 verifies=verify and not old,
                 tries_at_startup=notify == "restart",
                 pinned=frozenset([NAME] if variable or notify == "restart" else []),
+                **receipt,
             )
 
     def add_workload(self, plural, name, secrets="db", account="api", status=None, **spec):
@@ -207,6 +208,7 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
         ({}, "not known: whether payments/web-0 read version 2"),
         ({"year": 2999}, "started with it: you can revoke"),
         ({"notify": "restart"}, "started with it: you can revoke"),
+        ({"notify": "restart", "want": frozenset({"payments/other"})}, "do not name it as a secret that they read"),
         ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 works with version 2"),
         (
             {"notify": "signal"},
