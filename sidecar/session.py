@@ -350,7 +350,7 @@ class Session:
         if welcome.index < self._inventory.index and not self._inventory.awaited_store:
             return self._reject_lagging_node(now, jitter, welcome.node, welcome.index)
         self._enter_phase(Phase.LIVE, now)
-        self._dials.record_welcome()
+        self._dials.record_welcome(welcome.heartbeat_ms / 1000)
         self._staleness.record_connection(now)
         self._search.set_stale(now, jitter, welcome.stale)
         self._node = welcome.node or str(self._dials.current)

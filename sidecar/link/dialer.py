@@ -30,7 +30,7 @@ TLS_HEAD_START_SECONDS: Final = 1.0
 handshake from each of thousands of waiting sidecars would double the load.
 """
 FAILOVER_TLS_HEAD_START_SECONDS: Final = 3.0
-"""The time for TLS after a node was lost, when all its sidecars are queuing at the other nodes."""
+"""The time for TLS after a node of a large store was lost, when all its sidecars are queuing at the other nodes."""
 EXTRA_LOOP_ITERATIONS: Final = 4
 """Extra iterations of the event loop after the head start, to notice an answer that arrived while this process had no
 CPU. A container with a low CPU limit is throttled most of the time.
@@ -43,6 +43,13 @@ place in the queue.
 """
 TLS_SHUTDOWN_SECONDS: Final = 1.0
 """Time for a peer to acknowledge the TLS shutdown before the socket is closed."""
+
+
+def tls_head_start(request: Dial, jitter: float) -> float:
+    """Return the seconds that a node gets for TLS before the next one is dialed too."""
+    # Routes to avoid mean that a node has just failed or fallen behind, so the others are probably busy.
+    are_busy = request.never or (request.avoided and not request.is_small_store)
+    return (FAILOVER_TLS_HEAD_START_SECONDS if are_busy else TLS_HEAD_START_SECONDS) * (1.0 + jitter)
 
 
 class DialError(Exception):
@@ -67,10 +74,7 @@ class Dialer:
             context = self._ca_file.context()
             resolved = await self._addresses.find(request.nodes, request.suggested)
             routes = dial_order(resolved, request.avoided, request.jitter, request.never)
-            # Routes to avoid mean that a node has just failed or fallen behind, so the others are probably busy.
-            tls_seconds = (
-                FAILOVER_TLS_HEAD_START_SECONDS if request.avoided or request.never else TLS_HEAD_START_SECONDS
-            ) * (1.0 + jitter)
+            tls_seconds = tls_head_start(request, jitter)
             return await race(routes, functools.partial(connect, self._listener, context), tls_seconds)
         except CaFileError as error:
             raise DialError(str(error)) from None

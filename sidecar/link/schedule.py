@@ -28,6 +28,8 @@ REFUSED_PAUSE_SECONDS: Final = 30.0
 AVOID_SECONDS: Final = 10.0
 """How long an address that failed, hung or refused is tried after all others."""
 MAX_AVOIDED_ROUTES: Final = 64
+SLOW_HEARTBEAT_SECONDS: Final = 10.0
+"""Only a large store gives a stream a heartbeat interval this long."""
 
 
 class Route(NamedTuple):
@@ -51,6 +53,8 @@ class Dial(NamedTuple):
     """Addresses that the previous node suggested, in addition to those from DNS."""
     never: Route | None = None
     """The route not to dial, because the current stream uses it."""
+    is_small_store: bool = False
+    """Whether the last stream showed that too few sidecars are connected to keep a node busy for long."""
 
 
 def dial_order(
@@ -83,6 +87,7 @@ class DialSchedule:
         """The failures since the last stable stream, which determine the backoff."""
         self._suggested: tuple[Route, ...] = ()
         """The addresses of other nodes that a stopping node has sent."""
+        self._is_small_store = False
         self.current: Route | None = None
         """The route of the latest connection."""
         self.refusals = 0
@@ -95,7 +100,7 @@ class DialSchedule:
 
     def dial(self, now: float, jitter: float) -> Dial:
         """Return the action that dials any node."""
-        return Dial(self._nodes, self.avoided(now), jitter, self._suggested)
+        return Dial(self._nodes, self.avoided(now), jitter, self._suggested, is_small_store=self._is_small_store)
 
     def dial_candidate(self, now: float, jitter: float, home: Route | None) -> Dial:
         """Return a Dial for a second connection, with which the sidecar looks for a better node than its current one.
@@ -135,9 +140,10 @@ class DialSchedule:
         """Reset the backoff after a stable stream."""
         self._failures = 0
 
-    def record_welcome(self) -> None:
+    def record_welcome(self, heartbeat_seconds: float = SLOW_HEARTBEAT_SECONDS) -> None:
         """Forget earlier refusals and suggested addresses, because a node has accepted the sidecar."""
         self.refusals, self._suggested = 0, ()
+        self._is_small_store = heartbeat_seconds < SLOW_HEARTBEAT_SECONDS
 
     def record_refusal(self, retry_seconds: float, jitter: float) -> tuple[float, bool]:
         """Count a refusal. Return the minimum seconds to wait, and whether an init run should give up.

@@ -9,6 +9,7 @@ import pytest
 from sidecar import session as s
 from sidecar.actions import Close, Exit, Log, ReadToken, ResolveNodes, Wait
 from sidecar.files.inventory import FilesUpdate, SavedState
+from sidecar.link.dialer import TCP_HEAD_START_SECONDS, tls_head_start
 from sidecar.link.health import MIN_ANSWER_INTERVALS
 from sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, Dial, Route, dial_order
 from sidecar.link.token import MIN_READ_INTERVAL_SECONDS
@@ -188,6 +189,16 @@ def test_goaway_switches_nodes_and_avoids_the_sender():
     assert all(dial_order(ROUTES, dial.avoided, chance / 8)[-1] == ROUTE for dial in dials for chance in range(8))
     session.on_dial_failed(70, CHANCE, "x")
     assert not of(Dial, session.on_timer(80, CHANCE))[0].avoided, "it is forgiven"
+
+
+@pytest.mark.parametrize(("heartbeat_ms", "is_promised"), [(1500, True), (15_000, False)])
+def test_frozen_node_delays_a_move_by_less_than_three_seconds_unless_the_store_is_large(heartbeat_ms, is_promised):
+    """A frozen node still accepts TCP. In a large store, a node that does not answer is more likely to be busy."""
+    session = live(made(), heartbeat_ms=heartbeat_ms)
+    session.on_message(5, CHANCE, m.Goaway("balancing", 60_000))
+    [dial] = of(Dial, session.on_timer(5.2, CHANCE))
+    longest = FAILOVER_SPREAD_SECONDS + TCP_HEAD_START_SECONDS + tls_head_start(dial, jitter=1.0)
+    assert (longest < 3) == is_promised
 
 
 def test_addresses_from_goaway_are_dialed_until_a_node_accepts():
