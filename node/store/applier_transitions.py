@@ -18,7 +18,7 @@ from node.store import overlap
 from node.store.applier import Applying
 from node.store.outcomes import refusal
 from node.store.records import SUPERSEDED, UNTRIED, Kept, Record
-from node.store.rotation import Rotation
+from node.store.rotation import MAX_HOLDUPS, Rotation
 
 
 def hold_for_applier(old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS) -> Record:
@@ -131,6 +131,10 @@ def _keep_released(old: Record, record: Record, command: c.Single) -> Record:
         _as_kept(version, withdrawn=withdraws or (saved is not None and saved.withdrawn))
         for version, saved in ((old.released(), old.kept), (old.released_trial(), old.kept_trial))
     )
+    if kept_trial is not None and kept_trial.rotation is not None and old.trying is not None and not old.is_held:
+        # The canary may be gone afterwards, and a refusal must still be able to name its pods.
+        pods = tuple((pod, "on trial") for pod, _ in old.trying.pods if pod)[:MAX_HOLDUPS]
+        kept_trial = replace(kept_trial, rotation=replace(kept_trial.rotation, waiting=pods, waiting_count=len(pods)))
     return replace(record, kept=kept, kept_trial=kept_trial)
 
 

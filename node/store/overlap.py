@@ -217,7 +217,9 @@ def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
     """Return the error for a change that has no slot for its login. It is temporary while pods may be catching up."""
     name, rotation, canary = record.name, record.released().rotation, record.trying
     waiting = () if rotation is None else rotation.waiting
-    pods = [pod for pod, _ in (*waiting, *(() if canary is None else canary.pods)) if pod]
+    tried = record.kept_trial and record.kept_trial.rotation
+    on_trial = (*(() if canary is None else canary.pods), *(tried.waiting if tried else ()))
+    pods = [pod for pod, _ in (*waiting, *on_trial) if pod]
     # The caller may have no right to see the pods of other namespaces.
     shown = dict.fromkeys(
         pod if namespace_of(pod) == namespace_of(name) else "pods of other namespaces" for pod in pods

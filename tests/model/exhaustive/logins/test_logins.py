@@ -100,6 +100,8 @@ SEQUENCES = [
     "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
     "idle | rotate --now | the applier is deleted | the majority is lost",
     "canary | a standby takes over",
+    "scheduled without overlap | put --canary | the overlap passes | put --not-before without overlap",
+    "scheduled without overlap | put --canary | the overlap passes | apply from Git for later",
 ]
 
 
