@@ -258,7 +258,7 @@ def test_a_store_that_applied_a_write_twice_fails_the_run(world: World, capsys) 
     from node.store import commands
     from node.store.command_bytes import encode
 
-    def again(_: str) -> None:
+    async def again() -> None:
         node = world.store.node
         node.raft.index += 1
         put = commands.Put(
@@ -267,7 +267,7 @@ def test_a_store_that_applied_a_write_twice_fails_the_run(world: World, capsys) 
         )  # fmt: skip
         node.store.apply(node.raft.index, encode(put))
 
-    world.machine.struck = again
+    world.machine.struck = lambda _: world.store.call(again())  # on the node's loop, which also applies the writes
     code, found = report(capsys)
     assert code == 1 and any("became version" in line or "acknowledged of" in line for line in found["wrong"])
     assert world.nothing_left()
