@@ -16,10 +16,16 @@ Description = str | Callable[[], object]
 """What is awaited. A function is called only on failure, so it can describe the state at that time."""
 
 
-def poll(condition: Callable[[], Result], *, seconds: float = 60.0, pause: float = 0.05) -> Result:
-    """Return the first true result of `condition`, or its last result after `seconds`. The caller must check which."""
+def poll(
+    condition: Callable[[], Result],
+    *,
+    accept: Callable[[Result], object] = bool,
+    seconds: float = 60.0,
+    pause: float = 0.05,
+) -> Result:
+    """Return the first result of `condition` that `accept` takes, or the last after `seconds`. The caller checks which."""
     deadline = time.monotonic() + seconds
-    while not (result := condition()) and time.monotonic() < deadline:
+    while not accept(result := condition()) and time.monotonic() < deadline:
         time.sleep(pause)
     return result
 
@@ -50,7 +56,12 @@ def until(
 
 
 async def eventually(
-    condition: Callable[[], Any], what: Description = "the condition", *, seconds: float = 20.0, pause: float = 0.01
+    condition: Callable[[], Any],
+    what: Description = "the condition",
+    *,
+    seconds: float = 20.0,
+    pause: float = 0.01,
+    error: Callable[[str], BaseException] = AssertionError,
 ) -> Any:
     """`until` for tests that run in an event loop. `condition` may be a coroutine function."""
     deadline = time.monotonic() + seconds
@@ -61,7 +72,7 @@ async def eventually(
         if result:
             return result
         if time.monotonic() > deadline:
-            raise AssertionError(_timeout_message(what, seconds, result))
+            raise error(_timeout_message(what, seconds, result))
         await asyncio.sleep(pause)
 
 
