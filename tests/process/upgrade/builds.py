@@ -16,7 +16,17 @@ FIRST: Final = "c4a5339"
 FIRST_CHART: Final = "da1cc55"
 """0.2.0, the first release with a Helm chart."""
 PLACES: Final = frozenset({"site-packages", "dist-packages"})
-SCRIPT: Final = "import sys\nfrom {module} import {function}\nsys.exit({function}())\n"
+MAIN: Final = """\
+import importlib, os, sys
+os.environ.update(PYTHONPATH=os.path.dirname(__file__), PYTHONSAFEPATH="1")
+del sys.argv[0]
+module, _, function = {scripts!r}[sys.argv[0]].partition(":")
+sys.exit(getattr(importlib.import_module(module), function)())
+"""
+"""The `__main__.py` of an older revision: `python SOURCE PROGRAM [ARGUMENT]...` runs one of its programs.
+
+Python imports from a directory that it runs before any other. The two variables make child processes do the same,
+instead of importing from the caller's PYTHONPATH or the current directory."""
 
 
 class Missing(Exception):
@@ -42,19 +52,18 @@ def unpacked(revision: str, folder: Path) -> Path:
 def of_revision(revision: str, folder: Path) -> Build:
     """`revision`, unpacked into `folder`, with an interpreter of its own for it.
 
-    The interpreter finds that code first and then the packages of this one, also in processes that the programs start
+    The programs find that code first and then the packages of this interpreter, also in processes that they start
     themselves. So both versions run on the same dependencies. Raises Missing."""
     source, home = unpacked(revision, folder / "source"), folder / "venv"
     venv.create(home, with_pip=False, symlinks=True)
     python = home / "bin" / "python"
     packages = next((home / "lib").glob("python*/site-packages"))
     ours = [place for place in sys.path if Path(place).name in PLACES]
-    first = f"import sys; sys.path.insert(0, {str(source)!r})"  # also before a PYTHONPATH that names this checkout
-    (packages / "upgrade.pth").write_text("".join(f"{line}\n" for line in (first, *ours)), "utf-8")
+    (packages / "upgrade.pth").write_text("".join(f"{place}\n" for place in (source, *ours)), "utf-8")
+    scripts = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]["scripts"]
+    (source / "__main__.py").write_text(MAIN.format(scripts=scripts), "utf-8")
     subprocess.run([str(python), "-m", "compileall", "-q", "-j0", str(source)], check=True, stdout=subprocess.DEVNULL)
-    project = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
-    scripts = {name: _script(home / "bin" / name, python, entry) for name, entry in project["scripts"].items()}
-    return Build("old", scripts)
+    return Build("old", {name: (str(python), str(source), name) for name in scripts})
 
 
 def _commit(revision: str) -> str:
@@ -76,9 +85,3 @@ def _git(*arguments: str) -> bytes:
     if done.returncode != 0:
         raise Missing(done.stderr.decode("utf-8", "replace").strip().replace("\n", " "))
     return done.stdout
-
-
-def _script(path: Path, python: Path, entry: str) -> tuple[str, ...]:
-    module, _, function = entry.partition(":")
-    path.write_text(SCRIPT.format(module=module, function=function), "utf-8")
-    return str(python), str(path)

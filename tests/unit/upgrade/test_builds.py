@@ -7,14 +7,33 @@ import subprocess
 
 from ...process.upgrade import builds
 
+COMMAND = """
+import subprocess, sys
 
-def test_the_older_version_runs_its_own_code_whatever_pythonpath_says(tmp_path, monkeypatch):
+def main():
+    print("older command", *sys.argv[1:], flush=True)
+    subprocess.run([sys.executable, "-m", "node", "--version"], check=True)
+"""
+
+
+def test_the_older_version_and_its_children_run_their_own_code_inside_this_checkout(tmp_path, monkeypatch):
+    files = {
+        "pyproject.toml": '[project.scripts]\nsafe = "statefulset:main"',
+        "statefulset/__init__.py": COMMAND,
+        "node/__init__.py": "",
+        "node/__main__.py": "print('older child')",
+    }
+
     def unpacked(revision, folder):
-        (folder / "statefulset").mkdir(parents=True)
-        (folder / "statefulset" / "__init__.py").write_text(f"def main(): print({revision!r})")
-        (folder / "pyproject.toml").write_text('[project.scripts]\nsafe = "statefulset:main"')
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
         return folder
 
     monkeypatch.setattr(builds, "unpacked", unpacked)
     safe = builds.of_revision("older", tmp_path).commands["safe"]
-    assert subprocess.check_output(safe, env=os.environ | {"PYTHONPATH": str(builds.ROOT)}) == b"older\n"
+    for safe_path in ("", "1"):
+        env = os.environ | {"PYTHONPATH": str(builds.ROOT), "PYTHONSAFEPATH": safe_path}
+        assert (
+            subprocess.check_output([*safe, "list"], env=env, cwd=builds.ROOT) == b"older command list\nolder child\n"
+        )
