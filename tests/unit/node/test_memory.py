@@ -10,6 +10,8 @@ import pytest
 
 from node import memory
 
+from ...waiting import eventually
+
 
 def resident_mib() -> float:
     status = Path("/proc/self/status").read_text()
@@ -24,9 +26,7 @@ async def test_holes_in_the_heap_are_returned(monkeypatch: pytest.MonkeyPatch) -
     before = resident_mib()
     trimming = asyncio.create_task(memory.keep_heap_trimmed())
     try:
-        async with asyncio.timeout(30):
-            while resident_mib() > before - 20:
-                await asyncio.sleep(0.01)
+        await eventually(lambda: resident_mib() <= before - 20, "the heap is trimmed", seconds=30, error=TimeoutError)
     finally:
         trimming.cancel()
     assert resident_mib() <= before - 20

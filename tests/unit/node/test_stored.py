@@ -19,7 +19,6 @@ import socket
 import subprocess
 import sys
 import tarfile
-import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -45,6 +44,8 @@ from node.store.command_bytes import decode, encode
 from node.store.levels import NEWEST, RELEASES
 from node.store.records import Limits
 from node.store.store import Store
+
+from ...waiting import until
 
 VECTORS = Path(__file__).parents[2] / "vectors"
 STORES = [(f"store_v{level}", name) for level in RELEASES for name in ("log-only", "with-snapshot")]
@@ -274,13 +275,11 @@ class Node:
         self.client = httpx.Client(transport=httpx.HTTPTransport(uds=str(self.socket)), base_url="http://node")
 
     def wait_ready(self) -> None:
-        end = time.monotonic() + 60
-        while True:
-            with contextlib.suppress(httpx.TransportError):
-                if self.client.get("/readyz").status_code == 200:
-                    return
-            assert self.process.poll() is None and time.monotonic() < end, self.log.read_text("utf-8")
-            time.sleep(0.05)
+        def is_ready() -> bool:
+            assert self.process.poll() is None, self.log.read_text("utf-8")
+            return self.client.get("/readyz").status_code == 200
+
+        until(is_ready, lambda: f"the node is ready\n{self.log.read_text('utf-8')}", ignore=httpx.TransportError)
 
     def stop(self) -> None:
         self.client.close()
@@ -321,10 +320,11 @@ def test_the_oldest_store_rises_level_by_level(tmp_path: Path) -> None:
     """By itself, when the node has been able to read the next one for long enough."""
     with started("store_v1", "with-snapshot", tmp_path, SAFE_LEVEL_AFTER="0.5") as node:
         before = node.client.get("/v1/secrets").json()
-        end = time.monotonic() + 60
-        while node.client.get("/v1/status").json()["level"] < NEWEST:
-            assert time.monotonic() < end, node.log.read_text("utf-8")
-            time.sleep(0.1)
+        until(
+            lambda: node.client.get("/v1/status").json()["level"] >= NEWEST,
+            lambda: f"the store is at the newest level\n{node.log.read_text('utf-8')}",
+            pause=0.1,
+        )
         assert node.client.get("/v1/secrets").json() == before
 
 

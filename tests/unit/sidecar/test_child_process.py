@@ -13,6 +13,8 @@ import pytest
 from sidecar import child_process
 from sidecar.child_process import ChildError
 
+from ...waiting import eventually
+
 pytestmark = pytest.mark.extended
 
 
@@ -52,8 +54,7 @@ async def test_child_is_killed_on_cancellation(module, tmp_path):
     path = tmp_path / "pid"
     name = module(f"import os, time\nopen({str(path)!r}, 'w').write(str(os.getpid()))\ntime.sleep(60)")
     task = asyncio.create_task(child_process.run(name, b"", 60.0))
-    while not path.exists() or not path.read_text():
-        await asyncio.sleep(0.01)
+    await eventually(lambda: path.exists() and path.read_text(), "the child has started", seconds=60)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
@@ -61,13 +62,14 @@ async def test_child_is_killed_on_cancellation(module, tmp_path):
 
 
 async def gone(pid):
-    for _ in range(1000):
+    def is_gone():
         try:
             os.kill(pid, 0)
         except ProcessLookupError:
-            return
-        await asyncio.sleep(0.01)
-    raise AssertionError("left behind")
+            return True
+        return False
+
+    await eventually(is_gone, "the child is not left behind", seconds=10)
 
 
 FIFTY = {f"shop/s{n}": {"value": b"x" * 100} for n in range(50)}

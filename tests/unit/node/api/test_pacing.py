@@ -20,6 +20,7 @@ from node.api.window import WINDOW_SLOTS
 from node.store.changes import Change
 
 from ....fakes.manual_clock import ManualClock
+from ....waiting import eventually
 
 LAB, TEAM = ("lab", True), "system:serviceaccount:payments:api"
 INDEXES = itertools.count(1)
@@ -186,9 +187,7 @@ async def test_full_window_of_one_namespace_does_not_block_another(api, monkeypa
 
     monkeypatch.setattr(api.node.raft, "propose", held)
     flood = asyncio.gather(*(api.put(f"lab/k{number}", bytes(size)) for number in range(sent)))
-    async with asyncio.timeout(20):
-        while len(flying) + waiting() < sent:
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(flying) + waiting() >= sent, "every put has arrived", error=TimeoutError)
     assert len(flying) <= most and (await api.put("shop/db")).status == 200
     go.set()
     assert {each.status for each in await flood} == {200} and not limits._windows._windows

@@ -8,6 +8,8 @@ import time
 
 import pytest
 
+from ....waiting import eventually
+
 
 async def raw(api, data: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(
@@ -54,8 +56,7 @@ async def test_a_long_token_fits(api):
 async def test_graceful_stop_finishes_requests_in_flight(api):
     api.node.raft.hang = 0.3
     request = asyncio.create_task(api.put("a/b"))
-    while not api.node.raft.hanging:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: api.node.raft.hanging, "the put is in flight")
     await api.server.stop()
     assert (await request).status == 200
     with pytest.raises(OSError):
@@ -107,9 +108,11 @@ async def test_change_that_waited_through_a_stall_is_rejected(api, monkeypatch):
     late = await api.put("demo/db", b"old")
     assert (late.status, late.code) == (503, "unavailable") and late.headers["Retry-After"]
     assert (await api.call("GET", "/v1/secrets/demo/db")).json["version"] == 1
-    async with asyncio.timeout(30):
-        while (await api.put("demo/db", b"newer")).status != 200:
-            await asyncio.sleep(0.05)
+
+    async def is_accepted():
+        return (await api.put("demo/db", b"newer")).status == 200
+
+    await eventually(is_accepted, "a new put is accepted", seconds=30, pause=0.05, error=TimeoutError)
 
 
 async def test_connection_over_the_limit_closes_the_oldest_after_its_request(api, monkeypatch):
@@ -118,8 +121,7 @@ async def test_connection_over_the_limit_closes_the_oldest_after_its_request(api
     monkeypatch.setattr("node.api.server.SHUTDOWN_SECONDS", 0.5)
     api.node.raft.hang = 0.1
     busy = asyncio.create_task(api.put("a/b"))
-    while not api.node.raft.hanging:
-        await asyncio.sleep(0.01)
+    await eventually(lambda: api.node.raft.hanging, "the put is in flight")
     readers = []
     for _ in range(3):
         reader, _ = await asyncio.open_connection(
@@ -145,9 +147,9 @@ async def test_concurrent_handshakes_do_not_exceed_the_connection_limit(api, mon
 
     crowd = [one for _ in range(3) for one in await asyncio.gather(*(come() for _ in range(20)))]
     crowd.append(await come())
-    async with asyncio.timeout(20):
-        while sum(not reader.at_eof() for reader, _ in crowd) > 5:
-            await asyncio.sleep(0.01)
+    await eventually(
+        lambda: sum(not reader.at_eof() for reader, _ in crowd) <= 5, "at most 5 are open", error=TimeoutError
+    )
     assert not crowd[-1][0].at_eof()
     for _, writer in crowd:
         writer.close()

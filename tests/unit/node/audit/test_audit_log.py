@@ -15,6 +15,8 @@ from node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
 from node.audit.sink import AppendFile
 from node.clock import SystemClock
 
+from ....waiting import eventually
+
 
 def test_every_line_goes_to_every_stream_in_a_chain_of_its_own() -> None:
     streams = {"one": io.StringIO(), "two": io.StringIO()}
@@ -66,9 +68,7 @@ async def test_refusal_counts_are_written_without_further_events(
     refuse(audit_log.AuditLog("safe-0", clock), MAX_LINES_PER_WINDOW + 7)
     await asyncio.sleep(0.1)
     clock.ahead = WINDOW_SECONDS
-    async with asyncio.timeout(20):
-        while "audit.refusals" not in stream.getvalue():
-            await asyncio.sleep(0.01)
+    await eventually(lambda: "audit.refusals" in stream.getvalue(), "the counts are written", error=TimeoutError)
     assert audit_log.uninstall(10)
     lines = [json.loads(line) for line in stream.getvalue().splitlines()]
     assert [line["event"] for line in lines] == [

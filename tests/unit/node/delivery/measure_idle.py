@@ -29,6 +29,8 @@ from node.model.attributes import NONE
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import ClientProtocol
 
+from ....waiting import eventually
+
 TOKEN = "t" * 1200
 
 
@@ -124,11 +126,14 @@ async def measure(count: int, port: int, context: ssl.SSLContext) -> None:
         stale=lambda: False,
         limits=Limits(),
     )
+
+    async def all_have_confirmed() -> bool:
+        return sum(bool(receipt.placed) for receipt in await server.receipts()) >= count
+
     gc.collect()
     before, began, cpu = resident_kib(), time.monotonic(), time.process_time()
     await server.start()
-    while sum(bool(receipt.placed) for receipt in await server.receipts()) < count:
-        await asyncio.sleep(0.5)
+    await eventually(all_have_confirmed, "every sidecar has sent a receipt", seconds=600, pause=0.5)
     took, work = time.monotonic() - began, time.process_time() - cpu
     await asyncio.sleep(5)
     cpu = time.process_time()

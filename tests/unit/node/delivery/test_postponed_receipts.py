@@ -10,6 +10,8 @@ from node.delivery import hub_runner
 from node.delivery.hub import Hub
 from sidecar.wire import messages as m
 
+from ....waiting import eventually
+
 NAME = "shop/key"
 
 
@@ -64,6 +66,5 @@ async def test_news_from_the_pod_neither_waits_nor_overtakes(pod):
 async def test_the_last_receipt_of_a_lost_connection_counts(pod):
     pod.confirm()
     pod.connection._transport.abort()
-    while len(pod.hub):
-        await asyncio.sleep(0)
+    await eventually(lambda: len(pod.hub) == 0, "the connection is gone", pause=0)
     assert pod.receipt.placed == {NAME: 1}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 
 import pytest
@@ -73,9 +72,9 @@ async def test_a_token_that_is_renewed_without_its_pod_shows_in_later_lines(site
     site.put("shop/db", b"v", grants=WEB)
     client = await synced(site)
     client.send(client.protocol.send(m.Token("shop/web")))
-    async with asyncio.timeout(20):
-        while not site.server.stats()["renewed"]:
-            await asyncio.sleep(0.002)
+    await waiting.eventually(
+        lambda: site.server.stats()["renewed"], "the token is renewed", pause=0.002, error=TimeoutError
+    )
     site.put("shop/db", b"v", grants=WEB)
     await client.until(lambda: client.versions() == {"shop/db": 2})
     assert of(audit_lines, "sent", "version", "pod_bound", "claimed_pod") == [(1, True, None), (2, False, "web-1")]

@@ -16,6 +16,8 @@ from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.reviews import Right, TokenReview, User
 from node.tokens.verify import Issuers, Verifier, parse_unverified
 
+from ....waiting import eventually
+
 AUDIENCE = "raftsafe-admin"
 SA = User("system:serviceaccount:shop:web", "u1", ("system:authenticated",))
 ALICE = User("alice", "", ("devs",))
@@ -175,9 +177,10 @@ async def test_one_user_cannot_use_up_the_access_reviews(authorizer, api):
 
     api.access = slow
     flood = [asyncio.create_task(authorizer.may(SA, Right("get", "safesecrets", "", f"n{i}", "x"))) for i in range(200)]
-    async with asyncio.timeout(30):
-        while (waiting := sum(not task.done() for task in flood)) >= 8:
-            await asyncio.sleep(0.01)
+    await eventually(
+        lambda: sum(not task.done() for task in flood) < 8, "most are refused", seconds=30, error=TimeoutError
+    )
+    waiting = sum(not task.done() for task in flood)
     assert waiting > 0
     assert await authorizer.may(ALICE, GET)
     answer.set()

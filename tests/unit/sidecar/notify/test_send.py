@@ -14,6 +14,8 @@ from sidecar.notify import send
 from sidecar.settings.notify_rule import NotifyRule
 from sidecar.wire.reasons import is_absence, is_rejection
 
+from ....waiting import until
+
 NAMES = [
     # pid, comm, state, parent, cmdline
     (10, "nginx", "S", 1, b"nginx: master process nginx\0"),
@@ -78,8 +80,7 @@ def test_script_with_a_long_name_is_signalled(tmp_path, first):
     path.chmod(0o700)
     child = subprocess.Popen([path])
     try:
-        while not ready.exists():
-            time.sleep(0.01)
+        until(ready.exists, "the script has set its trap", pause=0.01)
         assert send.send_signal("USR1", "order-service-run.sh") == ""
         assert child.wait(30) == 0 and told.exists()
     finally:

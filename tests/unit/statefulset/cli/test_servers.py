@@ -8,11 +8,11 @@ import socket
 import ssl
 import subprocess
 import threading
-import time
 
 import pytest
 
 from ....fakes.safe_command import INSTALLED
+from ....waiting import until
 
 
 def test_command_fails_if_no_server_listens(make_safe, nowhere):
@@ -81,8 +81,7 @@ def test_a_change_that_is_interrupted_may_have_been_made(safe, server):
     assert running.stdin is not None
     running.stdin.write(b"1")
     running.stdin.close()
-    while not server.node.raft.hanging:
-        time.sleep(0.05)
+    until(lambda: server.node.raft.hanging, "the put is in flight")
     running.send_signal(signal.SIGINT)
     assert running.wait(60) == 130
     assert running.stderr is not None and b"may have been made" in running.stderr.read()

@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 
 import pytest
 
@@ -16,6 +15,7 @@ from node.api import decoding
 from node.model import requests
 
 from .....fakes.safe_command import INSTALLED
+from .....waiting import until
 
 
 @pytest.fixture
@@ -106,8 +106,7 @@ def test_a_signal_leaves_no_unfinished_file(make_safe, tmp_path, number, code):
         env = make_safe(f"https://127.0.0.1:{silent.getsockname()[1]}").env
         command = [INSTALLED, "backup", "save", str(folder / "x"), "--timeout", "200"]
         with subprocess.Popen(command, env=env, preexec_fn=lambda: signal.signal(number, signal.SIG_DFL)) as saving:
-            while not any(folder.iterdir()) and saving.poll() is None:
-                time.sleep(0.01)
+            until(lambda: any(folder.iterdir()) or saving.poll() is not None, "the file is created", pause=0.01)
             saving.send_signal(number)
     assert saving.returncode == code and not any(folder.iterdir())
 
