@@ -6,12 +6,12 @@ import contextlib
 import dataclasses
 import json
 import math
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from ...waiting import poll
 from ..children import BenchError, Child, stop_all
 
 PODS_PER_PROCESS: Final = 5000
@@ -70,14 +70,12 @@ class Fleet:
 
     def wait(self, is_done: Callable[[State], bool], timeout: float, name: str = "", version: int = 0) -> State:
         """Return the first state that satisfies `is_done`. Raises BenchError after `timeout` seconds."""
-        deadline = time.monotonic() + timeout
-        while not is_done(state := self.state(name, version)):
-            if time.monotonic() > deadline:
-                raise BenchError(
-                    f"not done after {timeout:g} s: {state.streams.total()} of {self.size} pods have a stream; "
-                    f"lost streams: {dict(state.losses)}; failed attempts: {dict(state.failures)}"
-                )
-            time.sleep(POLL_SECONDS)
+        state = poll(lambda: self.state(name, version), accept=is_done, seconds=timeout, pause=POLL_SECONDS)
+        if not is_done(state):
+            raise BenchError(
+                f"not done after {timeout:g} s: {state.streams.total()} of {self.size} pods have a stream; "
+                f"lost streams: {dict(state.losses)}; failed attempts: {dict(state.failures)}"
+            )
         return state
 
     def renew(self, tokens: Mapping[int, str]) -> None:

@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -23,6 +22,7 @@ from statefulset.dev.processes import Program
 from statefulset.injector.patch import TOKEN_SECONDS
 
 from ...process.upgrade import builds
+from ...waiting import until
 from .. import tools
 from ..children import BenchError
 from ..generator.fleet import pod_name
@@ -125,12 +125,12 @@ class Raftsafe:
         return self.store.leader(STATUS_TIMEOUT_SECONDS)
 
     def term(self) -> int:
-        deadline = time.monotonic() + STATUS_TIMEOUT_SECONDS
-        while len(statuses := self.store.status()) < len(self.store.running()):
-            if time.monotonic() > deadline:
-                raise BenchError(f"not every node reported its status within {STATUS_TIMEOUT_SECONDS:g} s")
-            time.sleep(0.1)
-        return max(status["term"] for status in statuses.values())
+        def from_every_node() -> list[int] | None:
+            terms = [status["term"] for status in self.store.status().values()]
+            return terms if len(terms) >= len(self.store.running()) else None
+
+        what = "every node reports its status"
+        return max(until(from_every_node, what, seconds=STATUS_TIMEOUT_SECONDS, pause=0.1, error=BenchError))
 
     def kill(self, member: str) -> None:
         self.store.kill(member)

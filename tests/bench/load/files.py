@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from ...waiting import eventually
 from ..children import BenchError
 from .api import OK, Api
 from .renames import Renames
@@ -88,12 +89,16 @@ async def rotate(
 
 
 async def _everywhere(places: Sequence[Place], number: int) -> None:
-    deadline, left = time.monotonic() + PATIENCE, list(places)
-    while left:
-        await asyncio.sleep(LOOK)
-        left = [place for place in left if place.number() < number]
-        if time.monotonic() > deadline:
-            raise BenchError(f"{len(left)} files did not get write {number} within {PATIENCE:g} s")
+    left = list(places)
+
+    def none_is_left() -> bool:
+        left[:] = [place for place in left if place.number() < number]
+        return not left
+
+    await asyncio.sleep(LOOK)  # looking at once would take the CPU from the delivery that is measured
+    await eventually(
+        none_is_left, lambda: f"{len(left)} files get write {number}", seconds=PATIENCE, pause=LOOK, error=BenchError
+    )
 
 
 async def steadily(

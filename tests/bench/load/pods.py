@@ -14,6 +14,7 @@ from statefulset import installation
 from statefulset.dev import claims, programs
 from statefulset.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster, Workload
 
+from ...waiting import poll
 from ..children import BenchError, Child, stop_all
 from .files import Place
 
@@ -28,15 +29,21 @@ def start(cluster: DevCluster, names: Sequence[str], namespace: str = NAMESPACE)
     """Real sidecars, a few at a time, until each has its first set. Raises BenchError."""
     out, waiting = [], list[Workload]()
     deadline = time.monotonic() + PATIENCE
-    for name in (*names, ""):
-        while len(waiting) >= STARTING or (waiting and not name):
-            waiting = [each for each in waiting if not _complete(each.mount)]
-            if time.monotonic() > deadline:
-                raise BenchError(f"{len(waiting)} sidecars got no set within {PATIENCE:g} s")
-            time.sleep(0.02)
-        if name:
-            waiting.append(cluster.add_workload(name, namespace=namespace))
-            out.append(waiting[-1])
+
+    def count_waiting() -> int:
+        waiting[:] = [each for each in waiting if not _complete(each.mount)]
+        return len(waiting)
+
+    def wait_for_fewer_than(limit: int) -> None:
+        poll(count_waiting, accept=lambda count: count < limit, seconds=deadline - time.monotonic(), pause=0.02)
+        if len(waiting) >= limit:
+            raise BenchError(f"{len(waiting)} sidecars got no set within {PATIENCE:g} s")
+
+    for name in names:
+        wait_for_fewer_than(STARTING)
+        waiting.append(cluster.add_workload(name, namespace=namespace))
+        out.append(waiting[-1])
+    wait_for_fewer_than(1)
     return out
 
 

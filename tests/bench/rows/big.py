@@ -19,7 +19,7 @@ from statefulset.dev import ports as dev_ports
 from statefulset.dev import programs
 from statefulset.dev.issuer import Issuer
 
-from ...waiting import until
+from ...waiting import poll, until
 from ..children import BenchError, Child, disk, stop_all
 from ..plan import Plan
 from ..table import Line, Sample
@@ -53,10 +53,8 @@ class Nodes:
     def wait(self, name: str) -> float:
         """Seconds from the start of its process until it is ready. Raises BenchError."""
         child = self.children[name]
-        while not child.ask("state")["ready"]:
-            if time.monotonic() > child.started + READY:
-                raise child.error_with_logs(f"not ready within {READY:g} s")
-            time.sleep(POLL)
+        if not poll(lambda: child.ask("state")["ready"], seconds=child.started + READY - time.monotonic(), pause=POLL):
+            raise child.error_with_logs(f"not ready within {READY:g} s")
         return time.monotonic() - child.started
 
     def leader(self) -> str:

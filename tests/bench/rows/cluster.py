@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import dataclasses
-import time
+import functools
 from collections.abc import Iterator
 
 import uvloop
 
 from statefulset.dev.harness import DevCluster, Options
 
+from ...waiting import eventually
 from ..children import BenchError
 from ..load.api import OK, Safe, client_context
 from ..load.wire import Wire
@@ -31,13 +31,15 @@ def three(**settings: str) -> Iterator[DevCluster]:
 async def first_puts(api: Safe) -> None:
     """Until every node takes a PUT: a node is ready a moment before the cluster's first data key has come to it.
     Raises BenchError."""
+
+    async def takes_put(wire: Wire) -> bool:
+        return (await wire.ask(api.put("first", 64)))[0] == OK
+
     for name, port in api.ports.items():
         wire = await Wire.dial(port, api.context)
-        deadline = time.monotonic() + PATIENCE
-        while (await wire.ask(api.put("first", 64)))[0] != OK:
-            if time.monotonic() > deadline:
-                raise BenchError(f"{name} took no PUT within {PATIENCE:g} s")
-            await asyncio.sleep(0.05)
+        await eventually(
+            functools.partial(takes_put, wire), f"{name} takes a PUT", seconds=PATIENCE, pause=0.05, error=BenchError
+        )
         wire.close()
 
 

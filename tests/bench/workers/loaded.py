@@ -27,10 +27,12 @@ from node.store.commands import RID_SIZE
 from node.store.records import Limits
 from node.store.store import Store
 
+from ...waiting import eventually
 from . import control
 
 PERIOD = 0.005
 TIMEOUT = 10.0
+SNAPSHOT_TIMEOUT = 120.0
 FIELD = "value"
 GRANTS = ("demo/web",)
 
@@ -131,17 +133,21 @@ class Loaded:
     async def do_snapshot(self) -> dict[str, Any]:
         """Take a snapshot; the worst stall from before it to a moment after it, ms, and how long it took, s."""
         core = self.app.raft.core
-        while core.compaction.running:
-            await asyncio.sleep(PERIOD)
+        await self._wait_for_compaction()
         await asyncio.sleep(0.1)
         self.ticker.worst, begin = 0.0, time.perf_counter()
         core.compaction.request()
         self.app.raft.kick()
-        while core.compaction.running:
-            await asyncio.sleep(PERIOD)
+        await self._wait_for_compaction()
         took = time.perf_counter() - begin
         await asyncio.sleep(0.2)
         return {"stall": self.ticker.worst * 1000, "seconds": took}
+
+    async def _wait_for_compaction(self) -> None:
+        compaction = self.app.raft.core.compaction
+        await eventually(
+            lambda: not compaction.running, "the snapshot is written", seconds=SNAPSHOT_TIMEOUT, pause=PERIOD
+        )
 
 
 async def main() -> None:
