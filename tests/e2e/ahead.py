@@ -6,13 +6,14 @@ Each problem is reported within two minutes, as one line with its remedy.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, Protocol
 
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.transport.stream import Stream
+
+from ..waiting import poll
 
 Document = dict[str, Any]
 
@@ -105,16 +106,17 @@ def ran(hands: Hands, pods: list[Document]) -> tuple[dict[str, str], list[str]]:
     for pod in pods:
         hands.make(pod)
     told: dict[str, str] = {}
-    deadline = time.monotonic() + SECONDS
 
     def may_still_print(pod: Document) -> bool:
         return pod["metadata"]["name"] not in told and not _lacks_image(hands, pod)
 
-    while any(map(may_still_print, pods)) and time.monotonic() < deadline:
+    def all_have_printed() -> bool:
         for pod in pods:
             if pod["metadata"]["name"] not in told and (lines := hands.log(pod).splitlines()):
                 told[pod["metadata"]["name"]] = lines[-1] if lines[0].startswith("Traceback") else lines[0]
-        time.sleep(0.5)
+        return not any(map(may_still_print, pods))
+
+    poll(all_have_printed, seconds=SECONDS, pause=0.5)
     return told, [_stuck(hands, pod) for pod in pods if pod["metadata"]["name"] not in told]
 
 

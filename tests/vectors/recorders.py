@@ -11,7 +11,6 @@ import re
 import shutil
 import tarfile
 import tempfile
-import time
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +25,7 @@ from node.store.store import Store
 from statefulset.dev.harness import DevCluster
 
 from ..unit.node.test_stored import SESSION, Opened, digest, rows
+from ..waiting import poll, until
 
 CLUSTER, NODE = "raftsafe-dev", "safe-0"
 WAIT_SECONDS = 60
@@ -94,10 +94,7 @@ class NodeRecorder:
         assert response.json()["restored"] == len(names), response.text
 
     def wait_for_snapshot(self) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not any(self._data.glob("snapshot-*.rss")):
-            assert time.monotonic() < deadline, "the node wrote no snapshot"
-            time.sleep(0.05)
+        until(lambda: any(self._data.glob("snapshot-*.rss")), "the node writes a snapshot", seconds=WAIT_SECONDS)
 
     def start(self) -> None:
         self._cluster.restart(NODE)
@@ -116,10 +113,13 @@ class NodeRecorder:
 
     def _send(self, method: str, path: str, status: int = 200, **more: Any) -> httpx.Response:
         transport = httpx.HTTPTransport(uds=str(self._cluster.sockets()[0]))
-        deadline = time.monotonic() + WAIT_SECONDS
         with httpx.Client(transport=transport, base_url="http://node", timeout=WAIT_SECONDS) as client:
-            while (response := client.request(method, path, **more)).status_code == 503 and time.monotonic() < deadline:
-                time.sleep(0.1)
+            response = poll(
+                lambda: client.request(method, path, **more),
+                accept=lambda answer: answer.status_code != 503,
+                seconds=WAIT_SECONDS,
+                pause=0.1,
+            )
         assert response.status_code == status, (method, path, response.text)
         return response
 

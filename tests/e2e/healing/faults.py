@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import abc
 import secrets
-import time
 from typing import Any, Final
 
 from ...lab.host import until
+from ...waiting import poll
 from .store import NAMESPACE, Store
 
 WATCHED: Final = 45.0
@@ -67,9 +67,7 @@ class Off(Fault):
         first = replacement()
         self.come_back()
         self.store.lab.wait_ready(self.machine.name)
-        deadline = time.monotonic() + WATCHED
-        while (now := replacement()) == first and time.monotonic() < deadline:
-            time.sleep(2)
+        now = poll(replacement, accept=lambda found: found != first, seconds=WATCHED, pause=2)
         return [] if now == first else [f"the replacement did not stay: member, pod and restarts {first} became {now}"]
 
 

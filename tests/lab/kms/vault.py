@@ -10,7 +10,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -52,15 +51,14 @@ class Vault:
         return plugin.ask(self.env["VAULT_ADDR"], self.env["VAULT_TOKEN"], method, path, **body)
 
     def prepare(self) -> None:
-        deadline = time.monotonic() + 120
-        while True:
-            try:
-                self.ask("POST", "sys/mounts/transit", type="transit")
-                return self.create()
-            except OSError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.1)
+        def create_engine_and_key() -> bool:
+            self.ask("POST", "sys/mounts/transit", type="transit")
+            self.create()
+            return True
+
+        host.until(
+            create_engine_and_key, "Vault has a transit key", seconds=120, pause=0.1, ignore=OSError, error=OSError
+        )
 
     def create(self, key: str = KEY) -> None:
         self.ask("POST", f"transit/keys/{key}")

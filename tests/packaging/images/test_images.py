@@ -8,12 +8,13 @@ import re
 import socket
 import ssl
 import subprocess
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 import pytest
+
+from ...waiting import until
 
 NAMES = ("node", "sidecar", "control")
 MIB = 1 << 20
@@ -234,12 +235,13 @@ def test_three_pods_start_from_nothing_and_become_a_cluster(images, api, tmp_pat
         assert [process.returncode for process in first] == [0, 0, 0], errors
         nodes = [started(node.popen(env=env, binds=binds)) for env, binds, _ in pods]
         ca = api.objects["configmaps", "raftsafe-identity"]["data"]["ca.crt"]
-        deadline = time.monotonic() + 120
-        while [status(addresses[3 * i + 2], ca) for i in range(3)] != [200] * 3:
-            assert time.monotonic() < deadline
+
+        def all_are_ready():
             ended = [each.communicate()[1] for each in nodes if each.poll() is not None]
             assert not ended, ended
-            time.sleep(0.2)
+            return [status(addresses[3 * i + 2], ca) for i in range(3)] == [200] * 3
+
+        until(all_are_ready, "all nodes are ready", seconds=120, pause=0.2)
         print("\nidle nodes, resident:", ", ".join(f"{resident(each) / MIB:.0f} MiB" for each in nodes))
         for each in nodes:
             each.terminate()

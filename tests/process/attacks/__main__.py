@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from statefulset.dev.check.plaintext import files_below, needles, search
 from statefulset.dev.harness import DevCluster, Options
 
+from ...waiting import poll
 from . import calls, listeners, slow, tokens, volumes
 from .table import Attack, Met, meet, printed
 from .world import CANARY, PATIENCE, SECRET, World
@@ -27,9 +28,8 @@ def entitled(world: World) -> str:
     """Those who may, can: otherwise a listener that is shut for everybody would pass every attack."""
     put = world.put(SECRET, world.admin, CANARY, grants=["bank/teller"])
     given = world.hello(world.workload(), SECRET)
-    deadline = time.monotonic() + PATIENCE
-    while (peers := _peers(world)) != [2, 2, 2] and time.monotonic() < deadline:
-        time.sleep(0.1)  # a slow node is left out, and two followers may connect after all are ready
+    # A slow node is left out, and two followers may connect after all are ready.
+    peers = poll(lambda: _peers(world), accept=lambda found: found == [2, 2, 2], seconds=PATIENCE, pause=0.1)
     return f"{put}, {given}, peers {peers}"
 
 

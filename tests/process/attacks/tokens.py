@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives import serialization
 from statefulset.dev.issuer import SigningKey
 from statefulset.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
 
+from ...waiting import poll
 from .table import Attack
 from .world import SECRET, World
 
@@ -129,10 +130,12 @@ def replayed_after_revoke(world: World) -> str:
     token = world.person("leaver", ("raftsafe-viewer", "bank"))
     assert world.http("GET", f"/v1/secrets/{SECRET}", token) == "200"
     world.issuer.api.unbind("raftsafe-viewer", "system:serviceaccount:people:leaver", "bank")
-    deadline = time.monotonic() + 30
-    while (got := world.http("GET", f"/v1/secrets/{SECRET}", token)) == "200" and time.monotonic() < deadline:
-        time.sleep(0.5)
-    return got
+    return poll(
+        lambda: world.http("GET", f"/v1/secrets/{SECRET}", token),
+        accept=lambda got: got != "200",
+        seconds=30,
+        pause=0.5,
+    )
 
 
 ATTACKS = [

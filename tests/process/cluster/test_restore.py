@@ -7,7 +7,6 @@ from __future__ import annotations
 import base64
 import shutil
 import threading
-import time
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +14,7 @@ import pytest
 
 from statefulset.dev.harness import DevCluster
 
+from ...waiting import until
 from .conftest import poll
 from .workload import files, put, status
 
@@ -95,8 +95,14 @@ def test_a_node_that_dies_in_the_middle_of_a_restore_loses_nothing(cluster: DevC
     restoring = threading.Thread(target=lambda: done.append(cluster.safe("backup", "restore", str(saved / "many"))))
     restoring.start()
     client = cluster.client(20.0)
-    while restoring.is_alive() and len(client.read("/v1/secrets", {"namespace": "many"}).data["secrets"]) < 50:
-        time.sleep(0.01)
+    until(
+        lambda: (
+            not restoring.is_alive() or len(client.read("/v1/secrets", {"namespace": "many"}).data["secrets"]) >= 50
+        ),
+        "the restore has begun",
+        seconds=120,
+        pause=0.01,
+    )
     in_the_middle = restoring.is_alive()
     cluster.kill("safe-0")  # the one that is asked first
     restoring.join()

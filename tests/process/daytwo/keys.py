@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from typing import Any, Final
 
@@ -25,6 +26,9 @@ def turn(scene: Scene, kind: str, victim: str = "") -> None:
         now = _ring(client, kind)
         return now["next"] is not None or now["id"] != before
 
+    def is_over(ring: dict[str, Any]) -> bool:
+        return ring["id"] != before and not ring["waits_for"]
+
     if victim == COMMAND:
         scene.broken_off("keys", "rotate", kind, when=begun)
     else:  # a command that waits would wait for the node that is away
@@ -35,10 +39,10 @@ def turn(scene: Scene, kind: str, victim: str = "") -> None:
     deadline = time.monotonic() + PATIENCE
     for name in store.names:  # each node decides by itself whether the old key may go, and `safe` may ask any of them
         with contextlib.closing(Client(store.access(name))) as node:
-            while (now := _ring(node, kind))["id"] == before or now["waits_for"]:
-                if time.monotonic() > deadline:
-                    return scene.check(False, f"after {PATIENCE:g} s {name} still waits: {now['waits_for']}")
-                time.sleep(0.2)
+            ask = functools.partial(_ring, node, kind)
+            now = poll(ask, accept=is_over, seconds=deadline - time.monotonic(), pause=0.2)
+        if not is_over(now):
+            return scene.check(False, f"after {PATIENCE:g} s {name} still waits: {now['waits_for']}")
     if kind != "sealing":
         scene.safe("keys", "retire", kind)
         for name in store.names:

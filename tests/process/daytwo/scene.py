@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import random
 import signal
 import subprocess
@@ -17,7 +18,7 @@ from statefulset.dev.errors import DevError
 from statefulset.dev.harness import CommandResult, DevCluster
 from statefulset.dev.processes import bound
 
-from ...waiting import poll
+from ...waiting import poll, until
 from ..upgrade.cluster import NEW, PATIENCE, Cluster
 from ..upgrade.verdict import Phase
 
@@ -125,8 +126,13 @@ class Scene:
         with (self.folder / "out").open("w+b") as out, (self.folder / "err").open("w+b") as err:
             process = subprocess.Popen(bound(argv), stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=env)
             try:
-                while process.poll() is None and not when():
-                    time.sleep(LOOK)
+                until(
+                    lambda: process.poll() is not None or when(),
+                    f"`safe {arguments[0]}` is under way or has ended",
+                    seconds=PATIENCE,
+                    pause=LOOK,
+                    error=functools.partial(store.error_with_logs, store.names),
+                )
                 if process.poll() == 0:
                     raise MissedError
                 self.check(process.poll() is None, f"`safe {arguments[0]}` failed before anybody was killed")

@@ -9,7 +9,6 @@ import json
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -85,18 +84,20 @@ class Cluster(DevCluster):
 
     def wait_readyz(self, name: str) -> None:
         """Until /readyz says 200. Raises DevError."""
-        client = Client(self.access(name))
-        deadline, last = time.monotonic() + PATIENCE, "no answer"
-        while time.monotonic() < deadline and self.node(name).alive:
+        last = "no answer"
+
+        def is_ready() -> bool:
+            nonlocal last
             try:
                 answer = client.once("GET", "/readyz")
             except httpx.TransportError:
-                time.sleep(0.05)
-                continue
-            if answer.status_code == 200:
-                return client.close()
+                return False
             last = answer.text.strip()
-            time.sleep(0.05)
+            return answer.status_code == 200
+
+        with contextlib.closing(Client(self.access(name))) as client:
+            if poll(is_ready, accept=lambda ready: ready or not self.node(name).alive, seconds=PATIENCE):
+                return
         raise self.error_with_logs(
             [name], f"{name} ({self.builds[name].name}) {self.node(name).how_it_ended()}: {last}"
         )
@@ -132,13 +133,15 @@ class Cluster(DevCluster):
 
     def stays_out(self, name: str, seconds: float) -> bool:
         """Whether the node was not ready in all that time. It may end by itself."""
-        client, deadline = Client(self.access(name)), time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            with contextlib.suppress(httpx.TransportError):
-                if client.once("GET", "/readyz").status_code == 200:
-                    return False
-            time.sleep(0.1)
-        return True
+        client = Client(self.access(name))
+
+        def is_ready() -> bool:
+            try:
+                return client.once("GET", "/readyz").status_code == 200
+            except httpx.TransportError:
+                return False
+
+        return not poll(is_ready, seconds=seconds, pause=0.1)
 
     def wait_snapshots(self) -> None:
         """Wait until every node has had a snapshot on its disk. Raises DevError."""

@@ -16,6 +16,7 @@ from typing import Any, Final
 from statefulset.chaos import payload
 from statefulset.chaos.history import Ack, Secret
 
+from ...waiting import poll
 from .api import PATIENCE, Access, Client, Refused, Unanswered
 
 PAUSE: Final = (0.02, 0.08)
@@ -245,11 +246,12 @@ class Load:
 
     def used(self) -> None:
         """Waits for one more write and one more read, so that no phase is empty merely because the machine stalled."""
-        now, deadline = time.time(), time.monotonic() + PATIENCE
-        while time.monotonic() < deadline and not self.problems():
-            if all(times and times[-1] > now for times in (self.lives.done, self.reads.answers)):
-                return
-            time.sleep(0.02)
+        now = time.time()
+
+        def is_used() -> bool:
+            return all(times and times[-1] > now for times in (self.lives.done, self.reads.answers))
+
+        poll(lambda: self.problems() or is_used(), seconds=PATIENCE, pause=0.02)
 
     def newest(self) -> dict[str, int]:
         """Secret -> last acknowledged write."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -13,6 +12,7 @@ from statefulset.chaos import reader
 from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
 from statefulset.dev.processes import bound
 
+from ...waiting import poll
 from . import load
 from .cluster import Cluster
 
@@ -45,11 +45,15 @@ class Watch:
 
     def settle(self, newest: Mapping[str, int]) -> list[str]:
         """Until every pod shows these writes, or newer ones; says which does not."""
-        deadline = time.monotonic() + SETTLE
-        while self._process.poll() is None:
+
+        def problems() -> list[str]:
+            if self._process.poll() is not None:
+                return [f"the reader exited unexpectedly with code {self._process.returncode}"]
             found = self.found()
             late = [pod for pod in self._pods if pod not in found or not found[pod].has(newest)]
-            if not late or time.monotonic() > deadline:
-                return [f"{pod} has not got the last writes within {SETTLE:g} s" for pod in late]
-            time.sleep(0.5)
-        return [f"the reader exited unexpectedly with code {self._process.returncode}"]
+            return [f"{pod} has not got the last writes within {SETTLE:g} s" for pod in late]
+
+        # Only `Popen.poll` sets `returncode`, so the wait ends on the turn that reports the exit.
+        return poll(
+            problems, accept=lambda left: not left or self._process.returncode is not None, seconds=SETTLE, pause=0.5
+        )

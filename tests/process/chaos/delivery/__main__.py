@@ -28,6 +28,7 @@ from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer
 from statefulset.dev.processes import bound
 
 from ....bench.tools import Missing, need
+from ....waiting import poll
 from .course import Course
 from .pods import COMMON, SET, Cluster, own
 
@@ -155,18 +156,17 @@ def roll_out(cluster: Cluster, writers: list[Writer], pods: list[str]) -> tuple[
     """Until every pod says that it has the newest version of all it is granted: (what is wrong, lines to print)."""
     newest = {ack.secret: ack.version for writer in writers for ack in writer.acks}
     granted = {pod: (SET.name, COMMON.name, own(pod).name) for pod in pods}
-    deadline = time.monotonic() + SETTLE
-    while True:
+
+    def behind() -> list[str]:
         placed = {pod: versions for pod, (_, _, versions) in cluster.attached().items()}
-        left = [
+        return [
             f"{pod}: {secret} is not at version {newest[secret]} but {placed.get(pod, {}).get(secret, 'unknown')}"
             for pod, secrets in granted.items()
             for secret in secrets
             if placed.get(pod, {}).get(secret, 0) < newest[secret]
         ]
-        if not left or time.monotonic() > deadline:
-            break
-        time.sleep(0.25)
+
+    left = poll(behind, accept=lambda found: not found, seconds=SETTLE, pause=0.25)
     lines = []
     for secret in (SET.name, COMMON.name):
         done = cluster.safe("rollout", "status", secret, "--wait")

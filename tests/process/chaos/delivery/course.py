@@ -18,6 +18,7 @@ from typing import Final
 from statefulset.chaos.lags import Phase
 from statefulset.client.errors import ClientError
 
+from ....waiting import poll
 from .pods import SET, Cluster, sidecar_status
 
 BEFORE: Final = 0.3
@@ -185,14 +186,15 @@ class Course:
     def _serves_alone(self, survivor: str) -> None:
         """Every sidecar is served by the one node and knows that it is stale; a new one gets what was acknowledged; a
         write is refused clearly."""
-        workloads = self._cluster.workloads.values()
-        deadline = time.monotonic() + ATTACH
-        left = list(workloads)
-        while left and time.monotonic() < deadline:
-            time.sleep(0.5)
+        left, pause = list(self._cluster.workloads.values()), 0.5
+
+        def none_is_left() -> bool:
             statuses = [(each, sidecar_status(each)) for each in left]
-            left = [each for each, status in statuses if not (status.get("connected") and status.get("stale"))]
-        if left:
+            left[:] = [each for each, status in statuses if not (status.get("connected") and status.get("stale"))]
+            return not left
+
+        time.sleep(pause)
+        if not poll(none_is_left, seconds=ATTACH - pause, pause=pause):
             self.problems.append(
                 f"without quorum {len(left)} sidecars are not served, or are not told that it is stale"
             )
