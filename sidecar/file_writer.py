@@ -193,6 +193,8 @@ class FileWriter:
         # needs one.
         notify = self._notifier is not None and self._notifier.follow_up.should_notify(app_started)
         notify = notify and (self.files.notification_pending or self._needs_notification(update, own_namespace, plan))
+        # Another pod of an applier may have applied a version that this one has missed, so equal files prove nothing.
+        misses_version = self.files.manifest.misses_version(update)
         write = self.files.remove if update.partial else self.files.apply
         try:
             swapped = write(update, own_namespace, plan.rendered, notify)
@@ -202,7 +204,8 @@ class FileWriter:
         if swapped:
             self._after_swap(update)
         if self._notifier is not None:
-            self._notifier.on_files_written(update.index, swapped and self.files.changed, notify)
+            changed = swapped and self.files.changed
+            self._notifier.on_files_written(update.index, changed or misses_version, changed and notify)
         for warning in self._renderer.new_warnings(plan):
             log(f"warning: {warning}")
         # `hidden` has the secrets whose path a rendered file uses. `unrendered` has those whose current value is

@@ -88,6 +88,15 @@ class Manifest:
         """Return the paths of all files, relative to the generation."""
         return {path for entry in self.secrets.values() for _, path in entry.files()} | self.rendered.keys()
 
+    def misses_version(self, update: "FilesUpdate") -> bool:
+        """Return whether a secret may have had a version between the one in the files and the one in `update`."""
+        is_from_other_store = self.store not in ("", update.store)
+        return any(
+            is_from_other_store or name in self.former or secret.version > self.secrets[name].version + 1
+            for name, secret in update.changes.items()
+            if secret is not None and name in self.secrets
+        )
+
     def has_same_contents(self, other: Self) -> bool:
         """Return whether both manifests are equal, ignoring the index, the floors and the omitted secrets."""
         held = (self.secrets, self.rendered, self.complete, self.store, self.former, self.started)

@@ -438,3 +438,15 @@ async def test_new_pod_is_not_verified_with_the_files_of_a_stale_node(rig, wait_
     for peer in node.live():
         peer.write(peer.wire.send(m.Stale(False)))
     await wait_until(lambda: last_receipt(node).report.told == node.index)
+
+
+async def test_application_is_verified_again_if_the_pod_has_missed_a_version(rig, wait_until):
+    """Another pod of the applier may have applied version 2, which version 3 rolls back."""
+    app, node = await App().start(), await rig.node("safe-0")
+    node.put("shop/db", 1, {"value": b"first"})
+    await rig.start("run", SAFE_NOTIFY=f"http POST {app.url()}", SAFE_VERIFY=f"http GET {app.url('/healthz')} delay=0")
+    await wait_until(lambda: last_receipt(node).placed and last_receipt(node).report.told == node.index)
+    app.asked.clear()
+    node.put("shop/db", 3, {"value": b"first"})
+    await wait_until(lambda: last_receipt(node).report.told == node.index)
+    assert app.asked == ["GET /healthz HTTP/1.1"]
