@@ -21,10 +21,13 @@ from node.store.records import SUPERSEDED, UNTRIED, Kept, Record
 from node.store.rotation import MAX_HOLDUPS, Rotation
 
 
-def hold_for_applier(old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS) -> Record:
+def hold_for_applier(
+    old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS, is_restored: bool = False
+) -> Record:
     """Return `record`, the result of `command`, with any new version waiting for the applier.
 
-    Removing the applier ends the wait. Replacing it discards what the previous applier has confirmed.
+    Removing the applier ends the wait. Replacing it discards what the previous applier has confirmed. In a store that
+    `is_restored`, pods keep a lost store's values only for the applier's sake, so removing it ends that too.
     """
     applier = record.attributes.applier
     if not applier and record.canary is None and record.applying is None and not record.unconfirmed:
@@ -33,6 +36,8 @@ def hold_for_applier(old: Record | None, record: Record, command: c.Single, leve
     t = (command.restored_ms if isinstance(command, c.Put) else None) or command.t
     if not applier:
         record = record if record.applying is None else record.without_wait()
+        if level >= Level.EVIDENCE and is_restored and old is not None and old.attributes.applier:
+            record = _not_provisional(record)
     elif isinstance(command, c.Put) and command.released:
         record = _released_at_once(old, record, command, t)
     elif old is None:  # the first version of a new secret waits too

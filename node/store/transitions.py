@@ -111,7 +111,7 @@ def rehearse(draft: Draft, prunable_bytes: Counter[str], command: c.Single | c.B
 def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -> Outcome:
     """Return the outcome of a command about one secret, after the store's limit and the quota. Raises Rejected."""
     old = state.get(command.name)
-    record = appliers.hold_for_applier(old, _record_after(state, command, index, limits), command, state.level)
+    record = _held_for_applier(state, old, _record_after(state, command, index, limits), command)
     record = defects.undo_if_defective(old, record, command, limits, state.level)
     # Nothing has changed, so the result has the index of the secret's last change.
     if old is record:
@@ -137,6 +137,11 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     return Outcome(
         encode_success(record.name, defects.written_version(record, command), index, **notes), records=(record,)
     )
+
+
+def _held_for_applier(state: View, old: Record | None, record: Record, command: c.Single) -> Record:
+    is_restored = 0 in state.keys  # a restore adds the data key of generation 0
+    return appliers.hold_for_applier(old, record, command, state.level, is_restored)
 
 
 def _is_plain_put(old: Record | None, record: Record, command: c.Single) -> bool:
@@ -236,9 +241,9 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
         if isinstance(change, c.Put) and change.purpose == "continue":
             record = canaries.carry_over(state.get(record.name), record)
         if isinstance(change, c.Put) and change.released:
-            record = released[record.name] = appliers.hold_for_applier(before, record, change, state.level)
+            record = released[record.name] = _held_for_applier(state, before, record, change)
         elif change is last_change[record.name]:  # pods never see the versions in between
-            record = appliers.hold_for_applier(before, record, change, state.level)
+            record = _held_for_applier(state, before, record, change)
             record = defects.undo_if_defective(before, record, change, limits, state.level)
         if (old := draft.get(record.name)) is not record:
             if not checks_net_weight:

@@ -652,6 +652,27 @@ def test_refused_value_is_rolled_back_above_the_quota():
         assert world.safe(f"patch {NAME} --field password", b"a" * 100).code == 1
 
 
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_pods_follow_the_store_once_it_is_restored_and_the_applier_is_removed(is_restored):
+    """The backup lacks the secret. Before the restore, the store cannot know that, so pods keep their login."""
+    password = {"generate": "[a-z]{20}"}
+    with new_worlds() as loop:
+        world = start(loop, WEB)
+        happen(world, events.take_backup)
+        declare(world, user="shop", password=password)
+        for event in (events.delete_applier, events.lose_everything):
+            happen(world, event)
+        lost = login_of(world.pods[WEB].files)
+        declare(world, user="shop", password=password)
+        if is_restored:
+            events.change(world, "backup restore -", world.outside.backup.file)
+        world.settle()
+        assert lost and login_of(world.pods[WEB].files) == lost
+        assert "logins" in events.change(world, f"patch {NAME} --applier never")
+        world.settle()
+        assert login_of(world.pods[WEB].files) == (login_of(events.newest(world)) if is_restored else lost)
+
+
 def test_declared_schedule_without_overlap_gets_a_warning():
     declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "rotate-every": "30d"}
     with new_worlds() as loop:
