@@ -63,6 +63,11 @@ def node_statuses(facts: Facts) -> list[Status]:
     return [node.status for node in nodes if node.status is not None]
 
 
+def why_no_status(facts: Facts) -> str:
+    """Return why no node has reported its status. Nodes that the user may not query can be healthy."""
+    return "no node can be queried" if isinstance(facts.nodes, Unknown) else "no node responds"
+
+
 def newest_warning(installed: Installed, matches: Callable[[Any], bool], reason: str = "") -> str:
     """Describe the newest warning Event whose object matches and whose reason contains `reason`. Return "" if none."""
     events = () if isinstance(installed.warnings, Unknown) else installed.warnings

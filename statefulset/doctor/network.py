@@ -24,7 +24,7 @@ def network(facts: Facts) -> Iterator[Finding]:
     """Report store nodes that respond to this command but are not connected to each other."""
     statuses = {status.node: status for status in node_statuses(facts)}
     if len(statuses) < 2:
-        yield Finding("network", "skipped", "fewer than two nodes respond")
+        yield Finding("network", "skipped", "fewer than two nodes can be queried")
         return
     missing = {name: statuses.keys() - {name, *status.connected} for name, status in statuses.items()}
     partitioned = sorted(name for name in statuses if missing[name])

@@ -15,7 +15,7 @@ from node.model.answers_cluster import Status
 from statefulset import DOCS, output
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Node, Unknown
-from statefulset.doctor.finding import DAY_MS, HOUR_MS, Finding, Level, few, node_statuses
+from statefulset.doctor.finding import DAY_MS, HOUR_MS, Finding, Level, few, node_statuses, why_no_status
 
 MIN_CERTIFICATE_LEFT_MS: Final = 14 * HOUR_MS
 """A node renews its 24 h certificate every 8 h, so with less than this left, a renewal has failed."""
@@ -70,7 +70,7 @@ def members(facts: Facts) -> Iterator[Finding]:
     """Warn unless the store has the expected number of voters, all of them reachable and ready."""
     statuses = node_statuses(facts)
     if not statuses:
-        yield Finding("members", "skipped", "no node responds")
+        yield Finding("members", "skipped", why_no_status(facts))
         return
     # Trust a node with a quorum, and among those the one with the highest term.
     newest = max(statuses, key=lambda status: (status.quorum, status.term))
@@ -107,7 +107,7 @@ def versions(facts: Facts) -> Iterator[Finding]:
     """Warn if the store nodes run different versions, or a different version than this command."""
     statuses = node_statuses(facts)
     if not statuses:
-        yield Finding("versions", "skipped", "no node responds")
+        yield Finding("versions", "skipped", why_no_status(facts))
         return
     counts = Counter(status.version for status in statuses)
     if len(counts) > 1:
@@ -134,7 +134,7 @@ def certificates(facts: Facts) -> Iterator[Finding]:
     if findings := list(_check_node_certificates(facts, nodes, left_ms)):
         yield from findings
     elif not left_ms:
-        yield Finding("certificates", "skipped", "no certificate was seen: no node responded over TLS")
+        yield Finding("certificates", "skipped", f"no certificate was seen: {why_no_status(facts)}")
     elif not ca_expires_soon:
         hours = min(left_ms.values()) / HOUR_MS
         ca = "the system's" if ca_days is None else f"{output.counted(round(ca_days), 'day')} left"
@@ -174,7 +174,7 @@ def clocks(facts: Facts) -> Iterator[Finding]:
     """
     nodes = [] if isinstance(facts.nodes, Unknown) else [node for node in facts.nodes if node.skew_ms is not None]
     if not nodes:
-        yield Finding("clocks", "skipped", "no node reports its time (none responds, or their version is too old)")
+        yield Finding("clocks", "skipped", f"no node reports its time ({why_no_status(facts)}, or they are too old)")
         return
     # Each skew is a range. `spread_ms` is the least that two nodes can be apart, and `local_offset_ms` the least that
     # the local clock can be from the closest node.

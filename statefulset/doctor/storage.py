@@ -17,7 +17,7 @@ from node.model.answers_cluster import Disk, Status
 from statefulset import output
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
-from statefulset.doctor.finding import DAY_MS, Finding, Level, few, newest_warning, node_statuses
+from statefulset.doctor.finding import DAY_MS, Finding, Level, few, newest_warning, node_statuses, why_no_status
 from statefulset.injector.annotations import parse_bytes
 from statefulset.installation import RECOVERY_KEY
 
@@ -157,7 +157,7 @@ def storage(facts: Facts) -> Iterator[Finding]:
     if findings or unbound:
         return
     if not statuses:
-        yield Finding("storage", "skipped", "no node responds")
+        yield Finding("storage", "skipped", why_no_status(facts))
         return
     bound = f", {output.counted(pvc_count, 'PVC is', 'PVCs are')} bound" if pvc_count else ""
     sized = [status.disk for status in statuses if status.disk.volume_bytes]
@@ -225,7 +225,7 @@ def backups(facts: Facts) -> Iterator[Finding]:
     """Warn if there is no recent verified backup, or if the backup PVC is too small."""
     known = [status.proven_backup for status in node_statuses(facts) if status.proven_backup is not UNSET]
     if not known:
-        yield Finding("backups", "skipped", "no node reports them (none responds, or their version is too old)")
+        yield Finding("backups", "skipped", f"no node reports them ({why_no_status(facts)}, or they are too old)")
         return
     newest = max((backup for backup in known if backup), key=lambda backup: backup.made_ms, default=None)
     if newest is None:
