@@ -189,10 +189,8 @@ def _role_hint(right: Right, rights: Sequence[Right]) -> str:
         roles = "raftsafe-operator" if right.verb == "update" else "raftsafe-backup or raftsafe-operator"
         return f"bind the ClusterRole {roles} to the user with a ClusterRoleBinding"
     if right.resource == CLUSTERS:
-        return (
-            "bind the ClusterRole raftsafe-operator (or -viewer, for read-only access) to the user with a "
-            "ClusterRoleBinding"
-        )
+        roles = "raftsafe-operator" if right.verb == "update" else "raftsafe-viewer or raftsafe-operator"
+        return f"bind the ClusterRole {roles} to the user with a ClusterRoleBinding"
     role = max(map(_role_for, rights), key=ROLES.index)
     if not right.namespace:
         return f"specify a namespace, or bind the ClusterRole raftsafe-{role} to the user with a ClusterRoleBinding"

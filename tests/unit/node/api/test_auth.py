@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from pathlib import Path
 
@@ -117,8 +118,9 @@ def test_role_in_the_hint_has_all_permissions_of_the_route(route):
     asked = tuple(auth.right_of(need, "a/b", "a") for need in route.needs)
     hints = {auth._role_hint(right, asked) for right in asked}
     for hint in hints:
-        rules = roles[re.search(r"raftsafe-[a-z]+", hint)[0]]
-        for right in asked:
+        named = re.findall(r"-(viewer|editor|revealer|operator|backup)\b", hint)
+        assert named
+        for right, rules in itertools.product(asked, (roles[f"raftsafe-{role}"] for role in named)):
             assert any(right.what in rule["resources"] and right.verb in rule["verbs"] for rule in rules), hint
     assert len(hints) <= 1
 
