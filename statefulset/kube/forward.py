@@ -27,7 +27,7 @@ MAX_MESSAGE_BYTES = 16 << 20
 STATUS_MESSAGES = {
     400: "the pod is not scheduled (status 400)",
     404: "the pod is not running (status 404)",
-    500: "the API server could not open a port-forward to its Kubernetes node (status 500)",
+    500: "the pod is still starting, or the API server cannot reach its Kubernetes node (status 500)",
 }
 
 
