@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import os
 import re
 import subprocess
 import sys
@@ -121,3 +122,13 @@ def test_what_an_image_runs_can_be_imported_with_what_is_locked_for_it(image, mo
     command = [sys.executable, "-c", ONLY, modules, *locked(image), *older]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr[-600:]
+
+
+@pytest.mark.extended
+def test_failed_build_names_the_options_for_a_restricted_network(tmp_path):
+    (tmp_path / "buildah").write_text("#!/bin/sh\necho 'no such host' >&2; exit 125\n")
+    (tmp_path / "buildah").chmod(0o755)
+    env = {"PATH": f"{tmp_path}:{os.defpath}"}
+    done = subprocess.run([IMAGES / "build"], env=env, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (125, "")
+    assert re.fullmatch(r"building node.*\nno such host\nhint: .*-b made.*-c FILE.*\n", done.stderr)
