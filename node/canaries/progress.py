@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from node.canaries.report import CanaryReport, Departure, DepartureKind, quarter_bound
+from node.canaries.report import CanaryReport, Departure, DepartureKind, EligiblePod, quarter_bound
 from node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
 from node.store.records import Record
 
@@ -216,6 +216,8 @@ class CanaryProgress:
                 return None
             if rollback := self._blame_version(canary, vanished=DepartureKind.LOST in kinds or not kinds):
                 return rollback
+        if vacant_seconds < NO_POD_SECONDS and _has_only_pods_with_problems(reports):
+            return None  # they may be starting, and a failure proves nothing until they have been healthy
         return _admit_successor(canary, reports, evidence.not_ready) or self._decide_without_successor(vacant_seconds)
 
     def _blame_version(self, canary: Canary, vanished: bool) -> Rollback | None:
@@ -247,6 +249,11 @@ class CanaryProgress:
                 f"{doubtful[-1]}, which was in the canary, terminated before it was healthy, and no pod has replaced it"
             )
         return Admission(Wave.OVER, untried=not self._has_passed_wave)
+
+
+def _has_only_pods_with_problems(reports: list[CanaryReport]) -> bool:
+    best_pods = [EligiblePod(*report.next_pod) for report in reports if report.next_pod]
+    return bool(best_pods) and all(pod.has_problem for pod in best_pods)
 
 
 def _admit_successor(canary: Canary, reports: list[CanaryReport], not_ready: frozenset[str]) -> Admission | None:

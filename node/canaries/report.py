@@ -38,7 +38,7 @@ MIN_SECOND_WAVE_PODS: Final = 2
 MAX_MESSAGE_CHARACTERS: Final = 512
 """Keeps reports small: there may be dozens of canaries, each with a report every second."""
 PROBLEM_RANK: Final = 4
-"""The rank of a pod that has a problem with its present version already."""
+"""The rank of a pod that has a problem with its present version already, or has not passed its health check yet."""
 
 
 class DepartureKind(enum.StrEnum):
@@ -261,7 +261,8 @@ def _latest_departures(dropped_out: Iterable[Departure]) -> tuple[Departure, ...
 def _waiting_pods(admitted: Mapping[str, Standing]) -> list[WaitingPod]:
     """Return the admitted pods that have not reported their health, the longest connected first."""
     oldest_first = sorted(admitted, key=lambda pod: admitted[pod].since_ms)
-    return [WaitingPod(pod, admitted[pod].reason) for pod in oldest_first if admitted[pod].well is None]
+    waiting = {pod: admitted[pod] for pod in oldest_first if admitted[pod].well is None}
+    return [WaitingPod(pod, (each.reason or each.detail)[:MAX_MESSAGE_CHARACTERS]) for pod, each in waiting.items()]
 
 
 def _failures(trying: Mapping[str, Standing], dropped_out: Iterable[Departure]) -> list[Failure]:
@@ -292,8 +293,8 @@ def _eligible_pods(able: Mapping[str, Standing], numbers: Mapping[str, int]) -> 
 
 
 def _rank(standing: Standing) -> int:
-    """Order pods by what they prove: checked, only notified, perhaps notified, nothing, and already failing."""
-    if standing.reason or standing.well is False:
+    """Order pods by what they prove: checked, only notified, perhaps notified, nothing, and not healthy."""
+    if standing.reason or standing.well is False or (standing.verifies and standing.well is None):
         return PROBLEM_RANK
     proof = proof_of(reported_facts(standing))
     if proof.tries:

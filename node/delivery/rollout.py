@@ -25,7 +25,7 @@ from node.delivery import policy
 from node.delivery.hub import Hub
 from node.delivery.orphans import Orphans
 from node.delivery.receipts import Receipt, why_left_out
-from node.model.answers import Standing
+from node.model.answers import NOTIFY_DETAIL, Standing
 from node.store.canary import admission_index
 from node.store.records import Record
 from sidecar.settings.notify_rule import RESTART_DUE
@@ -232,7 +232,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         at_ms=receipt.at_ms,
         version=receipt.placed.get(due.name),
         reason=reason,
-        detail=detail or (f"notify: {notify}" if notify else ""),
+        detail=detail or _failing_step(receipt.report, is_judged=is_healthy is not None),
         counts=waited_for and _is_present(receipt, wall_ms),
         in_canary=admitting_canary is not None,
         well=is_healthy,
@@ -247,6 +247,15 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
     )
+
+
+def _failing_step(report: m.Report | None, is_judged: bool) -> str:
+    """Describe a failing notification, or the failing health check of an application that may still be starting."""
+    if report is None:
+        return ""
+    if report.notify:
+        return NOTIFY_DETAIL + report.notify
+    return f"verify: {report.unwell}" if report.unwell and report.told == 0 and not is_judged else ""
 
 
 def _uses(receipt: Receipt, name: str) -> bool:
@@ -330,6 +339,8 @@ def application_health(record: Record, receipt: Receipt, wall_ms: int, since: in
             return unknown  # the pod may be shutting down
         if report.told < min(since, receipt.index):
             return unknown  # the application has not been notified of this version yet
+        if receipt.verifies and not report.told and not report.unwell:
+            return unknown  # its first health check has no result yet
         return not report.unwell, report.unwell
     if report_age_ms < ASSUME_HEALTHY_AFTER_MS:
         return unknown

@@ -173,7 +173,7 @@ def _describe_canary_health(pod: Standing) -> str:
     if not _is_live_canary(pod):
         return ""
     if pod.well is None:
-        return "in the canary, and has not reported its health yet"
+        return "in the canary, and has not reported healthy yet"
     return "in the canary and healthy" if pod.well else f"in the canary and unhealthy: {pod.unwell}"
 
 

@@ -62,10 +62,10 @@ class Pod:
             "status": {"conditions": [self.condition], "containerStatuses": [self.container]},
         }
 
-    def start(self, ready: bool = True, tries: bool = True, notify: str = "http") -> Pod:
+    def start(self, ready: bool = True, tries: bool = True, notify: str = "http", verifies: bool = False) -> Pod:
         self.object["spec"]["nodeName"] = "worker"
         asked = Subscription("shop", self.account, self.name, self.uid, want=frozenset({NAME}), pod_uid=self.uid)
-        asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify)
+        asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify, verifies=verifies)
         if self.restart:
             asked = dataclasses.replace(asked, pinned=frozenset(names.ALL_PINNED), tries_at_startup=tries)
         self.sidecar = Subscriber(1, dataclasses.replace(asked, is_new=True), {}, 1, False)

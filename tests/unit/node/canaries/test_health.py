@@ -99,6 +99,35 @@ def test_ready_pod_is_chosen_first() -> None:
     assert [pod.name for pod in pods if 2 in pod.versions] == ["web-5"]
 
 
+def starting_pods(cluster: Cluster, unwell: str) -> list[Pod]:
+    """Pods without a probe, which are Ready before their application has passed `verify`."""
+    pods = [cluster.create(f"web-{number}", restart=False, probe=None).start(verifies=True) for number in range(9)]
+    for pod in pods:
+        pod.report = {"told": 0, "unwell": unwell}
+    return pods
+
+
+@pytest.mark.parametrize("unwell", ["", "connection refused"])
+def test_canary_waits_briefly_for_a_pod_that_has_passed_its_health_check(unwell: str) -> None:
+    """The failure of any other proves nothing, so the pod would keep a wrong value until the timeout."""
+    cluster = Cluster()
+    pods = starting_pods(cluster, unwell)
+    cluster.put(b"two", canary=True)
+    cluster.run(6)
+    pods[5].report = {}
+    cluster.until(lambda: any(2 in pod.versions for pod in pods), 10)
+    assert [pod.name for pod in pods if 2 in pod.versions] == ["web-5"]
+
+
+@pytest.mark.extended
+def test_timeout_names_the_check_that_a_pod_has_never_passed() -> None:
+    cluster = Cluster()
+    starting_pods(cluster, "the answer was 503")
+    cluster.put(b"two", canary=True)
+    cluster.until(lambda: cluster.outcome != "running", 330)
+    assert "the answer was 503) has not reported healthy within 5 minutes" in cluster.outcome
+
+
 def test_pod_that_starts_in_the_last_wave_must_become_ready() -> None:
     cluster, _, _ = first_wave()
     cluster.until(lambda: cluster.record.canary.wave == 3)
