@@ -82,6 +82,9 @@ def _find(env: Mapping[str, str], uid: int, shm: Path, cluster: ClusterOptions |
     if _dev_is_stopped(folder):
         notice = f"note: the `safe dev` that created {folder} has exited; run it again, or remove that directory"
         connection = dataclasses.replace(connection, notice=notice)
+    elif cluster is not None and env.get("KUBECONFIG"):
+        notice = "note: this command uses `safe dev`, although KUBECONFIG is set; for a cluster, add --context NAME"
+        connection = dataclasses.replace(connection, notice=notice)
     return connection
 
 

@@ -230,7 +230,8 @@ def test_a_kubeconfig_is_found_last_unless_a_cluster_is_named(files: Path, monke
     running = claims.lock(dev(files))
     assert running is not None
     found = find(config, UID, files, ClusterOptions())
-    assert found.servers == ("https://127.0.0.1:8501",) and not found.notice, "a running `safe dev`"
+    assert found.servers == ("https://127.0.0.1:8501",) and "uses `safe dev`" in found.notice
+    assert not find({"HOME": str(files)}, UID, files, ClusterOptions()).notice, "the user has chosen no kubeconfig"
     assert find({**config, **env(files, "https://a:1")}, UID, files, ClusterOptions()).servers == ("https://a:1",)
     find(config, UID, files, named)
     assert entered.paths == ["/k", "/k"], "named"
