@@ -41,7 +41,7 @@ class Shell:
     def __init__(self, home: Path) -> None:
         self.home = home
         self._env = {name: value for name, value in os.environ.items() if not name.startswith("SAFE_")}
-        self._env |= {"HOME": str(home), "PATH": f"{home}:{os.environ['PATH']}"}
+        self._env |= {"HOME": str(home), "SAFE_DEV_MEMORY": str(home), "PATH": f"{home}:{os.environ['PATH']}"}
         context = shlex.quote(os.environ.get("RAFTSAFE_CONTEXT", ""))
         (home / "config").write_text(self(f"kubectl config view --minify --flatten --context={context}"))
         self._env["KUBECONFIG"] = str(home / "config")

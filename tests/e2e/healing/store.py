@@ -23,7 +23,8 @@ class Store:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
         self._env = {name: value for name, value in os.environ.items() if not name.startswith("SAFE_")} | lab.env
-        self._env["HOME"] = str(lab.folder)
+        # With another directory for `safe dev`, one that runs on this host does not get the commands.
+        self._env |= {"HOME": str(lab.folder), "SAFE_DEV_MEMORY": str(lab.folder)}
 
     def safe(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
