@@ -296,7 +296,7 @@ def _is_line_with_newline(value: bytes) -> bool:
 
 def _refuse_empty(field: str) -> None:
     what = "the value" if field == names.PLAIN_FIELD else f"the value of the field {field}"
-    raise usage(f"{what} is empty", "nothing was sent; for an empty value, use --allow-empty")
+    raise usage(f"{what} is empty", "nothing was sent; pipe the value in or type it, or use --allow-empty")
 
 
 def _prompt_for_value(field: str, *, allow_empty: bool) -> str:
