@@ -23,9 +23,10 @@ from node.clock import Clock
 from node.errors import Rejected, Retry
 from node.tokens.api_queue import ApiQueue
 from node.tokens.kube_api import ApiUnavailable
+from node.tokens.refused import Refusal, RefusedTokens
 from node.tokens.resource_watch import Presence
 from node.tokens.reviews import TokenReview, Undecided
-from node.tokens.verify import CLOCK_LEEWAY_SECONDS, PodBinding, Workload
+from node.tokens.verify import PodBinding, Workload
 
 REVIEW_INTERVAL_SECONDS: Final = 45.0
 """The interval between reviews of a valid token, so that a deleted pod's token stops working within a minute."""
@@ -62,8 +63,8 @@ BACKLOG_IDLE_SECONDS: Final = 6.0
 MAX_TOKENS: Final = 32_768
 """Enough for the delivery listener's limit of 20,000 streams, including tokens that are being renewed."""
 UNUSED_SECONDS: Final = REVIEW_INTERVAL_SECONDS
-"""A token is forgotten once no stream has used it for this long, since its last acceptance has lapsed by then. A
-refused one is remembered until it expires, so that an outage of the API server does not admit it again."""
+"""A token is forgotten once no stream has used it for this long, since its last acceptance has lapsed by then. Of a
+refused one, only the refusal is remembered."""
 
 Ask = Callable[[str, str | None], Awaitable[TokenReview | None]]
 
@@ -154,6 +155,7 @@ class Revocations:
         self._open_reviews_by_namespace: Counter[str] = Counter()
         self._tokens: OrderedDict[str, _TokenState] = OrderedDict()
         """The state of each token, least recently used first."""
+        self._refused = RefusedTokens()
         self._backlog: OrderedDict[str, _TokenState] = OrderedDict()
         """The tokens whose reviews wait for room, in the order in which they start. Streams are always checked in the
         same order, so without this the first few thousand would take all the room, and the rest would never get any.
@@ -291,6 +293,8 @@ class Revocations:
         if entry is None:
             self._evict(now)
             entry = self._tokens[token] = _TokenState(namespace, serviceaccount)
+            if (refusal := self._refused.take(token)) is not None:
+                entry.expires, entry.valid, entry.doubted = refusal.expires, not refusal.is_final, not refusal.is_final
         else:
             self._tokens.move_to_end(token)
         entry.used_at = now
@@ -300,16 +304,13 @@ class Revocations:
         """Forget the tokens that are no longer used, and make room for one more."""
         while self._tokens:
             token, entry = next(iter(self._tokens.items()))
-            is_full = len(self._tokens) >= MAX_TOKENS
-            if not is_full and now - entry.used_at <= UNUSED_SECONDS:
+            if len(self._tokens) < MAX_TOKENS and now - entry.used_at <= UNUSED_SECONDS:
                 return
-            is_refused = entry.valid is False or entry.doubted
-            if is_refused and not is_full and self._clock.wall_ms() / 1000 < entry.expires + CLOCK_LEEWAY_SECONDS:
-                entry.used_at = now
-                self._tokens.move_to_end(token)
-            else:
-                del self._tokens[token]
-                self._backlog.pop(token, None)
+            del self._tokens[token]
+            self._backlog.pop(token, None)
+            if entry.valid is False or entry.doubted:
+                refusal = Refusal(entry.expires, is_final=not entry.doubted)
+                self._refused.add(token, refusal, self._clock.wall_ms() / 1000)
 
     def _start_review_if_due(self, token: str, entry: _TokenState) -> None:
         """Start a review in the background if one is due. If the limits do not allow that, add it to the backlog."""

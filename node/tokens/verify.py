@@ -108,7 +108,7 @@ class Verifier:
         workload, kid, key = await self._verify(token)
         now = self._clock.wall_ms() / 1000
         self._evict(now)
-        self._verified[_digest(token)] = (kid, key, workload, now)
+        self._verified[token_digest(token)] = (kid, key, workload, now)
         return workload
 
     def _evict(self, now: float) -> None:
@@ -136,7 +136,7 @@ class Verifier:
         """Return the result of an earlier verification of this token if it still holds. None does not mean it is
         invalid.
         """
-        entry = self._verified.get(_digest(token))
+        entry = self._verified.get(token_digest(token))
         if entry is None:
             return None
         # It holds until the token expires, its key is withdrawn or the clock is set back. `verify` then reports the
@@ -261,8 +261,8 @@ def _parse_object(data: bytes) -> dict[str, object] | None:
     return value if isinstance(value, dict) else None
 
 
-def _digest(token: str) -> bytes:
-    """Return the key under which a verified token is cached."""
+def token_digest(token: str) -> bytes:
+    """Return the key under which a token is remembered."""
     return hashlib.blake2b(token.encode(errors="surrogatepass"), digest_size=32).digest()
 
 

@@ -343,17 +343,41 @@ async def test_only_tokens_in_use_are_remembered(reviews, clock):
     assert "open" in reviews._tokens and len(reviews._tokens) < 10
 
 
-async def test_revoked_token_is_remembered_through_an_outage_until_it_expires(server, reviews, clock):
+async def test_revoked_token_is_remembered_through_an_outage(server, reviews, clock):
     server.dead.add("t")
-    expiring = dataclasses.replace(WEB, expires=clock.wall_ms() / 1000 + 600)
     with pytest.raises(Rejected):
-        await reviews.admit("t", expiring)
+        await reviews.admit("t", WEB)
+    server.away = True
+    for other in ("other", "another"):
+        clock.seconds += 300
+        await reviews.admit(other, WEB)
+        with pytest.raises(Rejected):
+            await reviews.admit("t", WEB)
+
+
+async def test_single_refusal_of_an_unused_token_does_not_count_in_an_outage(server, reviews, clock):
+    await reviews.admit("t", WEB)
+    server.dead.add("t")
+    clock.seconds += REVIEW_INTERVAL_SECONDS
+    assert not revoked(reviews)
+    await turn()
     server.away = True
     clock.seconds += 300
     await reviews.admit("other", WEB)
-    with pytest.raises(Rejected):
-        await reviews.admit("t", expiring)
-    clock.seconds += 400
-    clock.wall += 700_000
-    await reviews.admit("another", WEB)
-    assert "t" not in reviews._tokens
+    await reviews.admit("t", WEB)
+
+
+async def test_tokens_of_deleted_pods_take_little_memory_and_none_after_they_expire(server, reviews, clock):
+    async def refuse(name, lifetime):
+        token = name.ljust(1000, "x")
+        server.dead.add(token)
+        with pytest.raises(Rejected):
+            await reviews.admit(token, dataclasses.replace(WEB, expires=clock.wall_ms() / 1000 + lifetime))
+        clock.seconds += 10
+        clock.wall += 10_000
+
+    await refuse("long-lived", 1e6)
+    for number in range(300):
+        await refuse(f"t{number}", 600)
+    assert len(reviews._tokens) < 10
+    assert 50 < len(reviews._refused) < 150, "60 have not expired"
