@@ -34,7 +34,7 @@ MAX_CACHED_TOKENS: Final = 4096
 """How many verified tokens are cached, by digest. Clients send the same token repeatedly, and checking an RSA signature
 costs more than the rest of a request.
 """
-CACHED_SECONDS: Final = 60.0
+CACHED_SECONDS: Final = 15.0
 """An older verification makes way for a new one. A sidecar usually presents its token only once."""
 
 LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"

@@ -442,6 +442,6 @@ async def test_token_cache_forgets_old_verifications(
 ) -> None:
     tokens = [ec_signer.sign(issuer.claims()) for _ in range(3)]
     for token in tokens:
-        clock.wall += 40_000
+        clock.wall += 10_000
         await verifier.verify(token)
     assert [await verifier.cached(token) is not None for token in tokens] == [False, True, True]
