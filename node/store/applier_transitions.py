@@ -30,14 +30,14 @@ def hold_for_applier(
     `is_restored`, pods keep a lost store's values only for the applier's sake, so removing it ends that too.
     """
     applier = record.attributes.applier
+    if is_restored and not applier and old is not None and old.attributes.applier and level >= Level.EVIDENCE:
+        record = _not_provisional(record)
     if not applier and record.canary is None and record.applying is None and not record.unconfirmed:
         return record  # the common case
     # For a version from a backup, the wait begins at the restore. `command.t` is then the time of the original write.
     t = (command.restored_ms if isinstance(command, c.Put) else None) or command.t
     if not applier:
         record = record if record.applying is None else record.without_wait()
-        if level >= Level.EVIDENCE and is_restored and old is not None and old.attributes.applier:
-            record = _not_provisional(record)
     elif isinstance(command, c.Put) and command.released:
         record = _released_at_once(old, record, command, t)
     elif old is None:  # the first version of a new secret waits too

@@ -653,7 +653,8 @@ def test_refused_value_is_rolled_back_above_the_quota():
 
 
 @pytest.mark.parametrize("is_restored", [False, True])
-def test_pods_follow_the_store_once_it_is_restored_and_the_applier_is_removed(is_restored):
+@pytest.mark.parametrize("writes_a_field", [False, True])
+def test_pods_follow_the_store_once_it_is_restored_and_the_applier_is_removed(is_restored, writes_a_field):
     """The backup lacks the secret. Before the restore, the store cannot know that, so pods keep their login."""
     password = {"generate": "[a-z]{20}"}
     with new_worlds() as loop:
@@ -668,7 +669,9 @@ def test_pods_follow_the_store_once_it_is_restored_and_the_applier_is_removed(is
             events.change(world, "backup restore -", world.outside.backup.file)
         world.settle()
         assert lost and login_of(world.pods[WEB].files) == lost
-        assert "logins" in events.change(world, f"patch {NAME} --applier never")
+        declared = {"fields": {"user": "other", "password": password}, "overlap": "1h", "applier": "never"}
+        apply = "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode()
+        assert "logins" in events.change(world, *(apply if writes_a_field else [f"patch {NAME} --applier never"]))
         world.settle()
         assert login_of(world.pods[WEB].files) == (login_of(events.newest(world)) if is_restored else lost)
 
