@@ -448,7 +448,8 @@ class Session:
     def _should_switch(self, welcome: m.Welcome) -> bool:
         """Return whether to switch to this candidate. It must belong to the same store, and must not be behind."""
         is_same_store = welcome.store in ("", self._inventory.store) and not self._inventory.awaited_store
-        return is_same_store and welcome.index >= self._inventory.index and self._search.should_switch(welcome.stale)
+        lead = welcome.index - self._inventory.index
+        return is_same_store and lead >= 0 and self._search.should_switch(welcome.stale, candidate_is_ahead=lead > 0)
 
     def _switch_to_candidate(
         self, now: float, jitter: float, welcome: m.Welcome, route: Route, hello: m.Hello, token_read_at: float

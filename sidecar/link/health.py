@@ -153,8 +153,8 @@ class Staleness:
 
 # -- when to look for a node that has the majority, and when to return ---------------------------------------------
 # A node that has lost contact with the leader keeps delivering, but nothing new. Only asking shows whether another node
-# is better, so its sidecars greet others while keeping their stream, and switch only to one that has the majority. None
-# has it while the store has no leader: then they stay, and ask less and less often.
+# is better, so its sidecars greet others while keeping their stream, and switch to one that has the majority. None has
+# it while the store has no leader: then they ask less and less often, and switch only to a node that is further ahead.
 SEARCH_DELAY_SECONDS: Final = 0.5
 """Delay from a node's report that it is stale until the first candidate is tried. A node reports that two seconds after
 it lost the leader. After this delay an election is over, and other isolated nodes know that they are stale too.
@@ -166,6 +166,8 @@ MAX_PAUSE_SECONDS: Final = 60.0
 """The pause between tries doubles up to this. With 10 000 sidecars and no leader, the remaining nodes then get 160 to
 330 greetings a second.
 """
+TRIES_BEFORE_STALE_NODE: Final = 2
+"""The failed tries after which another stale node is accepted. A slow election should not move thousands of pods."""
 RETURN_DELAY_SECONDS: Final = 300.0
 """Minimum time before a sidecar tries to return to its original node; jitter may triple it. By then an intermittent
 partition is over, and thousands of sidecars return at a rate of a few per second.
@@ -221,11 +223,14 @@ class CandidateSearch:
         """Whether the next try is a return to `home`, and not an escape from a stale node."""
         return not self._stale
 
-    def should_switch(self, candidate_is_stale: bool) -> bool:
-        """Return whether to switch: the candidate is not stale, and the sidecar is leaving a stale node or going
-        home.
+    def should_switch(self, candidate_is_stale: bool, candidate_is_ahead: bool = False) -> bool:
+        """Return whether to switch, in order to leave a stale node or to go home.
+
+        A stale candidate is better only if it has applied more of the log than the pod has seen.
         """
-        return not candidate_is_stale and (self._stale or self.home is not None)
+        if candidate_is_stale:
+            return self._stale and candidate_is_ahead and self._tries >= TRIES_BEFORE_STALE_NODE
+        return self._stale or self.home is not None
 
     def _return_time(self, now: float, jitter: float) -> float | None:
         """Return when to try the original node again, or None if the sidecar has not left one."""

@@ -51,6 +51,22 @@ def test_sidecar_stays_if_no_candidate_is_better(answer):
     assert of(DialCandidate, session.on_timer(12.5, CHANCE)), "and looks again"
 
 
+@pytest.mark.parametrize(("index", "switches"), [(10, []), (11, [2])])
+def test_without_a_majority_the_sidecar_moves_to_the_survivor_that_knows_more(index, switches):
+    """A member whose disk hangs lacks the last write. The first tries may fall into an election, which helps by itself."""
+    session, found = looking(), []
+    for attempt in range(3):
+        now = 11.2 + 3 * attempt
+        session.on_bytes_received(now)
+        if attempt:
+            assert of(DialCandidate, session.on_timer(now, CHANCE))
+            session.on_candidate_connected(now, ROUTES[2], "newer", None)
+        if of(SwitchToCandidate, session.on_candidate_answer(now, CHANCE, welcome(index, stale=True))):
+            found.append(attempt)
+    assert found == switches
+    assert session.status(now)["stale"]
+
+
 def test_change_from_the_current_node_cancels_the_switch():
     """The other node would take the removed secret for one that the pod still has."""
     session = looking()
