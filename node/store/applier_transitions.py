@@ -21,17 +21,12 @@ from node.store.records import SUPERSEDED, UNTRIED, Kept, Record
 from node.store.rotation import MAX_HOLDUPS, Rotation
 
 
-def hold_for_applier(
-    old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS, is_restored: bool = False
-) -> Record:
+def hold_for_applier(old: Record | None, record: Record, command: c.Single, level: int = Level.APPLICATIONS) -> Record:
     """Return `record`, the result of `command`, with any new version waiting for the applier.
 
-    Removing the applier ends the wait. Replacing it discards what the previous applier has confirmed. In a store that
-    `is_restored`, pods keep a lost store's values only for the applier's sake, so removing it ends that too.
+    Removing the applier ends the wait. Replacing it discards what the previous applier has confirmed.
     """
     applier = record.attributes.applier
-    if is_restored and not applier and old is not None and old.attributes.applier and level >= Level.EVIDENCE:
-        record = _not_provisional(record)
     if not applier and record.canary is None and record.applying is None and not record.unconfirmed:
         return record  # the common case
     # For a version from a backup, the wait begins at the restore. `command.t` is then the time of the original write.
@@ -209,6 +204,12 @@ def _not_provisional(record: Record) -> Record:
         if older is not None and older.rotation is not None:
             record = with_kept_rotation(record, older.version, replace(older.rotation, provisional=False))
     return replace(record, rotation=record.rotation and replace(record.rotation, provisional=False))
+
+
+def in_restored_store(old: Record | None, record: Record) -> Record:
+    """After a restore, pods keep a lost store's values only for the applier's sake. Removing it ends that."""
+    is_removed = old is not None and old.attributes.applier and not record.attributes.applier
+    return _not_provisional(record) if is_removed else record
 
 
 def after_recovery(record: Record, t: int, level: int) -> Record:

@@ -140,8 +140,9 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
 
 
 def _held_for_applier(state: View, old: Record | None, record: Record, command: c.Single) -> Record:
-    is_restored = 0 in state.keys  # a restore adds the data key of generation 0
-    return appliers.hold_for_applier(old, record, command, state.level, is_restored)
+    if 0 in state.keys and state.level >= Level.EVIDENCE:  # a restore adds the data key of generation 0
+        record = appliers.in_restored_store(old, record)
+    return appliers.hold_for_applier(old, record, command, state.level)
 
 
 def _is_plain_put(old: Record | None, record: Record, command: c.Single) -> bool:
