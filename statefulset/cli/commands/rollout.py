@@ -38,6 +38,8 @@ POLL_INTERVAL_SECONDS = 0.5
 """The time between polls."""
 CENSUS_INTERVAL_SECONDS = 2.0
 """The time until the next poll, after one that also listed pods from the API server."""
+UNDO_DELIVERY_SECONDS = 5.0
+"""How long to wait for an undo to reach the connected pods, so that the result does not look like a second failure."""
 MAX_NAMES_SHOWN = 5
 
 
@@ -52,7 +54,7 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
 
     last_printed, patience = "", Patience(deadline)
     while True:
-        progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
+        progress, pause = _after_undo(client, rollouts.ask(client, name), deadline), POLL_INTERVAL_SECONDS
         if not last_printed and (later := canaries.describe_later_start(progress.canary)):
             output.note(later)
         if follows_canary:
@@ -70,6 +72,19 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             output.note(line)
             last_printed = line
         time.sleep(min(pause, seconds_left))
+
+
+def _after_undo(client: Client, progress: Rollout, deadline: float) -> Rollout:
+    """Return `progress`, or for an undone canary the state once the undo has had time to arrive."""
+    from statefulset.client import rollouts
+
+    deadline = min(deadline, time.monotonic() + UNDO_DELIVERY_SECONDS)
+    while progress.undone and time.monotonic() < deadline:
+        if not any(pod.reason == reasons.POD_BEHIND for pod in progress.counted):
+            break
+        time.sleep(POLL_INTERVAL_SECONDS)
+        progress = rollouts.ask(client, progress.name)
+    return progress
 
 
 def _summarize(progress: Rollout) -> str:

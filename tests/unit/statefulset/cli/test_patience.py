@@ -8,7 +8,8 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from node.model.answers import Canary, CanaryWorkload
+from node.model.answers import Canary, CanaryWorkload, Standing
+from sidecar.wire import reasons
 from statefulset.cli.commands import rollout
 from statefulset.client import rollouts
 from statefulset.client.merge import Rollout
@@ -43,3 +44,21 @@ def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reas
     )
     done = CliRunner().invoke(rollout.status, ["shop/db", "--wait", *options], env=safe.env, catch_exceptions=False)
     assert (done.exit_code, sum(slept)) == (code, seconds) and shown in done.output, done.output
+
+
+@pytest.mark.parametrize(("arrives_after", "seconds", "shown"), [(1, 1, "1 of 1 pod has"), (99, 5, "0 of 1 pod has")])
+def test_wait_gives_an_undo_a_moment_to_arrive(safe, monkeypatch, arrives_after, seconds, shown):
+    assert safe("put", "shop/db", stdin=b"one").code == 0
+    slept = []
+
+    def ask(client, name):
+        version, reason = (3, "") if sum(slept) >= arrives_after else (2, reasons.POD_BEHIND)
+        pod = made(Standing, connected=True, counts=True, version=version, reason=reason)
+        return Rollout(name, 3, [pod], [], canary=made(Canary, state="undone"))
+
+    monkeypatch.setattr(rollouts, "ask", ask)
+    monkeypatch.setattr(
+        rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=time.time)
+    )
+    done = CliRunner().invoke(rollout.status, ["shop/db", "--wait"], env=safe.env, catch_exceptions=False)
+    assert (done.exit_code, sum(slept)) == (1, seconds) and shown in done.stdout, done.output
