@@ -115,7 +115,8 @@ def test_sidecar_that_first_reaches_a_stale_node_searches_too():
     assert of(DialCandidate, session.on_timer(4.1, CHANCE))
 
 
-async def test_change_arrives_through_another_node(make_rig, wait_until):
+@pytest.mark.parametrize("has_majority", [True, pytest.param(False, marks=pytest.mark.slow)])
+async def test_change_arrives_through_another_node(make_rig, wait_until, has_majority):
     """The whole process: the node that it is with lives on and knows nothing new."""
     rig = make_rig()
     nodes = [await rig.node(f"safe-{number}") for number in range(3)]
@@ -127,6 +128,7 @@ async def test_change_arrives_through_another_node(make_rig, wait_until):
     first.loses_touch()
     others = [node for node in nodes if node is not first]
     for node in others:
+        node.stale = not has_majority
         node.put("shop/db", 2, {"value": b"two"})
     await wait_until(lambda: (rig.mount / "db").read_bytes() == b"two")
     await wait_until(lambda: not first.live())
