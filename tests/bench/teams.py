@@ -30,6 +30,7 @@ from node.api.pacing import FAVOR_SECONDS
 from statefulset import installation
 from statefulset.dev.harness import DevCluster
 
+from ..fakes.sidecars import start_sidecars
 from .load import files, pods
 from .load.api import OK, Safe, client_context, request
 from .load.wire import Broken, NotSent, Wire
@@ -105,7 +106,7 @@ def run(row: str, size: int, writers: int, where: str, plan: Plan, said: Callabl
         base, token_file = cluster.api(made), made.folders.tokens / "shop-ci"
         token_file.write_text(editor(made, "shop", "ci", "shop"), "ascii")
         shop, port = Shop(base.ports, base.context, token_file), base.ports[made.leader()]
-        place, done = pods.place(pods.start(made, ["web"], "shop")[0].mount, "db"), 0
+        place, done = pods.place(start_sidecars(made, ["web"], "shop")[0].mount, "db"), 0
 
         def lags(count: int) -> list[float]:
             nonlocal done

@@ -1,4 +1,4 @@
-"""Sidecars for the delivery benchmarks: real processes, or many in one process when thousands are needed."""
+"""Sidecars for the delivery benchmarks: many in one process when thousands are needed, and what a process costs."""
 
 from __future__ import annotations
 
@@ -6,52 +6,20 @@ import contextlib
 import json
 import os
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 from statefulset import installation
 from statefulset.dev import claims, programs
-from statefulset.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster, Workload
+from statefulset.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster
 
-from ...waiting import poll
-from ..children import BenchError, Child, stop_all
+from ..children import Child, stop_all
 from .files import Place
 
 NAMESPACE = "bench"
 GRANT = f"{NAMESPACE}/*"
-STARTING = 6
 PATIENCE = 120.0
 HERTZ = os.sysconf("SC_CLK_TCK")
-
-
-def start(cluster: DevCluster, names: Sequence[str], namespace: str = NAMESPACE) -> list[Workload]:
-    """Real sidecars, a few at a time, until each has its first set. Raises BenchError."""
-    out, waiting = [], list[Workload]()
-    deadline = time.monotonic() + PATIENCE
-
-    def count_waiting() -> int:
-        waiting[:] = [each for each in waiting if not _complete(each.mount)]
-        return len(waiting)
-
-    def wait_for_fewer_than(limit: int) -> None:
-        poll(count_waiting, accept=lambda count: count < limit, seconds=deadline - time.monotonic(), pause=0.02)
-        if len(waiting) >= limit:
-            raise BenchError(f"{len(waiting)} sidecars got no set within {PATIENCE:g} s")
-
-    for name in names:
-        wait_for_fewer_than(STARTING)
-        waiting.append(cluster.add_workload(name, namespace=namespace))
-        out.append(waiting[-1])
-    wait_for_fewer_than(1)
-    return out
-
-
-def _complete(mount: Path) -> bool:
-    try:
-        return bool(json.loads((mount / "..data/..manifest.json").read_bytes())["complete"])
-    except FileNotFoundError:
-        return False
 
 
 def place(mount: Path | str, key: str) -> Place:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 
 import uvloop
 
+from ...fakes.sidecars import start_sidecars
 from ..idle_nodes import sizes
 from ..load import files, outage, pods
 from ..load.api import Api, Safe, Vault
@@ -130,7 +131,7 @@ def change(plan: VaultPlan, said: Callable[[str], None]) -> list[Line]:
         with vault_agent.running(peer, 1, [KEY], f"{INTERVAL}s") as (folder,):
             theirs = _changes(peer.api(), peer.leader(), Place(str(folder / KEY)), plan.changes)
     with cluster.three() as made:
-        (pod,) = pods.start(made, ["web"])
+        (pod,) = start_sidecars(made, ["web"], pods.NAMESPACE)
         api = dataclasses.replace(cluster.api(made), grant=pods.GRANT)
         ours = _changes(api, made.leader(), pods.place(pod.mount, KEY), plan.changes)
     note = (

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable
 
 import uvloop
 
+from ...fakes.sidecars import start_sidecars
 from ..children import BenchError
 from ..load import pods
 from ..load.api import OK, Safe
@@ -33,7 +34,7 @@ def run(plan: DeliveryPlan, said: Callable[[str], None]) -> list[Line]:
     with cluster.three() as made:
         api = dataclasses.replace(cluster.api(made), grant=pods.GRANT)
         uvloop.run(_put(api, range(SECRETS)))
-        started = pods.start(made, [f"web-{number}" for number in range(SIDECARS)])
+        started = start_sidecars(made, [f"web-{number}" for number in range(SIDECARS)], pods.NAMESPACE)
         pids = [made.supervisor[each.process].pid for each in started]
         time.sleep(SETTLE)
         before = list(map(pods.resident_kib, pids))

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import uvloop
 
+from ...fakes.sidecars import start_sidecars
 from ...waiting import until
 from ..children import Child, disk
 from ..load import files, pods
@@ -59,7 +60,7 @@ def _ours(plan: DeliveryPlan, counts: tuple[int, ...], said: Callable[[str], Non
         for count in counts:
             said(f"swap: {count} sidecars")
             names = [f"web-{number}" for number in range(len(mounts), count)]
-            mounts += [each.mount for each in pods.start(made, names)]
+            mounts += [each.mount for each in start_sidecars(made, names, pods.NAMESPACE)]
             out[count] = _repeat(plan, api, port, [pods.place(mount, KEY) for mount in mounts])
     return out
 

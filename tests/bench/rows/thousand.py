@@ -14,6 +14,7 @@ import uvloop
 
 from statefulset.dev.harness import DevCluster
 
+from ...fakes.sidecars import start_sidecars
 from ..load import files, pods
 from ..plan import DeliveryPlan
 from ..table import Line, Sample
@@ -33,7 +34,8 @@ def run(plan: DeliveryPlan, said: Callable[[str], None]) -> list[Line]:
         api = dataclasses.replace(cluster.api(made), grant=pods.GRANT)
         port = api.ports[made.leader()]
         said(f"thousand: starting {real} processes and {plan.thousand - real} sidecars in {PROCESSES} more")
-        mounts = [str(each.mount) for each in pods.start(made, [f"web-{number}" for number in range(real)])]
+        names = [f"web-{number}" for number in range(real)]
+        mounts = [str(each.mount) for each in start_sidecars(made, names, pods.NAMESPACE)]
         with pods.light(made, plan.thousand - real, PROCESSES) as (_, light):
             places = [pods.place(mount, KEY) for mount in (*mounts, *light)]
             said(f"thousand: {plan.turns} rotations")

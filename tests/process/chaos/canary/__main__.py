@@ -20,8 +20,8 @@ from msgspec import structs
 from statefulset.chaos import writer
 
 from .... import waiting
-from ....bench.load import pods
-from .applications import DB, Cluster, Reader
+from ....fakes.sidecars import start_sidecars
+from .applications import DB, NAMESPACE, Cluster, Reader
 
 PATH: Final = f"/v1/secrets/{DB.name}"
 FAULTS: Final = ("the leader", "a follower", "the majority", "all nodes")
@@ -90,7 +90,7 @@ class Rotations:
 
 def campaign(cluster: Cluster, rng: random.Random, count: int, rounds: int) -> list[str]:
     cluster.client(writer.WRITE_TIMEOUT_SECONDS).change("PUT", PATH, body=writer.body(DB, 1))
-    pods.start(cluster, [f"pod-{number:03}" for number in range(count)])
+    start_sidecars(cluster, [f"pod-{number:03}" for number in range(count)], NAMESPACE)
     reader = Reader(cluster)
     reader.start()
     wrong = [] if poll(lambda: reader.all_have(1)) else ["not all pods have the first write"]

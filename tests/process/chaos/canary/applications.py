@@ -12,9 +12,8 @@ from statefulset.chaos.history import Secret
 from statefulset.chaos.pod_files import PodFiles
 from statefulset.dev.harness import DevCluster, Options
 
-from ....bench.load.pods import GRANT, NAMESPACE
-
-DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (GRANT,))
+NAMESPACE: Final = "demo"
+DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (f"{NAMESPACE}/*",))
 
 
 class Application(BaseHTTPRequestHandler):

@@ -28,6 +28,7 @@ from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer
 from statefulset.dev.processes import bound
 
 from ....bench.tools import Missing, need
+from ....fakes.sidecars import start_sidecars
 from ....waiting import poll
 from .course import Course
 from .pods import COMMON, SET, Cluster, own
@@ -118,7 +119,7 @@ def campaign(cluster: Cluster, seed: int, count: int, length: float, faults: Cal
         for secret in writer.secrets:
             writer.put(secret)
     said(f"{2 + count} secrets are written, starting {count} sidecars")
-    cluster.add_pods(pods)
+    start_sidecars(cluster, pods, "demo")
     course = Course(cluster, seed, length, said)
     readers = Readers(cluster, pods)
     for writer in writers:

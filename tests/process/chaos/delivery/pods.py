@@ -16,11 +16,6 @@ from node.model import routes
 from statefulset.chaos.history import Secret
 from statefulset.dev.harness import DevCluster, Options, Workload
 
-from ....waiting import poll
-
-STARTING: Final = 6
-"""Sidecars that start at once: an interpreter with TLS is a third of a second of a processor."""
-PATIENCE: Final = 120.0
 SET: Final = Secret("demo/set", ("user", "password", "host", "ca"), ("demo/*",))
 """The marker set: four fields that belong together, in every pod."""
 COMMON: Final = Secret("demo/common", ("value",), ("demo/*",))
@@ -111,25 +106,6 @@ class Cluster(DevCluster):
         subprocess.run([self._filter], input=text, text=True, check=True)
 
     # -- sidecars ----------------------------------------------------------------------------------------------------
-
-    def add_pods(self, names: Iterable[str]) -> None:
-        """Start them a few at a time. Raises DevError."""
-        waiting: list[Workload] = []
-        deadline = time.monotonic() + PATIENCE
-
-        def count_waiting() -> int:
-            waiting[:] = [each for each in waiting if not sidecar_status(each).get("complete")]
-            return len(waiting)
-
-        def wait_for_fewer_than(limit: int) -> None:
-            poll(count_waiting, accept=lambda count: count < limit, seconds=deadline - time.monotonic(), pause=0.02)
-            if len(waiting) >= limit:
-                raise self.error_with_logs([each.process for each in waiting], f"no first set in {PATIENCE:g} s")
-
-        for name in names:
-            wait_for_fewer_than(STARTING)
-            waiting.append(self.add_workload(name))
-        wait_for_fewer_than(1)
 
     def attached(self, nodes: Iterable[str] | None = None) -> dict[str, tuple[str, float, dict[str, int]]]:
         """Pod -> (node, when its stream began, versions in place), of those connected to one of `nodes` (any)."""
