@@ -45,7 +45,7 @@ from node.store.levels import NEWEST, RELEASES
 from node.store.records import Limits
 from node.store.store import Store
 
-from ...waiting import until
+from ...waiting import poll, until
 
 VECTORS = Path(__file__).parents[2] / "vectors"
 STORES = [(f"store_v{level}", name) for level in RELEASES for name in ("log-only", "with-snapshot")]
@@ -281,6 +281,10 @@ class Node:
 
         until(is_ready, lambda: f"the node is ready\n{self.log.read_text('utf-8')}", ignore=httpx.TransportError)
 
+    def write(self, method: str, path: str, **more: Any) -> httpx.Response:
+        """Resend after a 503, as clients do: on a busy host, a node that was stalled refuses writes for a moment."""
+        return poll(lambda: self.client.request(method, path, **more), accept=lambda found: found.status_code != 503)
+
     def stop(self) -> None:
         self.client.close()
         self.process.terminate()
@@ -345,7 +349,7 @@ def test_node_recognizes_a_retried_stored_request(running: tuple[Node, Any]) -> 
     before = node.client.get("/v1/secrets").json()
     for sent in expected["requests"]:
         headers = {"Idempotency-Key": sent["key"], "Content-Type": "application/json"}
-        found = node.client.request(sent["method"], sent["path"], content=sent["body"].encode(), headers=headers)
+        found = node.write(sent["method"], sent["path"], content=sent["body"].encode(), headers=headers)
         assert found.status_code == sent["status"] and same(found.json(), sent["answer"]), sent["key"]
     assert node.client.get("/v1/secrets").json() == before
 
