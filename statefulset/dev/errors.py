@@ -14,6 +14,8 @@ class DevError(ClientError):
         super().__init__(message, code=code, exit_code=REFUSED)
         self.details = details
         """Related log lines, which are printed before the message."""
+        for line in details:
+            self.add_note(line)  # so that a traceback shows them too
 
 
 def require_linux(command: str) -> None:

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import os
+import traceback
 from pathlib import Path
 
 import pytest
@@ -105,7 +106,7 @@ def test_an_identity_that_cannot_be_made_shows_why(tmp_path: Path) -> None:
         opened.identity.write_text("in the way")
         with pytest.raises(DevError, match="init-identity` exited with code") as caught:
             opened.make_identity()
-        assert caught.value.details
+        assert caught.value.details[-1] in "".join(traceback.format_exception(caught.value))
     finally:
         opened.close()
 
