@@ -1,4 +1,4 @@
-"""Runs the commands of docs/install.md and docs/canary.md as they are written, as the user of the kubeconfig.
+"""Runs the commands of the operator's and the developer's guides as they are written, as the user of the kubeconfig.
 
 Building and loading the images is left out, because they are already there. Each test installs into an empty cluster and
 removes everything, so the other tests come first.
@@ -70,6 +70,13 @@ def lines(page: str) -> list[str]:
     return [line for line in (re.sub(r" +# .*", "", each) for each in "".join(blocks).splitlines()) if line]
 
 
+def block_with(text: str, page: str) -> str:
+    """The one shell block of a page that contains `text`."""
+    blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.MULTILINE | re.DOTALL)
+    (found,) = (each for each in blocks if text in each)
+    return found
+
+
 def operator_definitions() -> str:
     """The Prometheus operator's CRDs, without their schemas. The integration tests run Prometheus itself."""
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -110,6 +117,8 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 def test_the_guides_to_installation_and_canaries(shell: Shell) -> None:
     install(shell)
+    give_a_team_access(shell)
+    scrape_without_the_operator(shell)
     for line in lines(CANARY):
         shell(line)
     steps = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", CANARY, re.MULTILINE)
@@ -118,6 +127,33 @@ def test_the_guides_to_installation_and_canaries(shell: Shell) -> None:
         printed = shell(f"{line} 2>&1; [ $? = {int('was undone' in expected)} ]")
         for each in expected.removeprefix("...\n").splitlines():
             assert without_names_and_times(each) in without_names_and_times(printed), printed
+
+
+def give_a_team_access(shell: Shell) -> None:
+    """Bind the roles of docs/access.md. Each check must then print the answer in its comment."""
+    checks = block_with("can-i", "access.md")
+    expected = re.findall(r"# (yes|no)\b", checks)
+    assert set(expected) == {"yes", "no"}
+    shell("kubectl create namespace payments")
+    try:
+        shell("set -e\n" + block_with("--clusterrole raftsafe-editor --group", "access.md"))
+        assert shell(checks + "true").split() == expected  # can-i exits with 1 for "no"
+    finally:
+        shell("kubectl delete --ignore-not-found namespace/payments clusterrolebinding/payments-team")
+
+
+def scrape_without_the_operator(shell: Shell) -> None:
+    """The scrape of docs/operating.md gets metrics, but only once the role is bound."""
+    scrape = f"cd; trap 'kill $!; wait' EXIT; {block_with('/metrics', 'operating.md')}"
+    shell("kubectl create namespace monitoring && kubectl -n monitoring create serviceaccount prometheus")
+    try:
+        assert "raftsafe_ready" not in shell(scrape)
+        shell(
+            "kubectl create clusterrolebinding scrape --clusterrole raftsafe-viewer --serviceaccount monitoring:prometheus"
+        )
+        until(lambda: "\nraftsafe_ready 1" in shell(scrape), "a scrape gets metrics", pause=2)
+    finally:
+        shell("kubectl delete --ignore-not-found namespace/monitoring clusterrolebinding/scrape")
 
 
 def without_names_and_times(text: str) -> str:
