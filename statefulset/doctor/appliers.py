@@ -6,13 +6,14 @@ An applier is the workload that installs a new value in an external system befor
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from node.model.answers import Secret, Sidecar
 from statefulset.client import appliers as words
 from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.finding import MAX_NAMED, Finding, account_of, few
+from statefulset.kube import pod_status
 
 CHECK: Final = "appliers"
 REMEDIES: Final = {
@@ -26,6 +27,8 @@ REMEDIES: Final = {
 }
 """The remedy for each reason why a change waits for its applier."""
 OTHER_REMEDY: Final = "`safe rollout status {name}` shows its pods"
+VERIFY_CAUSES: Final = ("not_notified", "unhealthy")
+"""The causes that mean that an applier's pod has the version, but its verify has not passed."""
 
 
 def appliers(facts: Facts) -> Iterator[Finding]:
@@ -35,7 +38,7 @@ def appliers(facts: Facts) -> Iterator[Finding]:
         yield Finding(CHECK, "skipped", secrets.why)
         return
     late = [secret for secret in secrets if words.is_late(secret, facts.now_ms)]
-    findings = [_waiting_finding(secret, secrets) for secret in late[:MAX_NAMED]]
+    findings = [_waiting_finding(facts, secret) for secret in late[:MAX_NAMED]]
     if more := [secret.name for secret in late[MAX_NAMED:]]:
         findings.append(
             Finding(CHECK, "warn", f"also waiting for an applier: {few(more)}", "`safe get NAME` shows why")
@@ -46,14 +49,46 @@ def appliers(facts: Facts) -> Iterator[Finding]:
     yield from findings or [Finding(CHECK, "ok", "no change waits for an applier")]
 
 
-def _waiting_finding(secret: Secret, secrets: Iterable[Secret]) -> Finding:
+def _waiting_finding(facts: Facts, secret: Secret) -> Finding:
     """Build the warning for a secret whose new version waits for its applier."""
+    remedy = f"{waiting_remedy(facts, secret)}; {_way_out(secret)}"
+    return Finding(CHECK, "warn", f"{secret.name}: {words.describe_wait(secret)}", remedy)
+
+
+def waiting_remedy(facts: Facts, secret: Secret) -> str:
+    """Return what the applier needs before it can confirm the version that waits for it."""
     assert secret.applying
-    remedy = REMEDIES.get(secret.applying.cause, OTHER_REMEDY).format(name=secret.name, applier=secret.applier)
-    others = [other.name for other in secrets if other.applying and other.applier == secret.applier and other != secret]
-    if others and secret.applying.cause in ("not_notified", "unhealthy"):
+    cause = secret.applying.cause
+    if cause in ("", *VERIFY_CAUSES) and (not_started := _not_started_remedy(facts, secret)):
+        return not_started
+    remedy = REMEDIES.get(cause, OTHER_REMEDY).format(name=secret.name, applier=secret.applier)
+    waiting = (other for other in _known_secrets(facts) if other.applying and other != secret)
+    if cause in VERIFY_CAUSES and (others := [other.name for other in waiting if other.applier == secret.applier]):
         remedy += f"; one verify covers all its secrets, so the cause may be a value in {few(others)}"
-    return Finding(CHECK, "warn", f"{secret.name}: {words.describe_wait(secret)}", f"{remedy}; {_way_out(secret)}")
+    return remedy
+
+
+def _not_started_remedy(facts: Facts, secret: Secret) -> str:
+    """Return the remedy for a pod of the applier whose sidecar runs but whose container does not start, or ""."""
+    pending = facts.installed if isinstance(facts.installed, Unknown) else facts.installed.pending_pods
+    if isinstance(pending, Unknown) or isinstance(facts.sidecars, Unknown):
+        return ""
+    own_pods = {(pod.namespace, pod.pod) for pod in facts.sidecars if account_of(pod) == secret.applier}
+    for pod, _ in pending:
+        namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+        if (namespace, name) in own_pods and (problem := pod_status.problem(pod)):
+            return f"{namespace}/{name} does not start ({problem}); see `kubectl -n {namespace} describe pod {name}`"
+    return ""
+
+
+def awaiting_first_version(facts: Facts, name: str) -> Secret | None:
+    """Return the secret of this name if its applier has not confirmed any version, so that no application gets it."""
+    waiting = (secret for secret in _known_secrets(facts) if secret.applying and not secret.applying.released)
+    return next((secret for secret in waiting if secret.name == name), None)
+
+
+def _known_secrets(facts: Facts) -> Sequence[Secret]:
+    return () if isinstance(facts.with_applier, Unknown) else facts.with_applier
 
 
 def _way_out(secret: Secret) -> str:
@@ -71,8 +106,7 @@ def _way_out(secret: Secret) -> str:
 
 def applied_by(facts: Facts, pod: Sidecar) -> Secret | None:
     """Return a secret whose applier this pod is, preferring the one that has waited longest for it."""
-    secrets = () if isinstance(facts.with_applier, Unknown) else facts.with_applier
-    applied = [secret for secret in secrets if secret.applier == account_of(pod)]
+    applied = [secret for secret in _known_secrets(facts) if secret.applier == account_of(pod)]
     return max(applied, key=lambda secret: -secret.applying.since_ms if secret.applying else -math.inf, default=None)
 
 

@@ -138,6 +138,8 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = f"`safe grant {name} {workload}`"
         elif verdict.hint:
             remedy = verdict.hint
+        elif secret := appliers.awaiting_first_version(facts, name):
+            why, remedy = f"it waits for the applier {secret.applier}", appliers.waiting_remedy(facts, secret)
         else:
             why = "it is granted, but was not delivered"
             remedy = _logs_remedy(full_name(pods[0]), INIT if pods[0].mode == "init" else SIDECAR)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from node.model.answers import Applying, Secret, Sidecar
+from node.model.answers import Applying, Secret, Sidecar, Verdict
 from node.store import commands
 from node.store.command_bytes import encode
 from sidecar.wire.messages import Report
@@ -140,6 +140,8 @@ def test_safesecret_changes_the_applier_only_if_it_names_one(spec, sent):
 
 class Facts:
     now_ms = 100_000
+    sidecars = ()
+    installed = healthy.installed()
 
     def __init__(self, **secret):
         self.with_applier = [
@@ -164,6 +166,38 @@ def test_doctor_does_not_advise_forcing_a_version_outside_its_window(window):
 def test_doctor_points_to_the_error_of_an_applier_that_was_never_healthy():
     (finding,) = appliers(Facts(applying=Applying(released=2, since_ms=99_000, cause="not_notified")))
     assert "`safe sidecars`" in finding.remedy and "read its log" in finding.remedy
+
+
+def first_version_waits(cause, applier_state):
+    """The facts while an application waits for a first version. `applier_state` is that of the applier's container."""
+    pod = {"namespace": "payments", "connected": True}
+    sidecars = [
+        made(Sidecar, **pod, pod="applier-0", serviceaccount="applier", placed={NAME: 3}),
+        made(Sidecar, **pod, pod="api-0", serviceaccount="api", want=(NAME,)),
+    ]
+    pending = {
+        "metadata": {"namespace": "payments", "name": "applier-0"},
+        "status": {"phase": "Pending", "containerStatuses": [{"name": "applier", "state": applier_state}]},
+    }
+    return healthy.facts(
+        sidecars=sidecars,
+        installed=healthy.installed(pending_pods=[(pending, "")]),
+        with_applier=Facts(applying=Applying(released=0, since_ms=0, cause=cause)).with_applier,
+        verdicts={("payments/api", NAME): made(Verdict, secret=NAME, allowed=True, code="", hint="")},
+    )
+
+
+@pytest.mark.parametrize("check", ["sidecars", "appliers"])
+@pytest.mark.parametrize("cause", ["", "not_notified", "unhealthy"])
+def test_doctor_says_why_the_pod_of_an_applier_does_not_start(check, cause):
+    said = healthy.said(first_version_waits(cause, {"waiting": {"reason": "ErrImagePull"}}), check)
+    assert "payments/applier-0 does not start" in said and "ErrImagePull" in said
+    assert "kubectl -n payments describe pod applier-0" in said
+
+
+def test_doctor_leads_from_a_waiting_application_to_its_applier():
+    said = healthy.said(first_version_waits("no_verify", {"waiting": {"reason": "PodInitializing"}}), "sidecars")
+    assert f"payments/api-0 lacks {NAME}: it waits for the applier {APPLIER} -> add raftsafe.io/verify" in said
 
 
 def test_doctor_gives_a_change_time_and_warns_of_a_missing_grant_before_one():
