@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import click
 from msgspec import UNSET, structs
 
-from node.model import routes
+from node.model import quota, routes
 from node.model.answers_cluster import Contents, RestoreChange, Restored
 from node.model.attributes import NONE
 from node.model.basic import MAX_INT
@@ -232,8 +232,12 @@ def _describe_kept(result: Restored, changes: Mapping[str, RestoreChange], repla
         for change in (changes[name] for name in named if name in changes):
             if added := output.some(change.grants_added or (), change.grants_added_count or 0):
                 yield f"  {change.name}: the backup also grants it to {added}"
-        if not replace:
-            yield f"--replace restores {'it' if count == 1 else 'them'} too"
+        own = sum(name.startswith(f"{quota.OWN}/") for name in result.kept_names if name not in deleted)
+        if own:
+            yield f"secrets in the namespace {quota.OWN} are never replaced"
+        if count > own and not replace:
+            one, several = ("the other one", "the others") if own else ("it", "them")
+            yield f"--replace restores {one if count - own == 1 else several} too"
 
 
 def _describe_change(change: RestoreChange) -> list[str]:

@@ -128,6 +128,18 @@ def test_a_restore_says_what_stays_deleted_and_how_to_restore_it(safe, server, s
     assert "which are not restored" in verified and "such as raftsafe/recovery-key" in verified
 
 
+def test_restore_does_not_offer_to_replace_a_secret_of_the_store(safe, saved, tmp_path):
+    file = str(tmp_path / "verified")
+    safe("put", "raftsafe/own", stdin=b"old")
+    safe("backup", "save", file)
+    safe("put", "raftsafe/own", stdin=b"new")
+    report = safe("backup", "restore", file, "--dry-run").text
+    assert "left unchanged: raftsafe/own\nsecrets in the namespace raftsafe are never replaced" in report
+    assert "--replace" not in report
+    safe("put", "a/b", stdin=b"other")
+    assert "--replace restores the other one too" in safe("backup", "restore", file, "--dry-run").text
+
+
 def test_restore_says_which_recovery_key_protects_later_backups(safe, saved, tmp_path):
     restore = ("backup", "restore", str(tmp_path / "backup"))
     (key_id,) = json.loads(saved[1].split(b"\n")[1])["key_for_recovery"]
