@@ -35,7 +35,7 @@ def _parse_without_quoting(parse: Parse, ctx: click.Context, args: list[str], re
     try:
         return parse(ctx, list(args))  # a copy, because click consumes the list
     except click.NoSuchOption as error:
-        unknown_option = _describe_position(args, error.option_name)
+        unknown_option = _describe_position(args, error.option_name, "the command" if ctx.parent else "`safe`")
         if global_option := _misplaced_global_option(ctx, error.option_name):
             reminder = f"; an option that selects the store goes first: safe {global_option} VALUE COMMAND"
         else:
@@ -57,13 +57,13 @@ def _parse_without_quoting(parse: Parse, ctx: click.Context, args: list[str], re
 _ORDINALS = ("first", "second", "third")
 
 
-def _describe_position(args: list[str], option: str) -> str:
-    """Describe the position of an unknown option among the arguments, without quoting it."""
+def _describe_position(args: list[str], option: str, command: str) -> str:
+    """Describe the position of an unknown option among the arguments of `command`, without quoting it."""
     for number, word in enumerate(args, start=1):
         # The option is a whole word, the part before `=`, or one letter in a group of short options such as -abc.
         if word.partition("=")[0] == option or (word[:2] != "--" and word[:1] == "-" and option[-1:] in word):
-            return f"the {dict(enumerate(_ORDINALS, 1)).get(number, f'{number}th')} word after the command"
-    return "a word after the command"
+            return f"the {dict(enumerate(_ORDINALS, 1)).get(number, f'{number}th')} word after {command}"
+    return f"a word after {command}"
 
 
 def _misplaced_global_option(ctx: click.Context, word: str) -> str:

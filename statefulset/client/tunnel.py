@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
-from statefulset.installation import ADMIN_AUDIENCE, ADMIN_PORT, IDENTITY, NODE_SELECTOR
+from statefulset.installation import ADMIN_AUDIENCE, ADMIN_PORT, IDENTITY, NAMESPACE, NODE_SELECTOR
 from statefulset.kube import pod_status, signing_request
 from statefulset.kube.errors import CredentialsError, ForbiddenError, UnavailableError
 from statefulset.kube.forward import PodPort
@@ -148,6 +148,8 @@ def connect(path: str, cluster: ClusterOptions) -> Connection:
     if not authority or not pods:
         missing = "it has no pods" if authority else f"it has not published its certificate ({IDENTITY})"
         hint = "select another namespace with --store-namespace; `safe doctor` checks what is installed"
+        if cluster.namespace != NAMESPACE:
+            hint += "; to select the namespace of secrets, put -n after the command"
         raise ClientError(f"there is no store in {where}: {missing}", code="not_found", exit_code=REFUSED, hint=hint)
     account = cluster.account
     notice = f"acting as the service account {account}, with a token issued for it" if account else ""

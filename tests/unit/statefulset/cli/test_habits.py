@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from ....fakes.installation import installation
+
 pytestmark = pytest.mark.slow
 
 
@@ -57,12 +59,24 @@ def test_harmless_kubectl_forms_are_accepted(two, typed, meant):
         ("get c/d -n a", "its namespace differs from -n"),
         ("put a/b --from-literal=x=hunter2", "the second word after the command"),
         ("get a/b --hunter2", "the second word after the command"),
+        ("--hunter2 get a/b", "the first word after `safe`"),
     ],
 )
 def test_other_kubectl_forms_get_a_hint(two, server, typed, pointer):
     done = two(*typed.split())
     assert done.code == 2 and pointer in done.error and "hunter2" not in done.error, done.error
     assert server.node.store.get("a/b").version == 1
+
+
+def test_namespace_before_the_command_gets_a_hint(make_safe, tls, tmp_path):
+    """There, -n is an old spelling of --store-namespace."""
+    with installation(tmp_path, {"safe-0": 1}, tls.ca.cert_pem.bytes().decode()) as api:
+        api.tokens["good-token"] = "ops/admin"
+        safe = make_safe()
+        kubeconfig = api.kubeconfig("k", {"token": "good-token"})
+        safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(kubeconfig), **safe.alone}
+        error = safe("-n", "shop", "list").error
+    assert "there is no store in namespace shop" in error and "put -n after the command" in error
 
 
 def test_second_delete_is_not_reported_as_success(two):
