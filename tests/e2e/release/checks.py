@@ -18,11 +18,15 @@ from .site import Site
 
 SAFE: Final = (sys.executable, "-m", "statefulset.cli")
 RELEASES: Final = "docs/releases.md"
+BLOCKS_TIMEOUT: Final = "20m"
+"""The manual's `kubectl rollout status` has no timeout of its own."""
 
 
 def type_commands(site: Site, directory: Path, *blocks: str, online: bool = False) -> str:
     """Run blocks of the manual in one shell, and return their output. Only with `online` can they reach outside."""
-    command = ["env", "-C", directory, f"HOME={directory}", "bash", "-euo", "pipefail", "-c", "".join(blocks)]
+    # With PYTHONPATH, a checkout could take the place of the released wheel.
+    as_user = ["env", "-C", directory, "-u", "PYTHONPATH", f"HOME={directory}"]
+    command = [*as_user, "timeout", BLOCKS_TIMEOUT, "bash", "-euo", "pipefail", "-c", "".join(blocks)]
     return run(*command, env=site.env) if online else site.run(*command)
 
 
@@ -129,8 +133,8 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
     printed = type_commands(site, directory, block(RELEASES, "download"), block(RELEASES, "nginx"), online=True)
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
-    assert run(directory / ".venv/bin/safe", "install") == (output.files / "install.yaml").read_text()
-    run(directory / ".venv/bin/safe", "doctor", env=site.env)
+    assert type_commands(site, directory, ".venv/bin/safe install") == (output.files / "install.yaml").read_text()
+    type_commands(site, directory, ".venv/bin/safe doctor", online=True)
     pods = site.lab.get("-n", "example-nginx", "pods")["items"]
     assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0]
 
