@@ -144,7 +144,7 @@ def give_a_team_access(shell: Shell) -> None:
 
 def scrape_without_the_operator(shell: Shell) -> None:
     """The scrape of docs/operating.md gets metrics, but only once the role is bound."""
-    scrape = f"cd; trap 'kill $!; wait' EXIT; {block_with('/metrics', 'operating.md')}"
+    scrape = f"cd; {block_with('/metrics', 'operating.md')}wait"
     shell("kubectl create namespace monitoring && kubectl -n monitoring create serviceaccount prometheus")
     try:
         assert "raftsafe_ready" not in shell(scrape)

@@ -276,9 +276,9 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     The pods of a lost member are waited for until they reconnect. With a kubeconfig it also checks which pods exist.
     Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.
 
-    Exit code 0: every pod has it, even if no pod could join a canary; 1: no pod gets it any more, because it has
-    expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods have it yet, it waits
-    for its applier, or the pods of a member that does not respond are not accounted for.
+    Exit code 0: every pod that is granted it has it, even if there is none, or none could join a canary; 1: no pod gets
+    it any more, because it has expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods
+    have it yet, it waits for its applier, or the pods of a member that does not respond are not accounted for.
     """
     from statefulset.client import gather_crashes
 
