@@ -226,18 +226,24 @@ def _describe_kept(result: Restored, changes: Mapping[str, RestoreChange], repla
         which = "it" if len(deleted) == 1 else "one"
         yield f"to restore {which}, run this command again with --secret {next(iter(deleted))}"
     if count := result.kept - len(deleted):
-        named = [name for name in result.kept_names if name not in deleted][:MAX_NAMES_SHOWN]
+        different = [name for name in result.kept_names if name not in deleted]
+        named = different[:MAX_NAMES_SHOWN]
         what = output.counted(count, "differs from the backup and is", "differ from the backup and are")
         yield f"{what} left unchanged: {output.some(named, count)}"
         for change in (changes[name] for name in named if name in changes):
             if added := output.some(change.grants_added or (), change.grants_added_count or 0):
                 yield f"  {change.name}: the backup also grants it to {added}"
-        own = sum(name.startswith(f"{quota.OWN}/") for name in result.kept_names if name not in deleted)
-        if own:
-            yield f"secrets in the namespace {quota.OWN} are never replaced"
-        if count > own and not replace:
-            one, several = ("the other one", "the others") if own else ("it", "them")
-            yield f"--replace restores {one if count - own == 1 else several} too"
+        yield from _describe_replace(different, count, replace)
+
+
+def _describe_replace(different: list[str], count: int, replace: bool) -> Iterator[str]:
+    """Yield lines about what --replace does with `count` secrets that differ, of which `different` names the first."""
+    own = sum(name.startswith(f"{quota.OWN}/") for name in different)
+    if own:
+        yield f"secrets in the namespace {quota.OWN} are never replaced"
+    if count > own and not replace:
+        one, several = ("the other one", "the others") if own else ("it", "them")
+        yield f"--replace restores {one if count - own == 1 else several} too"
 
 
 def _describe_change(change: RestoreChange) -> list[str]:
