@@ -173,13 +173,17 @@ class VolumeReserve:
     def allocate_snapshot(self, part: Path, size: int) -> None:
         """Allocate up to `size` bytes for the snapshot file `part`, leaving a quarter of the log's reserve.
 
+        A snapshot that needs at most half of the remaining reserve may use that quarter, because only a snapshot can
+        remove a log that has used up the rest.
+
         Space is taken from the older snapshots, then from the reserve, and last from the files that were set aside.
         Errors are ignored, because writing the snapshot reports them.
         """
         with self._lock, contextlib.suppress(OSError):
             self._drop_older()
+            kept_for_log = 0 if 2 * size <= _size(self._reserve) else self._log_reserve // 4
             while not self._resize(part, size):  # the log may take some of what is freed
-                spare = _size(self._reserve) - self._log_reserve // 4
+                spare = _size(self._reserve) - kept_for_log
                 if spare > 0:
                     self._release(min(spare, max(size - _size(part) - self._free_bytes(), 0) + SLACK_BYTES))
                 elif not self._drop_set_aside():

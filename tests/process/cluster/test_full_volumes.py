@@ -143,7 +143,29 @@ def left_behind(store):
     until(lambda: (mount / "db").read_bytes() == b"new" and node() != full, "the pod misses a rotation")
 
 
-SCENARIOS = {"way-out": (way_out, "16m"), "left-behind": (left_behind, "64m")}
+def purge_frees_the_member(store):
+    """The store outgrows a member's reserve, and the log then uses up all of it that a large value fits into."""
+    client = store.client(60.0)
+    member = min(set(store.names) - {store.leader()})
+    store.fill(member)
+    for number in range(20):
+        value = base64.b64encode(os.urandom(MIB * 3 // 4)).decode()
+        client.change("PUT", f"/v1/secrets/demo/s{number}", body={"fields": {"value": value}})
+        if store.status()[member]["disk"]["trouble"]:
+            break
+    until(lambda: not store.status()[member]["ready"], f"{member} runs out of space")
+    for each in range(number + 1):
+        client.change("POST", f"/v1/secrets/demo/s{each}/purge")
+    # A member that cannot write learns that an entry is committed only with the next one.
+    client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA"}})
+    until(lambda: store.status()[member]["ready"], lambda: store.status()[member]["disk"])
+
+
+SCENARIOS = {
+    "way-out": (way_out, "16m"),
+    "left-behind": (left_behind, "64m"),
+    "purge": (purge_frees_the_member, "64m"),
+}
 
 
 def run(scenario):
@@ -158,6 +180,10 @@ def test_full_volumes_have_a_way_out():
 
 def test_pods_leave_a_member_that_cannot_keep_up():
     run("left-behind")
+
+
+def test_a_purge_frees_a_member_whose_reserve_is_nearly_used_up():
+    run("purge")
 
 
 if __name__ == "__main__":
