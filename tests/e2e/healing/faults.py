@@ -14,8 +14,9 @@ WATCHED: Final = 45.0
 """Seconds for which the replacement is watched after the old machine is Ready again."""
 IN_USE: Final = 150
 """An offset in a log segment that is inside its first record. The end of a segment may be unused."""
-PUTS, SIZE = 48, 512 << 10
-"""Written while a volume is full: more than a node has set aside, so that it has to make room."""
+PUTS, SIZE = 96, 256 << 10
+"""Written while a volume is full: more than a node's reserve, so that it has to make room. Two snapshots of the
+secret's eleven versions fit into the reserve with a wide margin for the log."""
 
 
 class Fault(abc.ABC):
