@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import time
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from node.tokens import reviews
 from node.tokens.reviews import User
 from statefulset.kube.kubeconfig import KubeconfigUser
 
+from ....fakes import streams
 from ....fakes.apiserver import ApiServer
 from ....fakes.auth_proxy import RANCHER, AuthProxy
 from ....fakes.cluster import Cluster
@@ -89,6 +91,14 @@ def test_a_secret_goes_through_the_api_server_as_the_user(laptop: Any, api: ApiS
     assert api.store.node.store.get("payments/db") is not None
     assert laptop("get", "payments/db", "--reveal").out == value, "190 kB, both ways, byte for byte"
     assert set(api.forwarded) == {("ops/admin", "raftsafe/safe-1")}, "the pod that is ready"
+
+
+def test_port_forward_is_repeated_if_its_connection_is_closed_unanswered(laptop: Any, monkeypatch: Any) -> None:
+    """A load balancer may close an idle connection just as it is reused."""
+    answer, attempts = streams.answer, itertools.count()
+    monkeypatch.setattr(streams, "answer", lambda *request: answer(*request) if next(attempts) else None)
+    done = laptop("list")
+    assert done.code == 0, done.error
 
 
 def test_every_pod_is_queried_and_an_unreachable_one_is_named(laptop: Any) -> None:
