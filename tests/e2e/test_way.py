@@ -33,6 +33,7 @@ CANARY = (ROOT / "docs" / "canary.md").read_text("utf-8")
 ELSEWHERE = ("python3 -m venv", "safe images", "kind load")
 OPERATOR = "monitoring.coreos.com"
 DEFAULT = re.compile(r"\(default\)")
+SHELL_BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 
 class Shell:
@@ -66,13 +67,13 @@ class Shell:
 
 def lines(page: str) -> list[str]:
     """The commands of a page's shell blocks, without their comments."""
-    blocks = re.findall(r"^```sh\n(.*?)^```", page.replace("\\\n", ""), re.MULTILINE | re.DOTALL)
+    blocks = SHELL_BLOCK.findall(page.replace("\\\n", ""))
     return [line for line in (re.sub(r" +# .*", "", each) for each in "".join(blocks).splitlines()) if line]
 
 
 def block_with(text: str, page: str) -> str:
     """The one shell block of a page that contains `text`."""
-    blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.MULTILINE | re.DOTALL)
+    blocks = SHELL_BLOCK.findall((ROOT / "docs" / page).read_text("utf-8"))
     (found,) = (each for each in blocks if text in each)
     return found
 
