@@ -107,8 +107,9 @@ class Database(GeneratedExample):
         self._stopped_until = math.inf
         self.kubectl("scale", "statefulset", "database", "--replicas=0")
         self.kubectl("wait", "--for=delete", "pod/database-0", f"--timeout={self.patience_seconds:g}s")
+        # A request to the address of the deleted pod fails only at the application's timeout.
+        until(lambda: self.row.database_stopped, "a request fails without the database", seconds=self.patience_seconds)
         yield
-        self.require(self.row.database_stopped > 0, "requests succeeded without the database")
         self.kubectl("scale", "statefulset", "database", "--replicas=1")
         self.wait("the database is back", self._responds_steadily, pause=1)
         self._stopped_until = time.monotonic()
