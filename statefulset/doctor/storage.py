@@ -48,12 +48,14 @@ def _filter_disks(disks: Disks, predicate: Callable[[Disk], object]) -> Disks:
     return {name: disk for name, disk in disks.items() if predicate(disk)}
 
 
-def _expand_remedy(facts: Facts, disks: Disks) -> str:
+def _expand_remedy(facts: Facts, disks: Disks, has_reserve: bool = True) -> str:
     """Return the remedy for volumes that are too small, sized for the one that needs the most space."""
     name = max(disks, key=lambda node: disks[node].needed_bytes)
     command = f" ({commands.kubectl(facts, f'edit pvc data-{name}')})" if isinstance(facts.installed, Installed) else ""
     size = pvc_size(max(disks[name].needed_bytes, disks[name].volume_bytes))
-    return f"expand it to at least {size}{command}, remove files that are not the store's, or purge secrets"
+    expand, remove = f"expand it to at least {size}{command}", "remove files that are not the store's"
+    # A purge frees space only through a new snapshot, which may not fit once the reserve is used up.
+    return f"{expand}, {remove}, or purge secrets" if has_reserve else f"{expand}, or {remove}"
 
 
 def _check_space(facts: Facts, statuses: Sequence[Status], disks: Disks) -> Iterator[Finding]:
@@ -72,7 +74,8 @@ def _check_space(facts: Facts, statuses: Sequence[Status], disks: Disks) -> Iter
         )
         effect += f"; the reserve of {few(without_reserve)} is used up" if without_reserve else ""
         what = f"the volume of {few(list(full))} is full: {effect}"
-        yield Finding("storage", "FAIL" if writes_are_refused else "warn", what, _expand_remedy(facts, full))
+        remedy = _expand_remedy(facts, full, has_reserve=not without_reserve)
+        yield Finding("storage", "FAIL" if writes_are_refused else "warn", what, remedy)
     too_small = {
         name: disk
         for name, disk in _filter_disks(disks, lambda disk: disk.needed_bytes).items()

@@ -44,6 +44,13 @@ def test_each_cause_is_named_once(disks, begins, has):
     assert line.startswith(begins) and has in line
 
 
+@pytest.mark.parametrize("disk_ok", [True, False])
+def test_a_purge_is_suggested_only_while_the_reserve_lasts(disk_ok):
+    (line,) = found(FULL, FULL, FULL, disk_ok=disk_ok)
+    assert "expand it" in line and "remove files" in line
+    assert ("purge secrets" in line, "is used up" in line) == (disk_ok, not disk_ok)
+
+
 def test_one_full_volume_stops_writes_while_another_node_is_away():
     assert found(FULL, {}, connected=["safe-0", "safe-1"])[0].startswith("FAIL")
     assert found(FULL, {}, connected=["safe-2"])[0].startswith("warn"), "it only does not answer doctor"
