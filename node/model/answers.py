@@ -120,7 +120,7 @@ SkippedWorkloads = Annotated[
 HOLDUPS: Final = {
     "disconnected": "is not connected",
     "behind": "does not have the version",
-    "not_notified": "has not notified its application",
+    "not_notified": "has not completed its notification or health check",
     "unhealthy": "is unhealthy",
     "needs_restart": "reads it only at startup, and must be recreated",
 }

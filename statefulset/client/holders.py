@@ -233,4 +233,5 @@ def _record_notification_state(result: Holders, name: str, receipt: Sidecar | No
     elif why := receipt.unwell or receipt.notify:  # a pod that waits for a restart is healthy, but has the old values
         result.needed.append(f"the application of {name} does not use version {result.newest}: {why}")
     elif receipt.told < receipt.index:
-        result.needed.append(f"the application of {name} has not been notified of version {result.newest} yet")
+        pending = "its notification or health check is pending"
+        result.needed.append(f"{name} has not confirmed version {result.newest} yet: {pending}")
