@@ -71,6 +71,8 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
     workload = f"{namespace}/{serviceaccount}"
     access = policy.check_access(record, namespace, serviceaccount, wall_ms)
     code = "" if isinstance(access, policy.Allowed) else access.code
+    if not code and record is not None and not record.version:
+        code = reasons.APPLIER
     # A deleted secret cannot be granted, so undeleting it is the first step, whatever else is missing.
     remedy = reasons.DELETED if record is not None and record.deleted else code
     hint = reasons.REMEDIES[remedy].format(name=name, workload=workload) if code else ""
@@ -78,7 +80,7 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
     rule = next((grant for grant in policy.matching_grants(namespace, serviceaccount) if grant in grants), "")
     return Verdict(
         secret=name,
-        allowed=isinstance(access, policy.Allowed),
+        allowed=not code,
         code=code,
         rule=rule,
         wildcard="*" in rule,
@@ -106,6 +108,8 @@ def _detail(record: Record, rule: str, code: str) -> str:
         )
     if code == reasons.DELETED:
         return f"{granted_by}, but it is deleted"
+    if code == reasons.APPLIER:
+        return f"{granted_by}, but its applier has not confirmed a version yet"
     if code == reasons.NOT_YET_VALID:
         return f"{granted_by}, but not valid before {_format_time(record.attributes.window[0])}"
     if code == reasons.EXPIRED:

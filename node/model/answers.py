@@ -284,7 +284,7 @@ class Verdict(Answer, frozen=True, kw_only=True):
     code: Annotated[str, doc("Why it is not allowed; empty if it is.")]
     rule: Annotated[str, doc("The grant that matches the workload; empty if none does.")]
     wildcard: Annotated[bool, doc("That grant matches other workloads too.")]
-    version: Annotated[int, doc("0 if there is no such secret.")]
+    version: Annotated[int, doc("0 if there is no such secret, or its applier has confirmed no version yet.")]
     detail: str
     hint: str
     pods: Annotated[int, doc("For another namespace's secret: the workload's pods on this node that request it.")] = 0

@@ -139,6 +139,7 @@ RENDER_FAILED: Final = _reason(
 APPLIER: Final = _reason(
     "waiting_for_applier",
     denied="its applier has not confirmed a version yet: `safe doctor` says why",
+    remedy="`safe get {name}` shows what the applier waits for",
     rollout="it gets the version when the applier has confirmed it")
 NOT_CURRENT: Final = _reason(
     "not_current", denied="this pod is its applier, and applications may use other values than this node has")

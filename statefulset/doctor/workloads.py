@@ -136,10 +136,11 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = f"check the name in the pod, or `safe put {name} --for {workload}`"
         elif verdict.code == reasons.NOT_GRANTED:
             remedy = f"`safe grant {name} {workload}`"
+        # A node before 0.5.0 gives no code for this wait.
+        elif verdict.code in (reasons.APPLIER, "") and (secret := appliers.awaiting_first_version(facts, name)):
+            why, remedy = f"it waits for the applier {secret.applier}", appliers.waiting_remedy(facts, secret)
         elif verdict.hint:
             remedy = verdict.hint
-        elif secret := appliers.awaiting_first_version(facts, name):
-            why, remedy = f"it waits for the applier {secret.applier}", appliers.waiting_remedy(facts, secret)
         else:
             why = "it is granted, but was not delivered"
             remedy = _logs_remedy(full_name(pods[0]), INIT if pods[0].mode == "init" else SIDECAR)

@@ -41,7 +41,7 @@ def test_an_event_has_its_note():
 
 
 def test_every_removal_reason_has_its_texts():
-    assert reasons.REMEDIES.keys() == reasons.GONE | {reasons.LEFT_OUT}
+    assert reasons.REMEDIES.keys() == reasons.GONE | {reasons.LEFT_OUT, reasons.APPLIER}
     assert reasons.DENIED.keys() == reasons.GONE | {
         reasons.NOT_CURRENT,
         reasons.SEALED,

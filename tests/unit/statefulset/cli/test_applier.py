@@ -85,6 +85,21 @@ def test_first_version_does_not_claim_that_applications_have_an_old_value(do, sa
     assert "such as those from a lost store" in result.error and "still be live" not in result.error
 
 
+def test_explain_denies_a_first_version_until_it_is_released(safe):
+    def explained(workload):
+        (verdict,) = json.loads(safe("explain", workload, NAME, "--json").out)["verdicts"]
+        return verdict["allowed"], verdict["code"], verdict["version"]
+
+    assert safe("put", NAME, *ROTATING, "--applier", APPLIER, "--for", "payments/*").code == 0
+    assert explained(APPLIER) == (True, "", 1)
+    assert explained("payments/api") == (False, "waiting_for_applier", 0)
+    assert explained("shop/api")[:2] == (False, "not_granted")
+    result = safe("explain", "payments/api", NAME)
+    assert "its applier has not confirmed a version yet" in result.text and f"`safe get {NAME}`" in result.error
+    assert safe("rotate", NAME, "--force").code == 0
+    assert explained("payments/api") == (True, "", 1)
+
+
 def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):
     do("rotate", "--now")
     server.node.sidecars.add("api-0", {NAME: 2}, index=99, at_ms=1, report=Report(told=99, unwell="the answer was 404"))
@@ -168,7 +183,11 @@ def test_doctor_points_to_the_error_of_an_applier_that_was_never_healthy():
     assert "`safe sidecars`" in finding.remedy and "read its log" in finding.remedy
 
 
-def first_version_waits(cause, applier_state):
+WAITS = made(Verdict, secret=NAME, allowed=False, code="waiting_for_applier", hint="see the secret")
+WAITS_ON_OLDER_NODE = made(Verdict, secret=NAME, allowed=True, code="", hint="")
+
+
+def first_version_waits(cause, applier_state, verdict=WAITS):
     """The facts while an application waits for a first version. `applier_state` is that of the applier's container."""
     pod = {"namespace": "payments", "connected": True}
     sidecars = [
@@ -183,7 +202,7 @@ def first_version_waits(cause, applier_state):
         sidecars=sidecars,
         installed=healthy.installed(pending_pods=[(pending, "")]),
         with_applier=Facts(applying=Applying(released=0, since_ms=0, cause=cause)).with_applier,
-        verdicts={("payments/api", NAME): made(Verdict, secret=NAME, allowed=True, code="", hint="")},
+        verdicts={("payments/api", NAME): verdict},
     )
 
 
@@ -195,8 +214,10 @@ def test_doctor_says_why_the_pod_of_an_applier_does_not_start(check, cause):
     assert "kubectl -n payments describe pod applier-0" in said
 
 
-def test_doctor_leads_from_a_waiting_application_to_its_applier():
-    said = healthy.said(first_version_waits("no_verify", {"waiting": {"reason": "PodInitializing"}}), "sidecars")
+@pytest.mark.parametrize("verdict", [WAITS, WAITS_ON_OLDER_NODE])
+def test_doctor_leads_from_a_waiting_application_to_its_applier(verdict):
+    facts = first_version_waits("no_verify", {"waiting": {"reason": "PodInitializing"}}, verdict)
+    said = healthy.said(facts, "sidecars")
     assert f"payments/api-0 lacks {NAME}: it waits for the applier {APPLIER} -> add raftsafe.io/verify" in said
 
 

@@ -147,6 +147,7 @@ LACKING = Trouble(
         ("not_yet_valid", "SecretNotYetValid"),
         ("expired", "SecretExpired"),
         ("deleted", "SecretDeleted"),
+        ("waiting_for_applier", "SecretWaitingForApplier"),
     ],
 )
 def test_message_contains_the_verdict_of_the_store(code, reason):
