@@ -39,6 +39,11 @@ def explain(name: str, record: Record | None, namespace: str, serviceaccount: st
     """
     if record is not None and policy.is_applier(record, namespace, serviceaccount):
         verdict = _verdict(name, record.for_applier(wall_ms), namespace, serviceaccount, wall_ms)
+        if not verdict.allowed:
+            return _with_detail(verdict, "it is the applier")
+        if not record.is_valid(wall_ms):
+            why_not = f"version {record.version} is outside its validity window"
+            return _with_detail(verdict, f"it is the applier, but {why_not}")
         return _with_detail(verdict, "it is the applier, so it gets each new version first")
     # Until the applier has confirmed the newest version, other workloads get the last released one.
     if record is not None and record.is_held:

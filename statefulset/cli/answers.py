@@ -27,7 +27,7 @@ NO_QUORUM_HINT = "nothing was changed; this works again when a majority of nodes
 
 def note_canary_skipped(names: str) -> None:
     """Report that a requested canary was skipped, because these secrets had no earlier value."""
-    output.note(f"note: no canary: there is no earlier value of {names}, so all granted workloads get it at once")
+    output.note(f"note: no canary: there is no earlier value of {names} to return to, so pods get it untested")
 
 
 def note_pruned(names: str) -> None:

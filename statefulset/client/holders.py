@@ -80,7 +80,11 @@ def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Con
     by_pod = None if receipts is None else {full_name(receipt): receipt for receipt in merge.sidecars(receipts)}
     if rollout.tried:
         result.needed.append(f"version {rollout.version} is in a canary, which can still be undone")
-    if rollout.is_held:
+    if rollout.applying is not None and not rollout.applying.released:
+        result.unknown.append(
+            f"whether the applier accepts version {rollout.version}, which pods do not get until then"
+        )
+    elif rollout.is_held:
         result.needed.append(f"version {rollout.version} waits for the applier, so new pods do not get it yet")
     reporting = _pods_with_current_reports(result, rollout, by_pod or {})
     updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]

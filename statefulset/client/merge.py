@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from node.model.answers import HIDDEN, Applying, Canary, CanaryWorkload, LostMember, Pod, Secret, Sidecar, Standing
 from node.model.answers import Rollout as NodeRollout
@@ -28,6 +28,7 @@ from statefulset.client.retries import Failure, Stop
 Data = TypeVar("Data")
 Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
+OUTSIDE_WINDOW: Final = "the applier does not get it outside its validity window"
 
 
 def key(pod: Pod) -> Key:
@@ -302,6 +303,9 @@ def _marked_if_behind(answers: Sequence[NodeRollout], newest: NodeRollout) -> It
                 yield pod
             elif not pod.connected:
                 yield amended(pod, reason=reasons.DISCONNECTED)
+            elif pod.outside_canary and answer.applying and answer.version == newest.version and not answer.stale:
+                # Its node has the newest version, and withholds it from the applier for only one reason.
+                yield amended(pod, reason=reasons.POD_BEHIND, detail=OUTSIDE_WINDOW)
             else:
                 yield amended(pod, reason=reasons.STALE if pod.node in stale_nodes else reasons.POD_BEHIND)
 

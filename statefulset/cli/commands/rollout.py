@@ -116,6 +116,7 @@ def _summarize_pods(progress: Rollout) -> str:
 
 def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
     """Describe the present wave of a canary. It ends early once all pods are in it, so few pods have fewer waves."""
+    pods = [pod for pod in pods if not pod.outside_canary]
     running = [pod for pod in pods if not pod.pinned]
     if not running:
         return "in a canary: no running pod can take it, and no workload has been restarted"
@@ -236,7 +237,7 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     output.say(_summarize(progress))
     if progress.untried:
         skipped = "its canary was skipped, so pods will get this version untested"
-        output.say(skipped if progress.unused else canaries.describe_untried(progress.version))
+        output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
     if progress.skipped:
         output.say(f"did not try it: {canaries.describe_workloads(progress.skipped)}")
     if progress.outdated:

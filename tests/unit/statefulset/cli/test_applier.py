@@ -100,6 +100,35 @@ def test_explain_denies_a_first_version_until_it_is_released(safe):
     assert explained("payments/api") == (True, "", 1)
 
 
+def test_first_version_with_a_canary_is_not_said_to_have_reached_pods(safe, server):
+    put = safe("put", NAME, *ROTATING, "--applier", APPLIER, "--for", "payments/*", "--canary")
+    assert "no canary" in put.error and "at once" not in put.error
+    server.node.sidecars.add("api-0", {})
+    assert "pods will get this version untested" in safe("rollout", "status", NAME).text
+    history = safe("history", NAME, "--pods").text
+    assert "not known: whether the applier accepts version 1" in history and "still needed" not in history
+
+
+def test_applier_is_not_said_to_lag_behind_a_scheduled_version(do, safe, server):
+    do("grant", APPLIER)
+    do("put", *ROTATING, "--not-before", "2d")
+    server.node.sidecars.add("applier-0", {NAME: 1}, serviceaccount="applier")
+    assert "the applier does not get it outside its validity window" in do("rollout status", code=3)
+    assert "version 2 is outside its validity window" in safe("explain", APPLIER, NAME).text
+
+
+def test_applier_without_a_grant_is_not_said_to_get_new_versions(do, safe):
+    assert "it has no grants; it is the applier (not_granted)" in safe("explain", APPLIER, NAME).text
+
+
+def test_applier_is_not_counted_in_the_waves_of_a_canary(do, server):
+    do("grant", "payments/*")
+    do("put", *ROTATING, "--canary")
+    server.node.sidecars.add("api-0", {NAME: 1})
+    server.node.sidecars.add("applier-0", {NAME: 2}, serviceaccount="applier")
+    assert "wave 1 of 1: 0 of 1 pod is in the canary" in do("rollout status", code=3)
+
+
 def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):
     do("rotate", "--now")
     server.node.sidecars.add("api-0", {NAME: 2}, index=99, at_ms=1, report=Report(told=99, unwell="the answer was 404"))

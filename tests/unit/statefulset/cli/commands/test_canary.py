@@ -157,7 +157,7 @@ def test_put_reports_a_skipped_canary_without_an_earlier_value(safe, tried):
     for name in ("payments/db", "payments/new"):
         safe("delete", name)
         result = safe("put", name, "--canary", stdin=b"x")
-        assert f"no earlier value of {name}," in result.error and "one pod" not in result.error
+        assert f"no earlier value of {name} to return to," in result.error and "one pod" not in result.error
         assert tried.node.store.get(name).trying is None
 
 
@@ -165,7 +165,7 @@ def test_apply_names_the_secrets_whose_canary_was_skipped(safe, tried):
     both = b"secrets: {payments/db: {value: x, canary: true}, payments/new: {value: x, canary: true}}"
     error = safe("apply", "-f", "-", stdin=both).error
     assert (
-        "no canary: there is no earlier value of payments/new," in error
+        "no canary: there is no earlier value of payments/new to return to," in error
         and "payments/db: its only pod gets it" in error
     )
 
@@ -203,5 +203,5 @@ def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
     result = safe("rollout", "status", "payments/db")
     assert result.code == 0 and "no pod uses this secret" in result.text and "all pods" not in result.text
     sidecars.add("api-0", {"payments/db": 2})
-    assert "version 2 went to all pods without a canary" in safe("rollout", "status", "payments/db").text
+    assert "version 2 goes to all pods without a canary" in safe("rollout", "status", "payments/db").text
     assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried")
