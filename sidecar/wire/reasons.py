@@ -98,14 +98,14 @@ NOT_GRANTED: Final = _reason(
     rollout="not granted")
 NOT_YET_VALID: Final = _reason(
     "not_yet_valid", 409, "Not valid yet", "wait, or change its validity window",
-    removes=True, denied="it is not valid yet", remedy="wait, or change the not-before of {name}",
+    removes=True, denied="it is not valid yet", remedy="wait, or change its not-before",
     rollout="not valid yet")
 DELETED: Final = _reason(
     "deleted", 410, "The secret is deleted", "undelete it first, or put a new value",
     removes=True, denied="it has been deleted", remedy="safe undelete {name}, or put a new value")
 EXPIRED: Final = _reason(
     "expired", 410, "The secret has expired", "change its validity window, or put a new value",
-    removes=True, denied="it has expired", remedy="put a new value, or change the expiry time of {name}",
+    removes=True, denied="it has expired", remedy="put a new value, or change its expiry time",
     rollout="expired")
 CONFLICT: Final = _reason(
     "conflict", 409, "Conflict with what is stored", "read the current version, then retry if it still applies")

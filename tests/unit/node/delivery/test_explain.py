@@ -41,8 +41,6 @@ def test_each_denial_reason_is_explained(make_record, grants, more, code, rule, 
 
 def test_the_remedy_names_secret_and_workload(make_record):
     assert told(make_record).hint == "safe grant pay/db pay/api"
-    for window in ({"not_before_ms": NOW + 1}, {"expires_ms": NOW}):
-        assert "pay/db" in told(make_record, ["pay/api"], **window).hint
     for grants in (["*/*"], []):
         assert told(make_record, grants, deleted=True).hint == "safe undelete pay/db, or put a new value"
 
