@@ -181,21 +181,36 @@ def test_a_node_that_is_away_holds_a_retirement_up_until_it_has_erased_the_key(
     assert [name for name in cluster.names if key in on_the_volume(cluster, name, tmp_path / name)] == []
 
 
-def test_every_step_has_an_audit_line_with_its_key(cluster: DevCluster) -> None:
+def audit_lines(cluster: DevCluster) -> list[dict[str, Any]]:
     texts = [(cluster.folders.logs / f"{name}.log").read_text() for name in cluster.names]
-    lines = [json.loads(line) for text in texts for line in text.splitlines() if re.match(r'\{.*"event".*\}$', line)]
-    used = rings(cluster)
+    return [json.loads(line) for text in texts for line in text.splitlines() if re.match(r'\{.*"event".*\}$', line)]
 
-    def said(event: str, **fields: Any) -> bool:
-        return any(line["event"] == event and fields.items() <= line.items() for line in lines)
+
+def test_every_step_has_an_audit_line_with_its_key(cluster: DevCluster) -> None:
+    """It rotates the keys again, because the nodes that the other tests killed may have lost their last lines."""
+
+    def wait_for_line(event: str, **fields: Any) -> None:
+        wanted = {"event": event, **fields}
+        assert poll(lambda: any(wanted.items() <= line.items() for line in audit_lines(cluster))), wanted
+
+    old_data_key = rings(cluster)["data"]["id"]
+    for kind in KINDS:
+        rotated = cluster.safe("keys", "rotate", kind)
+        assert rotated.code == 0, rotated.err
+    assert poll(lambda: cluster.safe("keys", "retire", "data").code == 0)
+    used = {kind: ring["id"] for kind, ring in rings(cluster).items()}
 
     for kind in KINDS:
-        assert said("admin.keys.turn", key=kind, operation="rotate", new_key_id=used[kind]["id"]), kind
-    assert said("admin.keys.turn", key="data", operation="retire", key_id="2", old_key_ids=["1"])
-    assert said("keys.in_use", key="server-ca", key_id=used["server-ca"]["id"])
-    assert said("keys.rewrapped", key="data", root_key_id=used["root"]["id"])
-    assert said("keys.resealed", key_id="3", old_key_ids=["2"])
-    assert said("keys.added", key_id="3") and said("keys.retired", key_id="2")
-    assert said("cluster.level", level=NEWEST) and said("cluster.members", voters_before=[])
-    assert all(said("volume.erased", node=name) for name in cluster.names)
-    assert sum(line["event"] == "keys.added" and line["key_id"] == "1" for line in lines) == 1, "none for a restart"
+        wait_for_line("admin.keys.turn", key=kind, operation="rotate", new_key_id=used[kind])
+    wait_for_line("admin.keys.turn", key="data", operation="retire", key_id=used["data"], old_key_ids=[old_data_key])
+    wait_for_line("keys.in_use", key="server-ca", key_id=used["server-ca"])
+    wait_for_line("keys.rewrapped", key="data", root_key_id=used["root"])
+    wait_for_line("keys.resealed", key_id=used["data"], old_key_ids=[old_data_key])
+    wait_for_line("keys.added", key_id=used["data"])
+    wait_for_line("keys.retired", key_id=old_data_key)
+    wait_for_line("cluster.level", level=NEWEST)
+    wait_for_line("cluster.members", voters_before=[])
+    for name in cluster.names:
+        wait_for_line("volume.erased", node=name)
+    first_keys = [line for line in audit_lines(cluster) if line["event"] == "keys.added" and line["key_id"] == "1"]
+    assert len(first_keys) == 1, "none for a restart"
