@@ -64,6 +64,7 @@ jobs:
           - upgrade -- --from da1cc55
           - upgrade -- --from 4404b8ab
           - upgrade -- --from 6b76f071
+          - upgrade -- --from e6555295
           - daytwo
           - attacks
           - fuzz -- --guided

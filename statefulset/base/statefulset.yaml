@@ -92,7 +92,7 @@ spec:
       initContainers:
         # Creates the store's identity once for all pods, or fetches the existing one, into memory.
         - name: identity
-          image: localhost/raftsafe/node:0.5.0
+          image: localhost/raftsafe/node:0.6.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, identity]
           env:
@@ -125,7 +125,7 @@ spec:
               readOnly: true
       containers:
         - name: node
-          image: localhost/raftsafe/node:0.5.0
+          image: localhost/raftsafe/node:0.6.0
           imagePullPolicy: IfNotPresent
           env:
             - name: SAFE_NAME
