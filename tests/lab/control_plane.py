@@ -106,13 +106,19 @@ def start(hub: Namespaces, programs: Mapping[str, str], families: Families, flag
 @contextlib.contextmanager
 def stopped(hub: Namespaces, program: str) -> Iterator[None]:
     """Kill one program of the hub, and start it with the same arguments after the block."""
-    process, words = _find_process(hub, program)
-    hub.run("sh", "-c", f"kill -9 {process.name}")
+    words = kill(hub, program)
     try:
         yield
     finally:
-        until(lambda: not process.exists(), f"{program} ends", pause=0.1)
         hub.start(hub.folder / f"{program}.log", *words)
+
+
+def kill(inside: Namespaces, program: str) -> list[str]:
+    """Kill one program of the hub or of a machine, and return its arguments. A machine restarts its programs."""
+    process, words = _find_process(inside, program)
+    inside.run("sh", "-c", f"kill -9 {process.name}")
+    until(lambda: not process.exists(), f"{program} ends", pause=0.1)
+    return words
 
 
 def _find_process(hub: Namespaces, program: str) -> tuple[Path, list[str]]:

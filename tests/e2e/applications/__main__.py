@@ -56,7 +56,7 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def prepare(closing: contextlib.ExitStack) -> Store:
+def prepare(closing: contextlib.ExitStack, machines: int = 3) -> Store:
     """Return a store in a lab that has the examples' image, and start whatever is missing."""
     lab = Lab()
     store = Store(lab)
@@ -64,7 +64,7 @@ def prepare(closing: contextlib.ExitStack) -> Store:
         if not lab.is_running:
             say("building the images and starting the lab")
             archives = images.patched(Path(folder))
-            closing.enter_context(lab.started())
+            closing.enter_context(lab.started(machines))
             lab.load(*archives)
         with ThreadPoolExecutor() as pool:
             loading = pool.submit(load_image, lab, Path(folder) / "examples.tar")
