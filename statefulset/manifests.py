@@ -27,6 +27,7 @@ from statefulset.installation import (
     NAMESPACE,
     NODE_LABELS,
     PEER_PORT,
+    PRIORITY_CLASS,
     REPLACE_AFTER_PATTERN,
     STORE_LABEL,
     WEBHOOK,
@@ -327,6 +328,9 @@ def _move(document: Document, namespace: str) -> None:
     elif document["kind"] != _DEFINITION:
         metadata["name"] = installed_name(metadata["name"], namespace)
     _update_references(document, namespace)
+    pod = document.get("spec", {}).get("template", {}).get("spec", {})
+    if pod.get("priorityClassName") == PRIORITY_CLASS:
+        pod["priorityClassName"] = installed_name(PRIORITY_CLASS, namespace)
 
 
 def _update_references(document: Document, namespace: str) -> None:

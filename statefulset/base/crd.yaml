@@ -182,6 +182,9 @@ spec:
             status:
               description: The observed state. If the secret is not in the store, the Ready condition gives the reason.
               type: object
+              # Flux counts a resource without a status as healthy, and waits for one whose generation is not observed.
+              default:
+                observedGeneration: -1
               properties:
                 observedGeneration:
                   type: integer

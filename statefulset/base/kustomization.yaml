@@ -6,6 +6,8 @@ sortOptions:
   order: fifo
 resources:
   - namespace.yaml
+  # Before the workloads, because the API server rejects a pod whose class does not exist.
+  - priority.yaml
   - rbac/node.yaml
   - rbac/roles.yaml
   - services.yaml

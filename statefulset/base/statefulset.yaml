@@ -39,6 +39,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: node
     spec:
+      priorityClassName: raftsafe-store
       serviceAccountName: safe-node
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -196,7 +197,9 @@ spec:
           resources:
             requests:
               cpu: 100m
-              memory: 160Mi
+              # The kubelet first evicts the pods that use more than they request, whatever their priority. It also
+              # counts active page cache. See "Sizing" in docs/operating.md.
+              memory: 256Mi
             limits:
               memory: 4Gi
           terminationMessagePolicy: FallbackToLogsOnError

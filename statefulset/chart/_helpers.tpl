@@ -118,6 +118,16 @@ separated by commas. An empty storageClass counts, because it selects static vol
   {{- end }}
 {{- end }}
 
+{{- /* Takes the values and the name of the built-in PriorityClass. Not empty if a pod has that class. */}}
+{{- define "raftsafe.usesClass" }}
+  {{- $values := first . }}
+  {{- $builtIn := last . }}
+  {{- range $component, $default := dict "node" $builtIn "control" $builtIn "backup" "" }}
+    {{- $own := get $values $component | default dict }}
+    {{- if eq $builtIn ($own.priorityClassName | default $values.priorityClassName | default $default) }}true{{ end }}
+  {{- end }}
+{{- end }}
+
 {{- /* Takes the root and the name of a generated template. Its objects, with the values that only the chart has. */}}
 {{- define "raftsafe.objects" }}
   {{- $root := first . }}
@@ -142,8 +152,10 @@ separated by commas. An empty storageClass counts, because it selects static vol
       {{- include "raftsafe.workload" (list $root $object) }}
     {{- end }}
     {{- with $values.kms }}{{ include "raftsafe.kms" (list $object .) }}{{ end }}
+    {{- if or (ne $object.kind "PriorityClass") (include "raftsafe.usesClass" (list $values $object.metadata.name)) }}
 ---
 {{ toYaml $object }}
+    {{- end }}
     {{- if eq $object.kind "CronJob" }}
 ---
 {{ include "raftsafe.bindJob" $object }}

@@ -67,6 +67,8 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# "": node and control get the chart's own PriorityClass, of value 1000000000, and backup gets none. Another class must
+# outrank every pod that gets secrets from the store. If no pod has the chart's class, it is not created.
 priorityClassName: ""
 
 # The store's StatefulSet.

@@ -365,7 +365,7 @@ def _read_installation(
     handshakes = Handshakes(user, namespace, control, configuration, forward_timeout)
     with_kms = has_kms(documents.get(f"StatefulSet {STATEFULSET}"))
     installed = Installed(
-        absent=absent,
+        absent=_without_unused_class(absent, documents),
         unread=unread,
         documents=documents,
         pods=list_objects(api, f"{prefix}/pods", "pods", labelSelector=NODE_SELECTOR),
@@ -401,6 +401,13 @@ def _read_installation(
     )
 
 
+def _without_unused_class(absent: list[str], documents: Mapping[str, Any]) -> list[str]:
+    """Omit a PriorityClass that none of the installed workloads names, because the chart then does not create it."""
+    pods = (document.get("spec", {}).get("template", {}).get("spec", {}) for document in documents.values())
+    used = {f"PriorityClass {pod.get('priorityClassName')}" for pod in pods}
+    return [name for name in absent if name in used or not name.startswith("PriorityClass ")]
+
+
 def _backup_objects(api: Api, namespace: str) -> list[Any]:
     """Return the PVCs and CronJobs of scheduled backups that the user may list."""
     scope, selector = f"namespaces/{namespace}", "app.kubernetes.io/name=raftsafe,app.kubernetes.io/component=backup"
@@ -413,7 +420,7 @@ def path_of(document: Mapping[str, Any]) -> str:
     """Return the API path of an object. All kinds that raftsafe installs have regular plurals."""
     api_version, kind, metadata = document["apiVersion"], document["kind"].lower(), document["metadata"]
     root = "/api/v1" if api_version == "v1" else f"/apis/{api_version}"
-    plural = f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}s"
+    plural = f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}es" if kind.endswith("s") else f"{kind}s"
     scope = f"/namespaces/{metadata['namespace']}" if metadata.get("namespace") else ""
     return f"{root}{scope}/{plural}/{metadata['name']}"
 

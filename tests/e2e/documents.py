@@ -37,6 +37,7 @@ PATHS = {
     "Service": ("api/v1", "services"),
     "Role": ("apis/rbac.authorization.k8s.io/v1", "roles"),
     "RoleBinding": ("apis/rbac.authorization.k8s.io/v1", "rolebindings"),
+    "PriorityClass": ("apis/scheduling.k8s.io/v1", "priorityclasses"),
     "ClusterRole": ("apis/rbac.authorization.k8s.io/v1", "clusterroles"),
     "ClusterRoleBinding": ("apis/rbac.authorization.k8s.io/v1", "clusterrolebindings"),
     "NetworkPolicy": ("apis/networking.k8s.io/v1", "networkpolicies"),

@@ -34,6 +34,7 @@ EVERYTHING = [
                 "",
                 "apps",
                 "policy",
+                "scheduling.k8s.io",
                 "networking.k8s.io",
                 "rbac.authorization.k8s.io",
                 "apiextensions.k8s.io",

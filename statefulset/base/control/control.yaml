@@ -51,6 +51,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: control
     spec:
+      priorityClassName: raftsafe-store
       serviceAccountName: safe-control
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -25,6 +25,7 @@ MANIFEST_HEADER: Final = (
 )
 PURPOSE: Final = {
     "Namespace": "enforces the restricted Pod Security Standard",
+    "PriorityClass": "lets the nodes and safe-control preempt other pods, and not be preempted by them",
     "ServiceAccount": "the identity of its pods",
     "Role": "permissions in the namespace",
     "RoleBinding": "grants them",
@@ -216,10 +217,12 @@ def install(
       safe install --review
       safe install | kubectl diff -f -
     \b
-    Uninstall it, with its namespace, root key and PVCs, which deletes every secret. Delete SafeSecrets first, while
-    safe-control can still remove them from the store:
-      kubectl delete safesecrets --all --all-namespaces
+    Uninstall it, with its namespace, root key and PVCs, which deletes every secret. First delete the SafeSecrets in
+    each namespace that this store serves. Keep those of other stores, or their secrets are deleted too:
+      kubectl delete safesecrets --all --namespace NAMESPACE
       safe install | kubectl delete -f -
+    \b
+    For a store in another namespace, pass --namespace to every `safe install`, and that name to `kubectl -n`.
     """
     from statefulset import manifests
     from statefulset.cli.input import kms_file

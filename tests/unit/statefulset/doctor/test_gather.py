@@ -187,3 +187,12 @@ def test_webhook_handshake_is_retried_after_one_broken_connection(broken, why):
     thread.join()
     way.close()
     hook.stop()
+
+
+def test_priority_class_is_missed_only_while_a_workload_names_it(doctor: Any, api: ApiServer) -> None:
+    api.cluster.delete(("scheduling.k8s.io", "priorityclasses", "", "raftsafe-store"))
+    own = {"spec": {"template": {"spec": {"priorityClassName": "own"}}}}
+    api.cluster.patch(("apps", "statefulsets", "raftsafe", "safe"), own)
+    assert doctor()[1]["install"][0]["what"] == "missing: PriorityClass raftsafe-store"
+    api.cluster.patch(("apps", "deployments", "raftsafe", "safe-control"), own)
+    assert doctor()[1]["install"][0]["level"] == "ok"
