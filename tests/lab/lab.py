@@ -179,6 +179,8 @@ class Lab:
             machine.on()
         self.load(pause)
         self.wait_ready(*(each.name for each in self.machines))
+        for machine in self.machines:
+            machine.wait_enforcing(families)
         until(lambda: self.kubectl("get", "serviceaccount", "default"), "the controllers run", pause=1)
 
     # -- use -----------------------------------------------------------------------------------------------------------

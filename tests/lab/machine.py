@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from . import enforcer
 from .control_plane import credential
 from .host import HERE, LabError, run, until
 from .namespaces import Namespaces, make_group, remove_groups
@@ -105,9 +106,15 @@ class Machine:
             return
         make_group(self._group)
         new = ["unshare", "--net", "--mount", "--uts", "--pid", "--fork"]
-        provisioner = [sys.executable, "-I", HERE / "provisioner.py", self.name]
-        self._hub.start(self.folder / "log/boot.log", *new, HERE / "boot", self.folder, str(self.number), *provisioner)
+        boot = [HERE / "boot", self.folder, str(self.number), sys.executable]
+        self._hub.start(self.folder / "log/boot.log", *new, *boot)
         until(lambda: self.is_on and (self.folder / "pid").read_text(), f"{self.name} boots", pause=0.1)
+
+    def wait_enforcing(self, families: Families) -> None:
+        """Until it enforces NetworkPolicies, so that no test passes in a lab that cannot."""
+        for each in families:
+            check = enforcer.hook_command(each.version, "--check")
+            until(lambda check=check: self.inside.run(*check) is not None, f"{self.name} enforces NetworkPolicies")
 
     def off(self) -> None:
         """Pulls the plug: no connection is closed, and the volumes lose what was not synced."""

@@ -67,12 +67,17 @@ def volume(name: str, claim: dict[str, Any], machine: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
 
 
-def serve(machine: str) -> None:
+def api_connection() -> http.client.HTTPSConnection:
+    """As the cluster's admin, for a process on a machine."""
     context = ssl.create_default_context(cafile="ca.crt")
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain("admin.crt", "admin.key")
     server = json.loads(Path("proxy.conf").read_text())["clusters"][0]["cluster"]["server"]
-    connection = http.client.HTTPSConnection(server.removeprefix("https://"), context=context, timeout=10)
+    return http.client.HTTPSConnection(server.removeprefix("https://"), context=context, timeout=10)
+
+
+def serve(machine: str) -> None:
+    connection = api_connection()
 
     def api(method: str, path: str, body: Any = None) -> Any:
         connection.request(method, f"/api/v1/{path}", body and json.dumps(body), {"Content-Type": "application/json"})
