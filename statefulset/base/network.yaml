@@ -25,13 +25,12 @@ spec:
       ports:
         - port: 8300
           protocol: TCP
-    # Delivery: pods in every namespace, because tokens and grants control access.
-    - from:
-        - namespaceSelector: {}
-      ports:
+    # Delivery: every address, because no selector matches a pod on the host network. Tokens and grants control access.
+    - ports:
         - port: 8400
           protocol: TCP
-    # Admin API: raftsafe's own pods, and namespaces that have the label for it.
+    # Admin API: raftsafe's own pods, and namespaces that have the label for it. A client on the host network needs
+    # another policy: see docs/using.md.
     - from:
         - podSelector:
             matchLabels:
