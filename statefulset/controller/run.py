@@ -18,6 +18,8 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
+import uvloop
+
 from node import unhandled
 from statefulset import VERSION
 from statefulset.client.connection import Connection
@@ -55,7 +57,7 @@ def run(environ: Mapping[str, str] = os.environ) -> int:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # the webhook's key passes through this process
     try:
         settings = load(environ)
-        asyncio.run(_serve(settings, environ))
+        uvloop.run(_serve(settings, environ))
     except (SettingsError, ForbiddenError, OSError) as error:
         log.error("%s", error)
         return REFUSED

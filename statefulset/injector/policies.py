@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from concurrent.futures import ThreadPoolExecutor
+import weakref
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
 from statefulset.kube.api import Api, Document
@@ -19,26 +20,35 @@ log = logging.getLogger("safe-control.webhook")
 
 class PolicyReader:
     """Lists a namespace's policies for each review. Nothing is cached, because a LimitRange and the namespace's first
-    pod are often created together.
+    pod are often created together. Reviews share a read that has not started yet, so a burst needs few.
     """
 
     def __init__(self, api: Api) -> None:
         self._api = api
         self._threads = ThreadPoolExecutor(THREADS, "policies")  # dedicated, so slow requests block nothing else
+        self._newest_read = weakref.WeakValueDictionary[str, Future[tuple[Document, ...] | None]]()
+        """By namespace."""
 
     async def __call__(self, namespace: str) -> tuple[Document, ...] | None:
         """Return the namespace's LimitRanges and ResourceQuotas, or None if they cannot be read in time."""
-        reading = asyncio.get_running_loop().run_in_executor(self._threads, self._read, namespace)
-        try:
-            return await asyncio.wait_for(reading, TIMEOUT_SECONDS)
-        except (TimeoutError, UnavailableError, ForbiddenError) as error:
-            cause = str(error) or "timeout"
-            log.warning(
-                "cannot list LimitRanges and ResourceQuotas in %s, so the sidecar may not fit: %s", namespace, cause
-            )
+        reading = self._newest_read.get(namespace)
+        if reading is None or reading.running() or reading.done():
+            reading = self._newest_read[namespace] = self._threads.submit(self._read, namespace)
+        done, _ = await asyncio.wait([asyncio.wrap_future(reading)], timeout=TIMEOUT_SECONDS)
+        if not done:
+            _warn(namespace, "timeout")
             return None
+        return done.pop().result()
 
-    def _read(self, namespace: str) -> tuple[Document, ...]:
+    def _read(self, namespace: str) -> tuple[Document, ...] | None:
         # Version 0 is served from the API server's cache, without a request to etcd.
         paths = (f"/api/v1/namespaces/{namespace}/{kind}" for kind in ("limitranges", "resourcequotas"))
-        return tuple(policy for path in paths for policy in self._api.items(path, resourceVersion="0"))
+        try:
+            return tuple(policy for path in paths for policy in self._api.items(path, resourceVersion="0"))
+        except (UnavailableError, ForbiddenError) as error:
+            _warn(namespace, str(error))
+            return None
+
+
+def _warn(namespace: str, cause: str) -> None:
+    log.warning("cannot list LimitRanges and ResourceQuotas in %s, so the sidecar may not fit: %s", namespace, cause)

@@ -7,6 +7,7 @@ import contextlib
 import errno
 import json
 import logging
+import select
 import ssl
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +34,9 @@ webhook closed first, a review could race with the close, and its pod would be d
 apimachinery; shouldRetryRequest in net/http).
 """
 
+_BACKLOG: Final = 1024
+"""Each concurrent review has its own connection. One that the kernel drops is tried again only after a second."""
+
 DISRUPTION_TIMEOUT_SECONDS: Final = 10.0
 """How long the API server waits for the review of a disruption (base/control/webhook.yaml)."""
 DISRUPTION_THREADS: Final = 5
@@ -58,7 +62,11 @@ def application(
     async def parse(request: web.Request) -> tuple[dict[str, Any], Policies]:
         """Returns the AdmissionReview and the policies of its namespace."""
         body = await _read_object(request)
-        return body, await read(pod_namespace) if read and (pod_namespace := policy_namespace(body)) else None
+        if not read or not (pod_namespace := policy_namespace(body)):
+            return body, None
+        policies = await read(pod_namespace)
+        _drop_if_given_up(request)
+        return body, policies
 
     async def mutate(request: web.Request) -> web.Response:
         """Review a pod, and log if it is injected or denied."""
@@ -151,10 +159,26 @@ def _disruption_handler(
 
 async def _read_object(request: web.Request) -> dict[str, Any]:
     """Return the request's body. Raise ValueError unless it is a JSON object."""
+    _drop_if_given_up(request)
     body = json.loads(await request.read())
     if not isinstance(body, dict):
         raise ValueError("not a JSON object")
     return body
+
+
+def _drop_if_given_up(request: web.Request) -> None:
+    """End the request if its client has closed the connection, as the API server does at its timeout.
+
+    Otherwise an overloaded replica would answer only reviews that nobody waits for. This asks the kernel, because the
+    event loop notices a close only after the reviews that are queued.
+    """
+    connection = request.get_extra_info("socket")
+    if connection is None or connection.fileno() < 0:
+        raise web.HTTPRequestTimeout
+    closing = select.poll()
+    closing.register(connection, select.POLLRDHUP)
+    if closing.poll(0):
+        raise web.HTTPRequestTimeout
 
 
 def _bad_request(error: Exception) -> web.Response:
@@ -185,7 +209,7 @@ class WebhookServer:
     async def start(self, port: int, context: ssl.SSLContext) -> None:
         """Listen on all addresses, and set `self.port` to the bound port. Raises OSError."""
         await self._runner.setup()
-        site = web.TCPSite(self._runner, None, port, ssl_context=context, backlog=128)
+        site = web.TCPSite(self._runner, None, port, ssl_context=context, backlog=_BACKLOG)
         try:
             await site.start()
         except OSError as error:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import http.client
+import json
 import socket
 import ssl
 import threading
@@ -10,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 import trustme
+import uvloop
 from aiohttp.test_utils import TestClient, TestServer
 
 from statefulset.injector import policies
@@ -88,3 +92,73 @@ async def test_a_port_that_is_in_use_names_the_option():
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(OSError, match="--webhook-port"):
         await server.start(taken.getsockname()[1], ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     await server.stop()
+
+
+@pytest.mark.parametrize("path", ["/mutate/first", "/mutate", "/validate"])
+@pytest.mark.parametrize("clean_close", [True, False])
+def test_no_work_is_done_for_a_review_that_the_api_server_gave_up(path, clean_close):
+    """The event loop is busy while the review arrives and its connection is closed."""
+    authority, reads = trustme.CA(), []
+    served, asked = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
+    authority.issue_cert("127.0.0.1").configure_cert(served)
+    authority.configure_trust(asked)
+
+    async def read(namespace):
+        reads.append(namespace)
+
+    def post(connection, namespace):
+        request = {"uid": "u", "kind": {"kind": "Pod"}, "operation": "CREATE", "namespace": namespace, "object": pod()}
+        connection.request("POST", path, json.dumps({"apiVersion": "admission.k8s.io/v1", "request": request}).encode())
+
+    def connect(port):
+        connection = http.client.HTTPSConnection("127.0.0.1", port, context=asked)
+        connection.request("GET", "/livez")
+        connection.getresponse().read()
+        return connection
+
+    async def scenario():
+        server = WebhookServer(INJECTOR, "raftsafe", lambda: True, read)
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            port = probe.getsockname()[1]
+        await server.start(port, served)
+        impatient, patient = [await asyncio.to_thread(connect, port) for _ in range(2)]
+        post(impatient, "given-up")
+        if clean_close:
+            impatient.sock.setblocking(False)
+            with contextlib.suppress(ssl.SSLWantReadError):
+                impatient.sock.unwrap()
+        impatient.close()
+        post(patient, "awaited")
+        (await asyncio.to_thread(patient.getresponse)).close()
+        patient.close()
+        await server.stop()
+
+    uvloop.run(scenario())
+    assert reads == ["awaited"]
+
+
+async def test_waiting_reviews_share_one_read_that_starts_after_they_arrive(monkeypatch):
+    monkeypatch.setattr(policies, "THREADS", 1)
+    monkeypatch.setattr(policies, "TIMEOUT_SECONDS", 600)
+    started, released, existing, listed = threading.Event(), threading.Event(), [], []
+
+    def items(path, **_):
+        if not path.endswith("limitranges"):
+            return ()
+        listed.append(path)
+        found = [policy for policy in existing if f"/{policy['namespace']}/" in path]
+        started.set()
+        released.wait()
+        return found
+
+    read = policies.PolicyReader(SimpleNamespace(items=items))
+    early = asyncio.create_task(read("shop"))
+    await asyncio.to_thread(started.wait)
+    existing.append(limit_range := {"namespace": "shop"})
+    given_up, *late = [asyncio.create_task(read(namespace)) for namespace in (*["shop"] * 20, "other")]
+    await asyncio.sleep(0)
+    given_up.cancel()
+    await asyncio.wait([given_up])
+    released.set()
+    assert await asyncio.gather(early, *late) == [(), *[(limit_range,)] * 19, ()]
+    assert len(listed) == 3
