@@ -7,6 +7,8 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final
 
+import msgspec
+
 from sidecar.settings.render_rules import ENV_PROGRAM
 from sidecar.settings.replacement import VARIABLES
 from statefulset.injector import mesh
@@ -193,6 +195,11 @@ def overlap(first: str, second: str) -> bool:
 # https://kubernetes.io/docs/reference/kubernetes-api/workload-resources/pod-v1/#environment-variables
 _TOKEN: Final = re.compile(r"\$\$|\$\(([^)]*+)(?:\)|\Z())")
 """Matches `$$`, a reference, or a `$(` that is never closed. Only the last has the second group."""
+
+
+def deep_copy(part: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an independent copy of a part of a pod. `copy.deepcopy` would take a quarter of a review's time."""
+    return dict(msgspec.to_builtins(dict(part)))
 
 
 def escape(text: str) -> str:

@@ -17,6 +17,7 @@ https://kubernetes.io/docs/tasks/configure-pod-container/assign-pod-level-resour
 
 from __future__ import annotations
 
+import functools
 import math
 from collections.abc import Iterator, Mapping
 from fractions import Fraction
@@ -403,8 +404,13 @@ def _parse_amount(resource: str, text: str | None) -> int | None:
     """Convert a quantity to millicores or bytes. Return None if it is missing, invalid or negative; the API server
     rejects a negative one after injection.
     """
+    return None if text is None else _scaled(str(text), SCALE[resource])
+
+
+@functools.lru_cache(32)  # one review parses the same few quantities dozens of times
+def _scaled(text: str, scale: int) -> int | None:
     try:
-        return None if text is None else math.ceil(parse_quantity(str(text)) * SCALE[resource])
+        return math.ceil(parse_quantity(text) * scale)
     except ValueError:
         return None
 

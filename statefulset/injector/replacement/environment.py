@@ -16,7 +16,6 @@ The kubelet's rules are in makeEnvironmentVariables (pkg/kubelet/kubelet_pods.go
 
 from __future__ import annotations
 
-import copy
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
@@ -45,7 +44,7 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
     sources: list[VariableSource] = []
     env_from = _rewrite_env_from(container.get("envFrom") or (), replaced, sources)
     env = _rewrite_env(container.get("env") or (), replaced, sources)
-    rewritten = copy.deepcopy(dict(container))
+    rewritten = pods.deep_copy(container)
     if not sources:
         return rewritten, ()
     command = commands.command_of(container, options)
@@ -236,7 +235,7 @@ def _set_list(container: Document, key: str, entries: Sequence[Any]) -> None:
 
 def restore(container: Container, sources: Variables) -> Document:
     """Undo rewrite(), and keep what other webhooks have added since. The command and probes stay equivalent."""
-    restored = copy.deepcopy(dict(container))
+    restored = pods.deep_copy(container)
     _restore_variables(restored, sources)
     for key in ("command", "args"):
         words = _without(restored.get(key) or (), START_LAUNCHER)

@@ -6,7 +6,6 @@ settings and rewritten once more, so that what those webhooks added is treated l
 
 from __future__ import annotations
 
-import copy
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping
@@ -42,7 +41,7 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
     if options.plain_path:
         raise PodDenied(f'annotation {ANNOTATION}: write Vault\'s `agent-inject` as "true", or remove it')
     earlier = _earlier_replacement(pod)
-    draft = _restore(pod, earlier) if earlier else copy.deepcopy(dict(pod))
+    draft = _restore(pod, earlier) if earlier else {**pod, "spec": pods.deep_copy(pod["spec"])}
     replaced = {name: f"{namespace}/{name}" for name in options.replace_secrets}
     found = volumes.find(draft, replaced, options)
     warnings = list(_kept_reference_warnings(draft, replaced))
@@ -175,7 +174,7 @@ def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
 
 def _restore(pod: Pod, earlier: Replacement) -> Document:
     """Return a copy of the pod with the references that an earlier review has removed. Raises PodDenied."""
-    draft = copy.deepcopy(dict(pod))
+    draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
             if sources := earlier.containers.get(container["name"]):
