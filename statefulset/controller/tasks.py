@@ -155,6 +155,7 @@ class Tasks:
         self._stuck_since: dict[str, float] = {}  # UID of a pod or PVC -> when it was first found stuck
         # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
         self._skipped: dict[Task, str] = {}  # task -> namespace
+        self._has_bundle: set[str] = set()  # namespaces, as the watch last reported them
         # Guards `_queue`, and wakes the worker.
         self._changed = threading.Condition()
         self._queue: TaskQueue[Task] = TaskQueue(_turn_group)
@@ -168,19 +169,26 @@ class Tasks:
         yield SAFE_SECRETS_PATH, self._on_secret_event, {}
         yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
         # The role allows access only to ConfigMaps with this name.
-        yield CONFIG_MAPS, self._queue_bundle, {"fieldSelector": f"metadata.name={bundle.BUNDLE}"}
+        yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": f"metadata.name={bundle.BUNDLE}"}
 
-    def _queue_bundle(self, _: str, document: Document) -> None:
-        """Queue a check of the CA bundle in the object's namespace."""
-        self.add(BundleTask(document["metadata"]["namespace"]))
+    def _on_bundle_event(self, event: str, config_map: Document) -> None:
+        """Queue a check of the CA bundle, and note whether it exists."""
+        namespace = config_map["metadata"]["namespace"]
+        if event == "DELETED":
+            self._has_bundle.discard(namespace)
+        else:
+            self._has_bundle.add(namespace)
+        self.add(BundleTask(namespace))
 
     def _on_pod_event(self, event: str, pod: Document) -> None:
         """Queue the CA bundle for a new pod, remember its health, and note whether any pod asks for restarts.
 
-        Only a new pod can be the first in its namespace. Once the bundle exists, its own watch reports changes.
+        Only a new pod can be the first in its namespace. Once the bundle exists, its own watch reports changes. The
+        check then only covers a deletion that the watch missed, so a burst of pods shares a later one.
         """
         if event == "ADDED":
-            self._queue_bundle(event, pod)
+            namespace = pod["metadata"]["namespace"]
+            self.add(BundleTask(namespace), RETRY_SECONDS if namespace in self._has_bundle else 0.0)
         self._restart_asked = self._restart_asked or wants_restart(pod["metadata"].get("annotations"))
         self._pod_memory.record(pod_health.observe(pod, time.time_ns() // 1_000_000), deleted=event == "DELETED")
 

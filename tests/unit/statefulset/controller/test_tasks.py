@@ -96,6 +96,20 @@ def test_the_bundle_is_read_for_a_new_pod_and_for_any_change_of_its_own(tasks: T
     assert tasks.due() == BundleTask("shop")
 
 
+@pytest.mark.parametrize(("last_event", "checks"), [("ADDED", 0), ("DELETED", 20)])
+def test_a_burst_of_pods_does_not_read_an_existing_bundle_for_each(tasks: Tasks, last_event: str, checks: int) -> None:
+    seen = {path: call for path, call, _ in tasks.watches()}
+    for event in ("ADDED", last_event):
+        seen[CONFIG_MAPS](event, {"metadata": {"name": "raftsafe-ca", "namespace": "shop"}})
+    while tasks.due():
+        pass
+    due = []
+    for number in range(20):
+        seen["/api/v1/pods"]("ADDED", {"metadata": {"name": f"web-{number}", "namespace": "shop"}})
+        due.append(tasks.due())
+    assert due.count(BundleTask("shop")) == checks
+
+
 @pytest.mark.parametrize("task", [BundleTask("new"), SecretTask("new", "db")])
 def test_a_namespace_that_was_just_labeled_for_this_store_is_served_once_that_is_known(
     task: BundleTask | SecretTask,
