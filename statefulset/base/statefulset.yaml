@@ -161,6 +161,7 @@ spec:
             - name: admin
               containerPort: 8500
               protocol: TCP
+          # The probes' timeouts are long, so that load alone neither restarts a node nor makes it unready.
           # Reading the log of a full store takes time, so allow five minutes.
           startupProbe:
             httpGet:
@@ -168,7 +169,7 @@ spec:
               port: admin
               scheme: HTTPS
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 10
             failureThreshold: 150
           # Checks only that the event loop runs: losing the quorum must not restart every pod.
           livenessProbe:
@@ -177,7 +178,7 @@ spec:
               port: admin
               scheme: HTTPS
             periodSeconds: 5
-            timeoutSeconds: 3
+            timeoutSeconds: 10
             failureThreshold: 6
           # The node has a quorum, is a voter (so it has caught up), and its disk responds.
           readinessProbe:
@@ -186,7 +187,7 @@ spec:
               port: admin
               scheme: HTTPS
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 10
             failureThreshold: 2
           securityContext:
             allowPrivilegeEscalation: false

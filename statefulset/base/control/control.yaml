@@ -117,6 +117,8 @@ spec:
             - name: webhook
               containerPort: 10250
               protocol: TCP
+          # Slow is not dead. A restart or an empty Service would deny every pod, so the probes wait several times as
+          # long as the API server. Reviews that it has given up are dropped, which limits what a probe waits behind.
           # Ready once it has a certificate that the API server can trust.
           readinessProbe:
             httpGet:
@@ -124,17 +126,24 @@ spec:
               port: webhook
               scheme: HTTPS
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 20
             failureThreshold: 2
           livenessProbe:
             httpGet:
               path: /livez
               port: webhook
               scheme: HTTPS
-            initialDelaySeconds: 60
             periodSeconds: 10
-            timeoutSeconds: 3
+            timeoutSeconds: 20
             failureThreshold: 6
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: webhook
+              scheme: HTTPS
+            periodSeconds: 1
+            timeoutSeconds: 20
+            failureThreshold: 600
           # Keep serving until the API server sees that this pod is terminating, because a failed call denies a pod.
           lifecycle:
             preStop:
@@ -146,9 +155,10 @@ spec:
             capabilities:
               drop: [ALL]
           # It keeps about 65 MiB resident. Issuing a certificate briefly adds a process of 36 MiB.
+          # The CPU request lets one replica admit 20 pods a second, a controller's default rate, on a full machine.
           resources:
             requests:
-              cpu: 20m
+              cpu: 200m
               memory: 96Mi
             limits:
               memory: 512Mi

@@ -267,9 +267,9 @@ def test_lint_without_a_namespace_asks_for_one_once(helm: str, usual: Path) -> N
     ("given", "requests", "limits"),
     [
         ({"limits": {"cpu": 0.01, "memory": "90M"}}, {"cpu": 0.01, "memory": "90M"}, {"cpu": 0.01, "memory": "90M"}),
-        ({"limits": {"cpu": "21m", "memory": 2e8}}, {"cpu": "20m", "memory": "96Mi"}, {"cpu": "21m", "memory": 2e8}),
+        ({"limits": {"cpu": "201m", "memory": 2e8}}, {"cpu": "200m", "memory": "96Mi"}, {"cpu": "201m", "memory": 2e8}),
         ({"requests": {"cpu": 2, "memory": "1.5Gi"}}, {"cpu": 2, "memory": "1.5Gi"}, {"memory": "1.5Gi"}),
-        ({"requests": {"memory": "1G"}, "limits": {"memory": None}}, {"cpu": "20m", "memory": "1G"}, {}),
+        ({"requests": {"memory": "1G"}, "limits": {"memory": None}}, {"cpu": "200m", "memory": "1G"}, {}),
     ],
 )
 def test_a_default_never_puts_a_request_above_its_limit(

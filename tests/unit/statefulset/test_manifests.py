@@ -208,6 +208,15 @@ def test_a_call_that_went_to_a_dead_replica_is_made_again():
     assert (spread["whenUnsatisfiable"], spread["nodeTaintsPolicy"]) == ("DoNotSchedule", "Honor")
 
 
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+def test_probes_wait_longer_than_both_calls_of_the_webhook(kind):
+    """A pod that is fast enough to be of use is neither restarted nor removed from its Service."""
+    first, second, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
+    (container,) = the(made(), kind)["spec"]["template"]["spec"]["containers"]
+    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+        assert container[probe]["timeoutSeconds"] > first["timeoutSeconds"] + second["timeoutSeconds"]
+
+
 def test_the_webhook_serves_on_until_nobody_is_sent_to_it():
     """A call to a pod that has stopped denies somebody's pod (failurePolicy Fail), and the grace period covers it."""
     _, hook, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
