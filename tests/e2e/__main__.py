@@ -25,6 +25,7 @@ from ..process.upgrade import builds
 PYTEST: Final = (sys.executable, "-m", "pytest", "-x", "-s", "-rs", "-o", "timeout=3600")
 BARE: Final = "localhost/bare:1"
 PLATFORMS: Final = "tests/e2e/test_platforms.py"
+_NETWORK: Final = "tests/e2e/test_policies.py"
 POLICIES: Final = (
     "--feature-gates=MutatingAdmissionPolicy=true",
     "--runtime-config=admissionregistration.k8s.io/v1beta1",
@@ -34,7 +35,7 @@ RESULTS: Final = {0: "no failures", 1: "FAILED", host.UNAVAILABLE: "NO LAB"}
 
 
 class Run(NamedTuple):
-    """One pytest process, and the lab that it gets when there is no KUBECONFIG."""
+    """One pytest process, and the lab that it gets when there is no KUBECONFIG. `tests`: separated by spaces."""
 
     tests: str
     machines: int = 1
@@ -46,10 +47,10 @@ RUNS: Final = {
     "main": Run("tests/e2e", machines=3),
     "helm": Run("tests/e2e/test_helm.py"),
     "assigned-user": Run(f"{PLATFORMS}::test_assigned_user", flags={"kube-apiserver": POLICIES}),
-    "ipv6": Run(f"{PLATFORMS}::test_ipv6", family="ipv6"),
+    "ipv6": Run(f"{_NETWORK} {PLATFORMS}::test_ipv6", family="ipv6"),
     "kms": Run("tests/e2e/test_kms.py"),
-    "dual": Run(f"{PLATFORMS}::test_dual", family="dual"),
-    "dual-ipv6": Run(f"{PLATFORMS}::test_dual_ipv6", family="dual-ipv6"),
+    "dual": Run(f"{_NETWORK} {PLATFORMS}::test_dual", family="dual"),
+    "dual-ipv6": Run(f"{_NETWORK} {PLATFORMS}::test_dual_ipv6", family="dual-ipv6"),
 }
 
 
@@ -61,7 +62,8 @@ def execute(run: Run, arguments: list[str], env: dict[str, str], archives: list[
             lab = closing.enter_context(Lab().started(run.machines, run.flags, run.family))
             lab.load(*archives)
             env = env | lab.env | {"RAFTSAFE_BARE_IMAGE": BARE, "RAFTSAFE_E2E_DISPOSABLE": "1"}
-        return subprocess.run([*PYTEST, run.tests, *arguments], cwd=host.ROOT, env=env, check=False).returncode == 0
+        command = [*PYTEST, *run.tests.split(), *arguments]
+        return subprocess.run(command, cwd=host.ROOT, env=env, check=False).returncode == 0
 
 
 def first_chart(folder: Path, env: dict[str, str]) -> list[Path]:
