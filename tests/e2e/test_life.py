@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 
 import pytest
 import yaml
@@ -264,8 +265,11 @@ def test_nodes_that_cannot_reach_the_api_server_go_on(driver: Driver) -> None:
     try:
         driver.api.patch(path, {"spec": {"egress": closed}})
         code = "import os, socket; socket.create_connection((os.environ['KUBERNETES_SERVICE_HOST'], 443), 3); print('open')"
-        reached = driver.execute(STORE, "safe-0", "node", "python3", "-c", code)
-        said("the network plugin does not enforce policies" if "open" in reached else "the API server is out of reach")
+        connect = (STORE, "safe-0", "node", "python3", "-c", code)
+        if os.environ.get("RAFTSAFE_LAB"):
+            driver.until(lambda: "timed out" in driver.execute(*connect), "the policy is enforced")
+        reached = driver.execute(*connect) == "open\n"
+        said("the network plugin does not enforce policies" if reached else "the API server is out of reach")
         grant = ["put", f"{APP}/db", "--for", f"{APP}/*", "--generate", "value=[a-z]{20}"]
         told = driver.execute(STORE, "safe-0", "node", "safe", *grant)
         driver.until(lambda: driver.file(web, "db") not in ("", before), "the generated value arrives")

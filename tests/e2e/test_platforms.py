@@ -103,10 +103,10 @@ def works_with_its_addresses(driver, documents):
     audited = driver.until(lambda: everywhere(driver, "delivery."), "the delivery is audited")
     assert audited <= set(own)
     assert not any(each.startswith("::ffff:") for each in everywhere(driver, ""))
-    for pod in driver.pods().values():
+    for name, pod in driver.pods().items():  # no other pod may reach all three ports
         for address in pod["status"]["podIPs"]:
             reach = f"import socket; [socket.create_connection(({address['ip']!r}, p), 5) for p in (8300, 8400, 8500)]"
-            assert driver.execute(STORE, "safe-0", "node", "python3", "-c", f"{reach}; print('open')") == "open\n"
+            assert driver.execute(STORE, name, "node", "python3", "-c", f"{reach}; print('open')") == "open\n"
     # safe-control reaches the store through its Service.
     driver.make(yaml.safe_load(driver.safe("seal", f"{APP}/git", "--for", f"{APP}/web", stdin=b"sealed")))
     driver.arrives(web["metadata"]["name"], "git", "sealed")
