@@ -93,6 +93,7 @@ class Replica(Answer, frozen=True, kw_only=True):
     newest_level: int = Level.FIRST
     level_waits_for: Annotated[tuple[str, ...], doc("Why the store is not at `newest_level`, as a sentence.")] = ()
     emptied: Emptied = ()
+    unresolved: Annotated[tuple[str, ...], doc("Disconnected peers whose last DNS lookup failed.")] = ()
 
 
 class Status(Replica, frozen=True, kw_only=True):

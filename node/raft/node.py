@@ -489,4 +489,5 @@ class RaftNode:
             self._peers.emptied(),
             self._last_quorum_ms,
             may_be_ready=may_be_ready,
+            unresolved=self._transport.unresolved(),
         )

@@ -47,6 +47,7 @@ def status_of(
     in_touch_ms: int,
     *,
     may_be_ready: bool,
+    unresolved: tuple[str, ...] = (),
 ) -> RaftStatus:
     """Build a node's status from its core and from what its driver knows.
 
@@ -84,6 +85,7 @@ def status_of(
         level_waits_for=level_waits_for,
         last_term=core.log.last_term,
         emptied=emptied,
+        unresolved=unresolved,
         in_touch_ms=in_touch_ms,
         stale=core.stale,
     )

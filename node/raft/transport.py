@@ -270,6 +270,8 @@ class PeerTransport:
         """The names of the pods that have a task to keep them connected."""
         self._hints: dict[str, str] = {}
         """The IP addresses that other peers report for pods that are not connected here, by pod name."""
+        self._unresolved: set[str] = set()
+        """The pods that are being dialed, and whose last DNS lookup failed."""
         self._acceptor: Acceptor | None = None
         """Listens for incoming connections; None until `start`."""
         self._warned: dict[str, float] = {}
@@ -310,7 +312,12 @@ class PeerTransport:
                 await connection.ended.wait()
             else:
                 await self._dial_until_connected(name)
+                self._unresolved.discard(name)
         self._dialing.discard(name)
+
+    def unresolved(self) -> tuple[str, ...]:
+        """Return the names of the disconnected pods whose last DNS lookup failed."""
+        return tuple(sorted(name for name in self._unresolved if self._connection_to(name) is None))
 
     def _connection_to(self, name: str) -> Connection | None:
         """Return a connection to any member with this pod name, or None."""
@@ -346,7 +353,13 @@ class PeerTransport:
         # Resolved at every attempt: a replaced pod has a new address.
         address = self.peers[name]
         resolve = functools.partial(socket.getaddrinfo, hint or address.host, address.port, type=socket.SOCK_STREAM)
-        address_infos = await resolver.call(resolve)
+        try:
+            address_infos = await resolver.call(resolve)
+        except socket.gaierror:
+            self._unresolved.add(name)
+            raise
+        if not hint:
+            self._unresolved.discard(name)
         if self._connection_to(name) is not None:  # the peer connected during the lookup
             return
         # `info[4][0]` is the IP address in a result of getaddrinfo. `dict.fromkeys` removes duplicates, and keeps the

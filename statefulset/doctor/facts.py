@@ -102,6 +102,14 @@ class Installed:
     """A zone that holds a majority while another is available."""
     backup: Sequence[Document] | Unknown = ()
     """The PVC and the CronJob of scheduled backups, if they exist and may be listed."""
+    namespaces: Mapping[str, int] | Unknown = Unknown("they were not listed")
+    """When each namespace of the cluster was created, in ms since the epoch."""
+    client_priorities: Mapping[str, int] | Unknown = Unknown("the pods were not listed")
+    """The priority of each injected pod of this store, by "namespace/pod"."""
+    failed_creations: Sequence[Document] | Unknown = ()
+    """The FailedCreate Events of all namespaces."""
+    preemptions: Sequence[Document] | Unknown = ()
+    """The Preempted Events in the store's namespace."""
 
 
 @dataclass(frozen=True)
@@ -140,3 +148,5 @@ class Facts:
     """The kubeconfig context, if the user named one."""
     crashes: Sequence[Failure | HungPods] = ()
     """The workloads that crash with the newest version of a secret."""
+    secrets: Sequence[Secret] | Unknown = Unknown("no node can be queried")
+    """The metadata of all secrets."""

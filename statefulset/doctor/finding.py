@@ -10,8 +10,8 @@ from node.model.answers import Sidecar
 from node.model.answers_cluster import Status
 from statefulset import output
 from statefulset.client import merge
-from statefulset.doctor.facts import Facts, Installed, Unknown
-from statefulset.kube.pod_status import MAX_PROBLEM_LENGTH
+from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.kube.pod_status import MAX_PROBLEM_LENGTH, ms
 
 Level = Literal["FAIL", "warn", "ok", "skipped"]
 HOUR_MS: Final = 3_600_000
@@ -75,6 +75,13 @@ def newest_warning(installed: Installed, matches: Callable[[Any], bool], reason:
         if matches(event["involvedObject"]) and reason in event.get("reason", ""):
             return f"{event.get('reason')}: {event.get('message')}"[:MAX_PROBLEM_LENGTH]
     return ""
+
+
+def recent_events(facts: Facts, events: Sequence[Document] | Unknown, max_age_ms: int) -> Iterator[Document]:
+    """Yield the Events that last occurred at most this long ago."""
+    for event in () if isinstance(events, Unknown) else events:
+        if facts.now_ms - ms(event.get("lastTimestamp") or event.get("eventTime")) <= max_age_ms:
+            yield event
 
 
 def account_of(sidecar: Sidecar) -> str:

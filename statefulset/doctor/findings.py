@@ -8,11 +8,14 @@ from typing import Final
 from statefulset import output
 from statefulset.doctor import (
     appliers,
+    capacity,
     crashes,
+    dns,
     expiry,
     installation,
     kms,
     machines,
+    namespaces,
     network,
     nodes,
     pods,
@@ -28,11 +31,14 @@ from statefulset.doctor.finding import Check, Finding, Level, node_statuses
 WORST_FIRST: Final[tuple[Level, ...]] = ("FAIL", "warn", "skipped", "ok")
 CHECKS: Final[tuple[Check, ...]] = (
     machines.machines,
+    capacity.pressure,
+    dns.dns,
     kms.kms,
     installation.install,
     installation.services,
     pods.images,
     storage.storage,
+    capacity.load,
     pods.pods,
     installation.rights,
     nodes.clocks,
@@ -51,7 +57,9 @@ CHECKS: Final[tuple[Check, ...]] = (
     appliers.appliers,
     expiry.expiry,
     quotas.quotas,
+    capacity.priority,
     machines.spread,
+    namespaces.namespaces,
     storage.backups,
 )
 """All checks, ordered so that a cause is reported before its effects."""

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from node.model import queries, routes
-from node.model.answers import Canary, Sidecar
+from node.model.answers import Canary, Secret, Sidecar
 from node.model.answers_cluster import Status
 from statefulset import VERSION, manifests, output
 from statefulset.client import (
@@ -42,7 +42,7 @@ from statefulset.client.http import Answer, Client
 from statefulset.client.links import FORWARD_GRACE_SECONDS, tls
 from statefulset.client.retries import Failure
 from statefulset.client.together import BackgroundCall, run_concurrently
-from statefulset.doctor import gather_pods
+from statefulset.doctor import gather_cluster, gather_pods
 from statefulset.doctor.commands import default_manifests, has_kms
 from statefulset.doctor.facts import Facts, Installed, Node, Unknown
 from statefulset.doctor.gather_machines import with_kubernetes_nodes
@@ -199,7 +199,8 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         if not responding:
             return _unknown_store(None) | {key: facts[key] for key in ("nodes", "authority", "unavailable")}
         facts["sidecars"] = _or_unknown(lambda: _sidecars(client, responding))
-        facts["versions"] = _or_unknown(lambda: _versions(client))
+        facts["secrets"] = _or_unknown(lambda: _secrets(client))
+        facts["versions"] = _versions(facts["secrets"])
         facts["canaries"] = _or_unknown(lambda: canaries.list_canaries(client))
         facts["canary_gaps"] = _or_unknown(lambda: _canary_gaps(client, facts["canaries"]))
         facts["generated"] = _or_unknown(lambda: rotations.list_secrets(client))
@@ -308,15 +309,19 @@ def _sidecars(client: Client, servers: Sequence[str]) -> list[Sidecar] | Unknown
     return merge.sidecars([item for answer in answers for item in answer.data])
 
 
-def _versions(client: Client) -> dict[str, tuple[int, int]] | Unknown:
+def _versions(secrets: Sequence[Secret] | Unknown) -> dict[str, tuple[int, int]] | Unknown:
     """Return, for each secret, the lowest version that a pod should have and the time of its last change."""
-    versions: dict[str, tuple[int, int]] = {}
+    if isinstance(secrets, Unknown):
+        return secrets
+    return {secret.name: (merge.lowest_current_version(secret), secret.updated_ms) for secret in secrets}
+
+
+def _secrets(client: Client) -> list[Secret] | Unknown:
+    secrets: list[Secret] = []
     for page in itertools.islice(client.pages(queries.ListQuery(limit=500, consistency="local")), MAX_VERSION_PAGES):
-        versions |= {
-            secret.name: (merge.lowest_current_version(secret), secret.updated_ms) for secret in page.data.secrets
-        }
+        secrets += page.data.secrets
         if not page.data.next:
-            return versions
+            return secrets
     return Unknown("there are too many secrets")
 
 
@@ -346,6 +351,7 @@ def _read_installation(
 
     api, namespace = user.api, cluster.namespace
     pending_query = BackgroundCall(functools.partial(gather_pods.pending_pods, api, namespace))
+    cluster_query = BackgroundCall(functools.partial(gather_cluster.read, api, namespace))
     # Read the live form of each object that `safe install` creates.
     absent, unread, documents = [], [], {}
     for document in manifests.install(copy.deepcopy(list(default_manifests())), manifests.Options(namespace=namespace)):
@@ -398,6 +404,7 @@ def _read_installation(
         blocking_policies=policies,
         handshakes=verified,
         unreachable_webhooks=unreachable,
+        **cluster_query.result(),
     )
 
 

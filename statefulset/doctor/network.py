@@ -38,15 +38,26 @@ def network(facts: Facts) -> Iterator[Finding]:
     )
     what = f"{subject} are running, but cannot reach each other"
     level: Level = "warn" if any(status.quorum for status in statuses.values()) else "FAIL"
-    yield Finding("network", level, what, _remedy(facts))
+    remedy = _remedy(facts)
+    if unresolved := sorted({peer for name in partitioned for peer in missing[name] & {*statuses[name].unresolved}}):
+        what += f": DNS does not resolve {few(unresolved)}"
+        if not is_node_policy_broken(facts):
+            remedy = "a new pod's name can take 30 s to appear; if it takes longer, check DNS"
+    yield Finding("network", level, what, remedy)
+
+
+def is_node_policy_broken(facts: Facts) -> bool:
+    """Return whether the policy that admits traffic to the store nodes is known to be missing or changed."""
+    if not isinstance(installed := facts.installed, Installed):
+        return False
+    return NODE_POLICY in installed.absent or NODE_POLICY in applied.changed_objects(installed.documents)
 
 
 def _remedy(facts: Facts) -> str:
     """Return the remedy for a partition between store nodes."""
     if not isinstance(facts.installed, Installed):
         return f"check whether a firewall between their hosts blocks port {PEER_PORT}"
-    installed = facts.installed
-    if NODE_POLICY in installed.absent or NODE_POLICY in applied.changed_objects(installed.documents):
+    if is_node_policy_broken(facts):
         return f"{commands.reapply(facts)} restores the {NODE_POLICY}, which allows this traffic"
     command = commands.kubectl(facts, "get networkpolicies,pods -o wide")
     return f"{command} shows policies and hosts: a firewall, or a policy of the network plugin, drops port {PEER_PORT}"

@@ -11,7 +11,7 @@ from typing import Any, Final
 from statefulset import output
 from statefulset.doctor import commands, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
-from statefulset.doctor.finding import Finding, few, installation_check, newest_warning, node_statuses
+from statefulset.doctor.finding import Finding, few, installation_check, newest_warning, node_statuses, recent_events
 from statefulset.installation import CONTROL, STATEFULSET
 from statefulset.kube import pod_status
 
@@ -20,7 +20,14 @@ DELETING: Final = "is being deleted"
 STUCK: Final = "is stuck in Terminating"
 STUCK_AFTER_MS: Final = 60_000
 """A pod that is still terminating this long after its grace period is held up by its Kubernetes node."""
+_PREEMPTED: Final = "was preempted by a pod of higher priority"
+_INTERRUPTED: Final = "was stopped by a reboot of its Kubernetes node, or a restart of the container runtime"
 REMEDIES: Final = (
+    (
+        _PREEMPTED,
+        "give {owner} a higher PriorityClass than other workloads, scale those down, or add a Kubernetes node",
+    ),
+    (_INTERRUPTED, "wait: the kubelet starts it again; if it does not, `kubectl -n {namespace} describe pod {pod}`"),
     ("exceeded quota", "`kubectl -n {namespace} describe quota` shows what is used: raise it, or remove it"),
     (
         "security context constraint",
@@ -32,6 +39,8 @@ REMEDIES: Final = (
         "Insufficient",
         "free CPU or memory on a Kubernetes node, or add one: `kubectl describe nodes` shows what is used",
     ),
+    ("Too many pods", "remove pods from a Kubernetes node, or add one: `kubectl describe nodes` lists them"),
+    ("-pressure", "free memory or disk space on the Kubernetes node: `kubectl describe nodes` shows what it lacks"),
     (
         "Unschedulable",
         "allow it on a Kubernetes node (`kubectl get nodes --show-labels`), or revert the last change: "
@@ -120,14 +129,47 @@ def _why_not_ready(facts: Facts, installed: Installed, pod: Any) -> str:
     """Describe why a pod is not ready."""
     if deadline := pod["metadata"].get("deletionTimestamp"):
         if facts.now_ms - pod_status.ms(deadline) <= STUCK_AFTER_MS:
-            return DELETING
+            return _disruption(pod) or DELETING
         return f"{STUCK}: Kubernetes node {pod_status.machine(pod)} does not confirm its deletion"
+    if disruption := _disruption(pod):
+        return disruption
     if cause := pod_status.problem(pod):
-        return cause
+        earlier = "" if pod_status.placed(pod) else _predecessor_disruption(facts, installed, pod)
+        return f"{earlier}; {cause}" if earlier else cause
     uid = pod["metadata"].get("uid")
     is_pending = (pod.get("status") or {}).get("phase") == "Pending"
     cause = newest_warning(installed, lambda reference: reference.get("uid") == uid) if is_pending else ""
     return cause or (STARTING if is_pending else "is running but not ready")
+
+
+def _disruption(pod: Any) -> str:
+    """Describe the preemption, eviction or reboot that stopped a pod, or return ""."""
+    status, target = pod.get("status") or {}, pod_status.condition(pod, "DisruptionTarget")
+    if target.get("status") == "True" and target.get("reason") == "PreemptionByScheduler":
+        return _PREEMPTED
+    if status.get("reason") == "Evicted" and status.get("message"):
+        return f"Evicted: {status['message']}"[: pod_status.MAX_PROBLEM_LENGTH]
+    # This is how containerd reports a container that it no longer finds when it starts.
+    ends = ((container.get("state") or {}).get("terminated") or {} for container in status.get("containerStatuses", ()))
+    was_lost = any((end.get("reason"), end.get("exitCode")) == ("Unknown", 255) for end in ends)
+    # An init container that has failed since is the newer cause.
+    return _INTERRUPTED if was_lost and ": Error" not in pod_status.problem(pod) else ""
+
+
+def _predecessor_disruption(facts: Facts, installed: Installed, pod: Any) -> str:
+    """Describe the preemption or eviction of the pod that this one replaces, or return ""."""
+    name = pod["metadata"]["name"]
+    # The predecessor was removed at most a grace period before this pod was created.
+    max_age_ms = facts.now_ms - pod_status.ms(pod["metadata"].get("creationTimestamp")) + STUCK_AFTER_MS
+    for events in (installed.preemptions, installed.warnings):
+        for event in recent_events(facts, events, max_age_ms):
+            other = event["involvedObject"].get("name", "")
+            if other == name or (name.startswith(CONTROL) and other.startswith(CONTROL)):
+                if event.get("reason") == "Preempted":
+                    return _PREEMPTED
+                if event.get("reason") == "Evicted":
+                    return f"was evicted: {event.get('message')}"[: pod_status.MAX_PROBLEM_LENGTH]
+    return ""
 
 
 def _remedy(facts: Facts, problem: str, owner: str, document: Any, pod: Any) -> str:

@@ -19,7 +19,7 @@ from statefulset.client import merge, notify_checks
 from statefulset.client.canaries import describe_canary, describe_later_start, pending_hint
 from statefulset.client.census import Census, is_lost, name_of
 from statefulset.client.merge import full_name
-from statefulset.doctor import appliers, commands, crashes, old_sidecars, outages
+from statefulset.doctor import appliers, commands, crashes, network, old_sidecars, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import DAY_MS, MAX_NAMED, Finding, account_of, few, installation_check, missing_secrets
 from statefulset.injector.pods import INIT, SIDECAR
@@ -54,9 +54,9 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_not_started(facts, connected),
         *_check_rejected(present),
         *_check_write_errors(not_rejected),
+        *_check_disconnected(facts, not_rejected),
         *_check_versions(facts, not_rejected),
         *_check_degraded_delivery(not_rejected),
-        *_check_disconnected(facts, not_rejected),
         *_check_health(facts, present),
         *_check_failed_notifications(restartable),
         *_check_notification_targets(facts, restartable),
@@ -189,6 +189,9 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
                 remedy = (
                     "provide what the volume needs, such as a ConfigMap or its key; the pod then starts automatically"
                 )
+            elif "timed out" in problem and network.is_node_policy_broken(facts):
+                problem = f"the store's {network.NODE_POLICY} is missing or changed: {problem}"
+                remedy = f"{commands.reapply(facts)} restores it"
             yield Finding("sidecars", "FAIL", f"{name} does not start: {problem}", remedy)
     not_injected = () if isinstance(facts.installed.not_injected, Unknown) else facts.installed.not_injected
     if not_injected:

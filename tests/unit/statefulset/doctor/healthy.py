@@ -71,6 +71,8 @@ def installed(**more: Any) -> Installed:
         "claims": [{"metadata": {"name": f"data-safe-{i}"}, "status": {"phase": "Bound"}} for i in range(3)],
         "handshakes": {"safe-control-a": None, "safe-control-b": None},
         "permissions": {"see the store": True, "put": True, "reveal": False},
+        "namespaces": {"raftsafe": 0, "shop": 0},
+        "client_priorities": {"shop/web": 0},
         "safesecrets": [declared("True")],
         **more,
     }
@@ -105,6 +107,7 @@ def facts(**more: Any) -> Facts:
         "authority": [NOW + 3000 * DAY_MS],
         "sidecars": [sidecar()],
         "versions": {"shop/db": (4, NOW - DAY_MS)},
+        "secrets": (),
         "canaries": {},
         "with_applier": (),
         "generated": (),

@@ -32,8 +32,8 @@ from .healthy import (
 def test_healthy_store_passes_every_check() -> None:
     found = examine(facts())
     assert {each.level for each in found} == {"ok"}, found
-    assert len({each.check for each in found}) == len(CHECKS) - 1  # rights says two things; kms and crashes none
-    assert summary(found) == f"ok {len(CHECKS) - 1}"
+    assert len({each.check for each in found}) == len(CHECKS) - 4  # rights says two things; five checks have no ok
+    assert summary(found) == f"ok {len(CHECKS) - 4}"
 
 
 def test_single_member_is_counted_in_the_singular() -> None:
@@ -174,6 +174,8 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
     found = examine(facts(installed=why, sidecars=why, versions=why))
     skipped = {each.check for each in found if each.level == "skipped"}
     assert skipped == {
+        "namespaces",
+        "priority",
         "machines",
         "spread",
         "updates",
@@ -209,7 +211,7 @@ def test_findings_are_sorted_worst_first() -> None:
     assert [each.level for each in found] == sorted(
         (each.level for each in found), key=("FAIL", "warn", "skipped", "ok").index
     )
-    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 11; ok ")
+    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 13; ok ")
 
 
 @pytest.mark.parametrize(

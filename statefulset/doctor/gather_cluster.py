@@ -1,0 +1,56 @@
+"""Gathers facts about the cluster around the store: its namespaces, the clients' priorities, and signs of overload."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from statefulset.doctor.facts import Document, Unknown
+from statefulset.injector.patch import INJECTED
+from statefulset.installation import delivery_address
+from statefulset.kube import pod_status
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+from statefulset.kube.pod_summary import pick
+
+if TYPE_CHECKING:
+    from statefulset.kube.api import Api
+
+
+def read(api: Api, namespace: str) -> dict[str, Any]:
+    """Return these fields of `Installed`. Each is Unknown if its list fails."""
+    return {
+        "namespaces": _or_unknown("namespaces", lambda: _namespaces(api)),
+        "client_priorities": _or_unknown("pods of all namespaces", lambda: _client_priorities(api, namespace)),
+        "failed_creations": _or_unknown("events", lambda: _events(api, "/api/v1", "FailedCreate")),
+        "preemptions": _or_unknown("events", lambda: _events(api, f"/api/v1/namespaces/{namespace}", "Preempted")),
+    }
+
+
+def _or_unknown(description: str, query: Callable[[], object]) -> object:
+    try:
+        return query()
+    except ForbiddenError:
+        return Unknown(f"you may not list {description}", refused=True)
+    except UnavailableError as error:
+        return Unknown(str(error))
+
+
+def _namespaces(api: Api) -> dict[str, int]:
+    from statefulset.kube.api import NAMES_ONLY
+
+    listed = (item["metadata"] for item in api.items("/api/v1/namespaces", accept=NAMES_ONLY))
+    return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
+
+
+def _client_priorities(api: Api, namespace: str) -> dict[str, int]:
+    address = delivery_address(namespace)  # a cluster may have several stores
+    return {
+        f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": pod["spec"].get("priority", 0)
+        for pod in api.items("/api/v1/pods", labelSelector=INJECTED)
+        if address in str(pod.get("spec")) and not pod_status.ended(pod)
+    }
+
+
+def _events(api: Api, scope: str, reason: str) -> list[Document]:
+    fields = ("involvedObject", "reason", "message", "lastTimestamp", "eventTime")
+    return [pick(event, fields) for event in api.items(f"{scope}/events", fieldSelector=f"reason={reason}")]
