@@ -160,7 +160,7 @@ DISCONNECTED: Final = _reason(
     "disconnected", rollout="not connected", event="SidecarNotConnected",
     note="this pod's sidecar is not connected to any node; its files are unchanged. Its log shows why (kubectl logs "
     "-n {namespace} {pod} -c raftsafe-sidecar, or -c raftsafe-init while that runs): a rejected token, no route to "
-    "port 8400 of the nodes, or another store's CA")
+    "port 8400 of the nodes (check NetworkPolicies and DNS), or another store's CA")
 
 # -- a pod: reasons that appear only as Events --
 NOT_INJECTED: Final = _event(

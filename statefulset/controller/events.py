@@ -18,7 +18,7 @@ from node.model import queries, routes
 from node.model.answers import Secret, Sidecar, Verdict
 from statefulset.client import notify_checks
 from statefulset.client.errors import UNAVAILABLE, ClientError
-from statefulset.controller import event_schedule, trouble
+from statefulset.controller import event_schedule, store_outage, trouble
 from statefulset.controller.crash_troubles import CrashTroubles
 from statefulset.controller.event_schedule import EventSchedule
 from statefulset.controller.pod_memory import PodMemory
@@ -54,6 +54,7 @@ class PodEvents:
         self._api, self._store, self._namespace, self._served, self._now = api, store, namespace, served, now
         # Each check has its own schedule, because a schedule forgets the troubles that it is not given.
         self._not_injected, self._sidecars, self._crashes = EventSchedule(), EventSchedule(), EventSchedule()
+        self._waiting = EventSchedule()
         self._crash_troubles = CrashTroubles(store, served)
 
     def not_injected(self) -> None:
@@ -72,6 +73,7 @@ class PodEvents:
             report = self._store.sidecars()
         except ClientError as error:
             if error.exit_code == UNAVAILABLE:
+                self._write_due(self._waiting, self._waiting_for_store(()))
                 raise UnavailableError(f"sidecars: {error.message}") from None
             # A permission is missing, as after upgrading only the image. An immediate retry would fill the audit log.
             log.warning("sidecars: %s; are the manifests as new as this image?", error.message)
@@ -81,6 +83,22 @@ class PodEvents:
         troubles = trouble.troubles_of_sidecars(injected, report.receipts, report.stale, report.whole, may_restart_in)
         blocking_rotation = trouble.cannot_follow(injected, report.receipts, self._generated(report.receipts))
         self._write_due(self._sidecars, (*troubles, *blocking_rotation, *self._cannot_notify(report.receipts)))
+        self._write_due(self._waiting, self._waiting_for_store(report.receipts))
+
+    def _waiting_for_store(self, receipts: Sequence[Sidecar]) -> list[Trouble]:
+        """Return a trouble for each pending pod that has not reached the store, if the cause is evident."""
+        reached = {(receipt.namespace, receipt.pod) for receipt in receipts}
+        waiting = [
+            (pod["namespace"], pod["name"], pod.get("uid", ""))
+            for pod in self._pods(labelSelector=INJECTED, fieldSelector="status.phase=Pending,spec.nodeName!=")
+            if (pod["namespace"], pod["name"]) not in reached and not pod.get("deletionTimestamp")
+        ]
+        if not waiting or not (cause := store_outage.find_cause(self._api, self._namespace)):
+            return []
+        message = f"the store cannot be reached: {cause}; `safe doctor` shows the remedy"
+        return [
+            Trouble(*pod, "StoreUnreachable", message, trouble.SHORT_DELAY_SECONDS, subject=cause) for pod in waiting
+        ]
 
     def crashes(self, memory: PodMemory) -> None:
         """Record Events on pods that crash with the newest version of a secret."""

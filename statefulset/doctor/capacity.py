@@ -96,8 +96,8 @@ def priority(facts: Facts, installed: Installed) -> Iterator[Finding]:
         yield Finding("priority", "skipped", clients.why)
         return
     own = {_name(pod): pod["spec"].get("priority", 0) for pod in _own_pods(installed) if not pod_status.ended(pod)}
-    if not own:
-        yield Finding("priority", "skipped", "the store has no pods")
+    if not own or not all(outages.own_pods(installed)):
+        yield Finding("priority", "skipped", "the store's pods are missing or cannot be listed")
         return
     lowest, highest = min(own.values()), max(clients.values(), default=0)
     higher = sorted((name for name in clients if clients[name] > lowest), key=lambda name: (-clients[name], name))

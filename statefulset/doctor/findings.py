@@ -59,8 +59,8 @@ CHECKS: Final[tuple[Check, ...]] = (
     quotas.quotas,
     capacity.priority,
     machines.spread,
-    namespaces.namespaces,
     storage.backups,
+    namespaces.namespaces,
 )
 """All checks, ordered so that a cause is reported before its effects."""
 

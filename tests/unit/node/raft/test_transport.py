@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 import struct
 import subprocess
@@ -68,6 +69,19 @@ async def test_peer_whose_greeting_does_not_match_its_certificate_is_disconnecte
     assert await closed_without_a_word(reader)
     writer.close()
     assert node.core.state.connected == set() and node.core.state.term == 0
+
+
+async def test_status_names_peers_for_as_long_as_their_lookup_fails(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise socket.gaierror
+
+    node = await trio.start("safe-2")
+    with monkeypatch.context() as patch:
+        patch.setattr(socket, "getaddrinfo", fail)
+        await trio.eventually(lambda: node.status().unresolved == ("safe-0", "safe-1"))
+    await trio.eventually(lambda: node.status().unresolved == ())
 
 
 async def test_server_certificate_is_refused_on_the_peer_port(trio: Trio) -> None:

@@ -4,6 +4,7 @@ tests the whole process.
 
 from __future__ import annotations
 
+import socket
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from statefulset.controller.event_schedule import REPEAT_SECONDS
 from statefulset.controller.events import PodEvents
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import LONG_DELAY_SECONDS, SHORT_DELAY_SECONDS
+from statefulset.installation import NODE_SELECTOR
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import UnavailableError
@@ -142,6 +144,34 @@ def test_known_troubles_are_reported_without_a_quorum(api, pod_events, clock, se
     look(pod_events, clock)
     look(pod_events, clock, LONG_DELAY_SECONDS)
     assert set(told(api)) == {"Stale"} and "no quorum" in told(api)["Stale"][1]
+
+
+@pytest.mark.parametrize(
+    ("condition", "cause"),
+    [
+        (None, "scaled to 0"),
+        ({"type": "PodScheduled", "status": "False"}, "cannot be scheduled"),
+        ({"type": "Ready", "status": "True"}, "cluster DNS"),
+    ],
+)
+def test_waiting_pod_learns_why_the_store_is_unreachable(api, pod_events, clock, monkeypatch, condition, cause):
+    resolve = socket.getaddrinfo
+
+    def without_cluster_dns(host, *args, **options):
+        if host.startswith("safe-delivery"):
+            raise socket.gaierror
+        return resolve(host, *args, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", without_cluster_dns)
+    api.cluster.put("", "pods", make_pod(api, "web") | {"status": {"phase": "Pending"}})
+    if condition:
+        labels = dict(pair.split("=") for pair in NODE_SELECTOR.split(","))
+        metadata = {"name": "safe-0", "namespace": "raftsafe", "labels": labels}
+        api.cluster.put("", "pods", make_pod(api, "", metadata=metadata) | {"status": {"conditions": [condition]}})
+    look(pod_events, clock)
+    assert told(api) == {}
+    look(pod_events, clock, SHORT_DELAY_SECONDS)
+    assert cause in told(api)["StoreUnreachable"][1]
 
 
 def test_unavailable_store_is_retried(api, pod_events, server):

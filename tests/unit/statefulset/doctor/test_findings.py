@@ -202,7 +202,7 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
         )
     )
     assert not [each for each in found if each.level == "FAIL"]
-    assert {each.check for each in found if each.level == "ok"} == {"install", "services", "sidecars"}
+    assert {each.check for each in found if each.level == "ok"} == {"install", "services", "sidecars", "namespaces"}
     assert not [each for each in found if "respond" in each.what], "the nodes may be healthy"
 
 
