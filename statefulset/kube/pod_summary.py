@@ -36,7 +36,7 @@ def for_scheduling(pod: Mapping[str, Any]) -> Document:
     spec = pod.get("spec") or {}
     return {
         "metadata": pick(pod["metadata"], _METADATA),
-        "spec": pick(spec, ("nodeName", "affinity", "overhead", "resources"))
+        "spec": pick(spec, ("nodeName", "affinity", "overhead", "resources", "priority"))
         | _pick_in_lists(spec, ("initContainers", "containers"), _CONTAINER_RESOURCES),
         "status": pick(pod.get("status"), ("phase",)),
     }

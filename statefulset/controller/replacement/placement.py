@@ -56,6 +56,19 @@ def _new_pod(facts: Facts, member: Member) -> Document:
     return {"metadata": {"namespace": facts.owner["metadata"]["namespace"], "labels": labels}, "spec": spec}
 
 
+def _not_preemptible(facts: Facts, running: list[Document]) -> list[Document]:
+    """Return the pods that a new member cannot preempt.
+
+    A template has only the name of its PriorityClass, so the value and the policy are read from a member of that class.
+    """
+    name = facts.template.get("priorityClassName")
+    specs = (member.pod["spec"] for member in facts.members.values() if member.pod)
+    peer = next((spec for spec in specs if spec.get("priorityClassName") == name), None)
+    if peer is None or peer.get("preemptionPolicy") == "Never":
+        return running
+    return [pod for pod in running if pod["spec"].get("priority", 0) >= peer.get("priority", 0)]
+
+
 class Placement:
     """Judges the Kubernetes nodes for one member, in `zones` if they are given. A node's own pods are checked last,
     since that takes a request for each node."""
@@ -164,7 +177,7 @@ class Placement:
     def _why_occupied(self, machine: Machine) -> str:
         """Explain why the pods on a node leave no place for the new pod, or return "" if there is a place."""
         running = self._without_own(self._survey.pods_on(machine.name))
-        resource = scheduling.lacks(self._facts.template, machine, running)
+        resource = scheduling.lacks(self._facts.template, machine, _not_preemptible(self._facts, running))
         return f"has no room ({resource})" if resource else self._why_repelled(machine)
 
     def _why_repelled(self, machine: Machine) -> str:

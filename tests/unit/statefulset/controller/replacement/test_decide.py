@@ -346,3 +346,23 @@ def test_command_refuses_unsafe_replacements() -> None:
 )
 def test_unreadable_state_counts_as_empty(state: str) -> None:
     assert Record.parse({"state": state, "safe-1": "text"}) == Record(notes={"safe-1": "text"})
+
+
+@pytest.mark.parametrize(
+    ("members", "replaced"),
+    [
+        ({}, True),
+        ({"priority": 1000}, False),
+        ({"preemptionPolicy": "Never"}, False),
+        ({"priorityClassName": "of-an-earlier-template"}, False),
+    ],
+)
+def test_full_node_has_room_if_the_new_pod_can_preempt(members: dict[str, Any], replaced: bool) -> None:
+    world = dead()
+    world.template["priorityClassName"] = "high"
+    for pod in world.all("pods").values():
+        pod["spec"] |= {"priorityClassName": "high", "priority": 2000, **members}
+    hog(world)
+    world.all("pods")["hog"]["spec"]["priority"] = 1000
+    world.run(10 * WAIT)
+    assert world.deleted == (BOTH if replaced else [])
