@@ -28,6 +28,7 @@ pytestmark = pytest.mark.skipif(not OLD, reason="needs the lab of `tox run -e e2
 WAIT = ("--wait", f"--timeout={PATIENCE:g}s")
 ARGO = ("--server-side", "--field-manager=argocd-controller", "--force-conflicts", "-f", "-")
 HOOKS = f"{API_GROUP}/mutatingwebhookconfigurations/raftsafe"
+PRIORITY = "/apis/scheduling.k8s.io/v1/priorityclasses/raftsafe-store"
 BACKUPS = f"/api/v1/namespaces/{STORE}/persistentvolumeclaims/safe-backup"
 VALUES = {
     "global": {"imagePullSecrets": ["registry"]},
@@ -64,13 +65,16 @@ def runs(driver: Driver, version: str) -> None:
     """Right after `helm --wait`, every node is ready with that version, and the secret is still there."""
     found = [(each["spec"]["containers"][0]["image"], is_ready(each)) for each in driver.pods().values()]
     assert found == 3 * [(f"localhost/raftsafe/node:{version}", True)]
+    has_class = version == VERSION
+    assert (driver.api.get(PRIORITY) is not None) == has_class
+    assert {each["spec"]["priority"] for each in driver.pods().values()} == {1_000_000_000 if has_class else 0}
     assert driver.safe("get", f"{APP}/db", "--reveal", account="") == "kept"
 
 
 def uninstall(driver: Driver, major: int, *flags: str) -> None:
     helm(major, "uninstall", *flags)
     driver.until(lambda: not driver.api.items(f"/api/v1/namespaces/{STORE}/pods"), "the pods are gone")
-    assert driver.api.get(HOOKS) is None and driver.api.get(SET) is None
+    assert driver.api.get(HOOKS) is None and driver.api.get(SET) is None and driver.api.get(PRIORITY) is None
 
 
 def test_upgrade_from_0_2_0_with_reused_values_and_backups(driver: Driver, charts: Path) -> None:

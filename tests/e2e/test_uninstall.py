@@ -41,7 +41,7 @@ def left(driver: Driver, installed: list[Document]) -> list[Any]:
     """What we made, and what carries our label and belongs to no namespace."""
     out = [f"{each['kind']} {each['metadata']['name']}" for each in installed if driver.find(each) is not None]
     webhooks = ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
-    for kind in ("ClusterRole", "ClusterRoleBinding", "CustomResourceDefinition", *webhooks):
+    for kind in ("ClusterRole", "ClusterRoleBinding", "CustomResourceDefinition", "PriorityClass", *webhooks):
         group, plural = PATHS[kind]
         found = driver.api.items(f"/{group}/{plural}", labelSelector=LABELS.partition(",")[0])
         out += [f"{kind} {each['metadata']['name']}" for each in found]

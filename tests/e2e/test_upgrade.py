@@ -111,6 +111,8 @@ def test_a_new_pod_gets_the_new_sidecar(driver: Driver, before: dict[str, Any]) 
         return [image(each, "control") for each in pods if is_ready(each)] == 2 * [IMAGES["control"]]
 
     driver.until(replaced, "safe-control is of this version")
+    ours = driver.api.items(PODS, labelSelector="app.kubernetes.io/component in (node,control)")
+    assert {each["spec"]["priority"] for each in ours if is_ready(each)} == {1_000_000_000}
     name = before["web"]["metadata"]["name"]
     driver.api.delete(f"/api/v1/namespaces/{APP}/pods/{name}")
     driver.until(lambda: driver.app_pod("web") != name, "another pod is in its place")

@@ -152,3 +152,15 @@ def test_the_component_for_restarts_is_what_the_option_adds(kubectl, tmp_path):
     assert {(who, where) for who, where, verbs, *_ in given if verbs != "get,list,watch"} == {
         ("raftsafe/safe-control", "everywhere")
     }
+
+
+def test_pods_have_the_highest_ordinary_priority_and_follow_its_class(documents):
+    for name, spec in pod_specs(documents):
+        priority = the(documents, "PriorityClass", spec["priorityClassName"])
+        assert priority["value"] == 1_000_000_000 and not priority.get("globalDefault")
+        assert name in dict(pod_specs(documents[documents.index(priority) :]))
+
+
+def test_a_new_safesecret_is_not_observed_yet(documents):
+    (version,) = the(documents, "CustomResourceDefinition", "safesecrets.raftsafe.io")["spec"]["versions"]
+    assert version["schema"]["openAPIV3Schema"]["properties"]["status"]["default"]["observedGeneration"] < 1
