@@ -24,6 +24,7 @@ from node import unhandled
 from statefulset import VERSION
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
+from statefulset.controller.bundle_creator import BundleCreator
 from statefulset.controller.disruptions import DisruptionCheck
 from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
@@ -92,8 +93,10 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     # Shared with watch_members, which keeps its CA up to date. Store.statuses opens its own connections.
     member_store = Store(connection, settings.each_server, unreachable.STORE_TIMEOUT_SECONDS, pod_ips)
     disruptions = DisruptionCheck(api, member_store, settings.namespace)
+    authority = functools.partial(_read_store_ca, api, settings)
+    bundles = BundleCreator(api, authority)
     webhook = WebhookServer(
-        injector, settings.namespace, lambda: certificate.authority, PolicyReader(api), disruptions.obstacles
+        injector, settings.namespace, lambda: certificate.authority, PolicyReader(api), disruptions.obstacles, bundles
     )
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)
@@ -102,7 +105,6 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         webhooks = Webhooks(api, settings.namespace)
         # `webhooks` also serves as the set of namespaces that this store serves.
         events = PodEvents(api, store, settings.namespace, webhooks)
-        authority = functools.partial(_read_store_ca, api, settings)
         restarts = Restarts(api, store, webhooks)
         parts = secrets, events, store, certificate, webhooks, restarts
         tasks = Tasks(

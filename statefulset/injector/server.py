@@ -46,6 +46,7 @@ log = logging.getLogger("safe-control.webhook")
 
 
 ReadPolicies = Callable[[str], Awaitable[Policies]]
+_CreateBundle = Callable[[str], Awaitable[None]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
 
@@ -56,8 +57,11 @@ def application(
     ready: Callable[[], object],
     read: ReadPolicies | None = None,
     find_obstacles: FindObstacles | None = None,
+    create_bundle: _CreateBundle | None = None,
 ) -> web.Application:
-    """Return the web application with the admission routes and the probes. `read` lists a namespace's policies."""
+    """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
+    `create_bundle` gives a namespace the ConfigMap that injected pods mount.
+    """
 
     async def parse(request: web.Request) -> tuple[dict[str, Any], Policies]:
         """Returns the AdmissionReview and the policies of its namespace."""
@@ -76,13 +80,9 @@ def application(
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         response = answer["response"]
-        if "patch" in response or not response["allowed"]:
-            reviewed = body["request"]
-            pod_name = (reviewed["object"].get("metadata") or {}).get("generateName") or reviewed.get("name") or "?"
-            # The controller that creates a workload's pods does not show their warnings.
-            warnings = "".join(f"; {warning}" for warning in response.get("warnings", ()))
-            outcome = f"injected{warnings}" if response["allowed"] else f"denied: {response['status']['message']}"
-            log.info("pod %s in %s %s", pod_name, reviewed.get("namespace"), outcome)
+        _log_outcome(body["request"], response)
+        if create_bundle and "patch" in response and not body["request"].get("dryRun"):
+            await create_bundle(str(body["request"].get("namespace") or "default"))
         return web.json_response(answer)
 
     async def mutate_and_close(request: web.Request) -> web.Response:
@@ -127,6 +127,16 @@ def application(
     app.router.add_get("/livez", livez)
     app.router.add_get("/readyz", readyz)
     return app
+
+
+def _log_outcome(reviewed: dict[str, Any], response: dict[str, Any]) -> None:
+    """Log a pod that is injected or denied."""
+    if "patch" in response or not response["allowed"]:
+        pod_name = (reviewed["object"].get("metadata") or {}).get("generateName") or reviewed.get("name") or "?"
+        # The controller that creates a workload's pods does not show their warnings.
+        warnings = "".join(f"; {warning}" for warning in response.get("warnings", ()))
+        outcome = f"injected{warnings}" if response["allowed"] else f"denied: {response['status']['message']}"
+        log.info("pod %s in %s %s", pod_name, reviewed.get("namespace"), outcome)
 
 
 def _disruption_handler(
@@ -197,9 +207,10 @@ class WebhookServer:
         ready: Callable[[], object],
         read: ReadPolicies | None = None,
         find_obstacles: FindObstacles | None = None,
+        create_bundle: _CreateBundle | None = None,
     ) -> None:
         self._runner = web.AppRunner(
-            application(injector, namespace, ready, read, find_obstacles),
+            application(injector, namespace, ready, read, find_obstacles, create_bundle),
             access_log=None,
             shutdown_timeout=5.0,
             keepalive_timeout=KEEPALIVE_SECONDS,

@@ -27,7 +27,8 @@ webhooks:
         namespace: raftsafe
         path: /mutate/first
         port: 443
-    sideEffects: None
+    # It creates the ConfigMap raftsafe-ca for a namespace's first pod.
+    sideEffects: NoneOnDryRun
     failurePolicy: Ignore
     # Containers that another webhook adds later get the mount too.
     reinvocationPolicy: IfNeeded
@@ -61,7 +62,7 @@ webhooks:
         namespace: raftsafe
         path: /mutate
         port: 443
-    sideEffects: None
+    sideEffects: NoneOnDryRun
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
     timeoutSeconds: 5

@@ -284,3 +284,20 @@ def test_a_workload_that_reads_its_secrets_once_is_restarted_after_a_change(work
     web.pod("reads-once", due=True)
     until(lambda: web.restarted, "its template has the moment")
     until(lambda: "Deployment shop/web is restarted" in working.replica.said, "the log says so")
+
+
+def test_the_bundle_is_created_before_the_first_pod_exists_but_not_in_a_dry_run(working):
+    api = working.api
+    context = ssl.create_default_context(cadata=until(lambda: trusted(api), "the CA bundle"))
+    for namespace, inject, dry_run in (("dry", "true", True), ("plain", "false", False), ("new", "true", False)):
+        pod = {"metadata": {"annotations": {"raftsafe.io/inject": inject}}, "spec": {"containers": [{"name": "web"}]}}
+        request = {"uid": "u", "kind": {"kind": "Pod"}, "operation": "CREATE", "object": pod}
+        request |= {"namespace": namespace, "dryRun": dry_run}
+        body = json.dumps({"apiVersion": "admission.k8s.io/v1", "request": request}).encode()
+        url = f"https://localhost:{working.replica.port}/mutate/first"
+        with urllib.request.urlopen(url, body, context=context, timeout=30) as answer:
+            assert json.load(answer)["response"]["allowed"]
+    found = until(lambda: api.cluster.read("", "configmaps", "new", "raftsafe-ca"), "the bundle is there")
+    assert found["data"]["ca.crt"].startswith("-----BEGIN CERTIFICATE-----")
+    assert not any(api.cluster.read("", "configmaps", namespace, "raftsafe-ca") for namespace in ("dry", "plain"))
+    assert api.cluster.denied == []

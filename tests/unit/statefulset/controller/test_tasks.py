@@ -14,7 +14,7 @@ from typing import Any, cast
 
 import pytest
 
-from statefulset.controller import loop, run
+from statefulset.controller import bundle_creator, loop, run
 from statefulset.controller.tasks import CONFIG_MAPS, BundleTask, PeriodicTask, SecretTask, Tasks
 from statefulset.injector.certificate import Certificate
 from statefulset.kube.api import Api
@@ -239,3 +239,14 @@ def test_identity_configmap_without_a_ca_never_yields_an_empty_one(api: Any, tmp
     mounted.write_text("")
     with pytest.raises(UnavailableError):
         run._read_store_ca(client, settings)
+
+
+@pytest.mark.usefixtures("tasks")
+async def test_admissions_wait_for_one_bundle_and_survive_a_refusal(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bundle_creator, "_WAIT_SECONDS", 60)
+    certificates = iter(("first", "refused"))
+    create = bundle_creator.BundleCreator(Api(in_cluster(*api.found)), lambda: next(certificates))
+    await asyncio.gather(*(create("new") for _ in range(20)))
+    assert api.cluster.read("", "configmaps", "new", "raftsafe-ca")["data"]["ca.crt"] == "first"
+    await create("leaving")
+    assert api.cluster.read("", "configmaps", "leaving", "raftsafe-ca") is None
