@@ -449,3 +449,19 @@ def test_as_a_dependency_with_an_alias(template: Template, usual: Path, tmp_path
     assert rendered(template("default", values, chart=tmp_path)) == by_name(
         manifests.install(manifests.load(), options)
     )
+
+
+@pytest.mark.parametrize(
+    ("values", "node", "control"),
+    [
+        ({}, "raftsafe-store-n2", "raftsafe-store-n2"),
+        ({"node": {"priorityClassName": "own"}}, "own", "raftsafe-store-n2"),
+        ({"priorityClassName": "own"}, "own", "own"),
+    ],
+)
+def test_a_store_has_its_own_priority_class_while_it_uses_it(template, values, node, control):
+    done = template("n2", values)
+    used = {kind: pod["spec"]["priorityClassName"] for kind, pod in pods(done).items()}
+    assert used == {"StatefulSet": node, "Deployment": control}
+    created = {each["metadata"]["name"] for each in objects(done) if each["kind"] == "PriorityClass"}
+    assert created == {node, control} - {"own"}
