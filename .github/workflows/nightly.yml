@@ -76,6 +76,7 @@ jobs:
           - images
           - release
           - bench-control -- --quick
+          - bench-admissions -- --quick
           - bench-api -- --quick
           - bench-instructions -- --quick
     runs-on: ubuntu-24.04

@@ -42,8 +42,6 @@ from ..process.integrations.control_plane import ControlPlane, control_plane
 from .children import BenchError
 from .generator import fleet
 from .idle_nodes import cpu_seconds
-from .load.api import client_context
-from .peers import apiserver
 from .rows import cluster, control
 from .runner import run_rows
 from .table import Line, Sample
@@ -207,10 +205,7 @@ def _measure_control(store: Store, namespaces: int) -> Cost:
     plane = store.plane
     for number in range(namespaces):
         plane.http.delete(f"/api/v1/namespaces/team-{number}/events").raise_for_status()
-    admin = client_context(plane.ca_file)
-    admin.load_cert_chain(plane.folder / "admin.pem")
-    server = apiserver.Server(int(plane.url.rpartition(":")[2]), (), plane.folder, admin)
-    with control.started(server, store) as pid:
+    with control.started(control.server_of(plane), store) as pid:
         began = renewed_at = time.monotonic()
         renewal, longest_gap, log = None, 0.0, plane.folder / "control.log"
         while not _has_finished_first_pass(plane, namespaces):

@@ -27,6 +27,7 @@ SCHEDULED_ONLY = {
     "integrations": "needs the lab's programs, and databases",
     "audit-deps": "needs the vulnerability database",
     "bench-control": "needs the lab's API server",
+    "bench-admissions": "needs the lab's API server",
     "bench-api": "needs the lab's API server",
     "bench-instructions": "needs Valgrind and an idle host",
 }

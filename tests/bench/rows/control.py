@@ -13,7 +13,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from statefulset import installation
@@ -21,9 +21,11 @@ from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster
 from statefulset.dev.processes import bound
 
+from ...process.integrations.control_plane import ControlPlane
 from ...waiting import until
 from ..children import HOST, BenchError, disk, end
 from ..idle_nodes import costs
+from ..load.api import client_context
 from ..peers import apiserver
 from ..plan import FootprintPlan
 from ..table import Line, Sample
@@ -59,17 +61,27 @@ def install(kubectl: str, server: apiserver.Server) -> None:
         raise BenchError(f"kubectl apply: {done.stderr.decode('utf-8', 'replace')[-500:]}")
 
 
+def free_port() -> int:
+    """The webhook listens on all addresses, and simulated pods use ports on many loopback addresses."""
+    with socket.socket() as probe:
+        probe.bind(("", 0))
+        return probe.getsockname()[1]
+
+
+def server_of(plane: ControlPlane) -> apiserver.Server:
+    admin = client_context(plane.ca_file)
+    admin.load_cert_chain(plane.folder / "admin.pem")
+    return apiserver.Server(int(plane.url.rpartition(":")[2]), (), plane.folder, admin)
+
+
 @contextlib.contextmanager
-def started(server: apiserver.Server, store: DevCluster) -> Iterator[int]:
-    """The process id of one that has its certificate."""
+def started(server: apiserver.Server, store: DevCluster, program: Sequence[str] = (), port: int = 0) -> Iterator[int]:
+    """The process id of one that has its certificate. `program` starts another version than this checkout's."""
     account, log = server.folder / "account", server.folder / "control.log"
     account.mkdir(exist_ok=True)
     (account / "token").write_text(server.token(installation.NAMESPACE, installation.CONTROL), "ascii")
     (account / "ca.crt").write_bytes(server.ca_file.read_bytes())
-    # The webhook listens on all addresses, and simulated pods use ports on many loopback addresses.
-    with socket.socket() as probe:
-        probe.bind(("", 0))
-        port = probe.getsockname()[1]
+    port = port or free_port()
     programs_here = Path(sys.executable).parent  # it calls safe-node for a certificate
     own = {
         "PATH": f"{programs_here}:{os.environ.get('PATH', os.defpath)}",
@@ -79,7 +91,7 @@ def started(server: apiserver.Server, store: DevCluster) -> Iterator[int]:
         "SAFE_WEBHOOK_PORT": str(port), "SAFE_ACCOUNT_DIR": str(account),
         "KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(server.port),
     }  # fmt: skip
-    command = bound([str(programs_here / "safe-control"), "run"])
+    command = bound([*(program or [str(programs_here / "safe-control")]), "run"])
     with log.open("wb") as out:
         process = subprocess.Popen(command, env=programs.clean(os.environ) | own, stdout=out, stderr=out)
     try:
