@@ -103,6 +103,8 @@ def _volumes(options: Options, injector: InjectorSettings) -> list[Operation]:
 
 def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple[list[Operation], list[Operation]]:
     """Return the init containers and the regular containers to add for the pod's mode."""
+    if options.mode == "native" and any(each["name"] == SIDECAR for each in pod["spec"].get("initContainers") or ()):
+        return [], []  # the API server reinvokes the webhook for most pods
     base = _base_container(pod, options, injector)
     flags = [replacement.ARGUMENT] if options.has_replacement else []
     init_container = {**base, "name": INIT, "args": ["init", *flags]}

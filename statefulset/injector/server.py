@@ -34,6 +34,9 @@ webhook closed first, a review could race with the close, and its pod would be d
 apimachinery; shouldRetryRequest in net/http).
 """
 
+SHUTDOWN_TIMEOUT_SECONDS: Final = 10.0
+"""How long a stopping replica goes on with the reviews in progress: as long as the API server waits for them."""
+
 _BACKLOG: Final = 1024
 """Each concurrent review has its own connection. One that the kernel drops is tried again only after a second."""
 
@@ -212,7 +215,7 @@ class WebhookServer:
         self._runner = web.AppRunner(
             application(injector, namespace, ready, read, find_obstacles, create_bundle),
             access_log=None,
-            shutdown_timeout=5.0,
+            shutdown_timeout=SHUTDOWN_TIMEOUT_SECONDS,
             keepalive_timeout=KEEPALIVE_SECONDS,
         )
         self.port = 0

@@ -126,7 +126,7 @@ spec:
               port: webhook
               scheme: HTTPS
             periodSeconds: 2
-            timeoutSeconds: 20
+            timeoutSeconds: 30
             failureThreshold: 2
           livenessProbe:
             httpGet:
@@ -134,15 +134,15 @@ spec:
               port: webhook
               scheme: HTTPS
             periodSeconds: 10
-            timeoutSeconds: 20
-            failureThreshold: 6
+            timeoutSeconds: 30
+            failureThreshold: 4
           startupProbe:
             httpGet:
               path: /livez
               port: webhook
               scheme: HTTPS
             periodSeconds: 1
-            timeoutSeconds: 20
+            timeoutSeconds: 30
             failureThreshold: 600
           # Keep serving until the API server sees that this pod is terminating, because a failed call denies a pod.
           lifecycle:

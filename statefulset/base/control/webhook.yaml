@@ -65,7 +65,8 @@ webhooks:
     sideEffects: NoneOnDryRun
     failurePolicy: Fail
     reinvocationPolicy: IfNeeded
-    timeoutSeconds: 5
+    # Long enough for a burst to queue at a replica that gets less CPU than it requests.
+    timeoutSeconds: 10
     rules:
       - apiGroups: [""]
         apiVersions: [v1]

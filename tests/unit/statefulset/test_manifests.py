@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from statefulset import manifests
+from statefulset.injector.server import SHUTDOWN_TIMEOUT_SECONDS
 from statefulset.manifests import ManifestError, Options
 
 from ...fakes import pod_security
@@ -209,12 +210,12 @@ def test_a_call_that_went_to_a_dead_replica_is_made_again():
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
-def test_probes_wait_longer_than_both_calls_of_the_webhook(kind):
+def test_probes_wait_at_least_as_long_as_the_api_server(kind):
     """A pod that is fast enough to be of use is neither restarted nor removed from its Service."""
-    first, second, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
+    longest = max(entry["timeoutSeconds"] for entry in the(made(), "MutatingWebhookConfiguration")["webhooks"])
     (container,) = the(made(), kind)["spec"]["template"]["spec"]["containers"]
     for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
-        assert container[probe]["timeoutSeconds"] > first["timeoutSeconds"] + second["timeoutSeconds"]
+        assert container[probe]["timeoutSeconds"] >= longest
 
 
 def test_the_webhook_serves_on_until_nobody_is_sent_to_it():
@@ -223,7 +224,7 @@ def test_the_webhook_serves_on_until_nobody_is_sent_to_it():
     pod = the(made(), "Deployment")["spec"]["template"]["spec"]
     (container,) = pod["containers"]
     pause = container["lifecycle"]["preStop"]["sleep"]["seconds"]
-    assert hook["failurePolicy"] == "Fail" and hook["timeoutSeconds"] <= pause
+    assert hook["failurePolicy"] == "Fail" and hook["timeoutSeconds"] <= SHUTDOWN_TIMEOUT_SECONDS and pause >= 5
     assert pause + 20 <= pod["terminationGracePeriodSeconds"]
 
 
