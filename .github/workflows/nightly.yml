@@ -53,6 +53,7 @@ jobs:
           - e2e -- --upgrade --from da1cc55
           - healing
           - combined
+          - twins
           - applications
           - charts
           - exhaustive

@@ -22,6 +22,7 @@ CI_FILES = (".ci/short", "tests/process/test_smoke.py", "tests/process/cluster/t
 SCHEDULED_ONLY = {
     "healing": "needs the lab",
     "combined": "needs the lab",
+    "twins": "needs the lab",
     "release": "needs the lab",
     "images": "builds the lab's base image and all three images",
     "integrations": "needs the lab's programs, and databases",
