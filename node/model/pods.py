@@ -12,8 +12,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
-from sidecar.settings import replacement
+from sidecar.settings import render_rules, replacement
 from sidecar.settings.replacement import Replacement
+from sidecar.wire import names
 
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
@@ -65,8 +66,28 @@ def _replacement(env: Mapping[str, str]) -> Replacement | None:
 def _excluded(env: Mapping[str, str]) -> frozenset[str]:
     if (replaced := _replacement(env)) is None:
         return frozenset()
-    words = set(_WORD.findall(f"{env.get('SAFE_ENV', '')} {env.get('SAFE_RENDER', '')}")) | replaced.referenced()
-    return frozenset(name for name in replaced.private if not {name, name.partition("/")[2]} & words)
+    return frozenset(replaced.excluded(name for rule in _rules(env) for name in rule.secrets))
+
+
+def _rules(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
+    """Yield the rules of a sidecar's rendered files and variables. With invalid ones, it does not start."""
+    with contextlib.suppress(ValueError):
+        yield from render_rules.parse(env.get("SAFE_RENDER", ""))
+        yield from render_rules.parse_env(env.get("SAFE_ENV", "")).values()
+
+
+def named_by_moved_pod(pod: Mapping[str, Any], store: str) -> frozenset[str] | None:
+    """Return the secrets that a pod names, if it replaces Secrets and also gets all other granted ones; else None.
+
+    The set also has other words from templates, so use it only for membership tests.
+    """
+    env = next((env for _, env in _sidecars(pod, store) if not env.get("SAFE_SECRETS")), {})
+    if (replaced := _replacement(env)) is None:
+        return None
+    named = {*replaced.private, *replaced.referenced()}
+    for rule in _rules(env):
+        named.update(rule.secrets or _WORD.findall(rule.template))
+    return names.qualified(named, pod["metadata"]["namespace"])
 
 
 def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
@@ -146,10 +167,22 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
     if ((metadata.get("labels") or {}) | annotations).get("raftsafe.io/inject") != "true":
         return False
     spellings = {secret, secret.removeprefix(f"{namespace}/")}
-    is_named = any(spellings.intersection(_WORD.findall(text)) for key, text in annotations.items() if key != _REPLACE)
+    is_named = not spellings.isdisjoint(_annotation_words(annotations))
     if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
         return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
     return is_named or "raftsafe.io/secrets" not in annotations
+
+
+def _annotation_words(annotations: Mapping[str, str]) -> Iterator[str]:
+    """Yield the words of a pod's annotations that may request a secret."""
+    for key, text in annotations.items():
+        if key == "raftsafe.io/secrets":
+            yield from text.replace(",", " ").split()
+        elif key in ("raftsafe.io/env", "raftsafe.io/render"):
+            yield from _WORD.findall(text)
+        elif key.startswith("vault.hashicorp.com/agent-inject-secret-"):
+            *path, name = text.strip().strip("/").split("/")
+            yield from (name, "/".join([*path[-1:], name]))
 
 
 def _referenced_secrets(part: Any) -> Iterator[str]:

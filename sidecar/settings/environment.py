@@ -98,9 +98,7 @@ class Settings:
     @property
     def excluded_secrets(self) -> tuple[str, ...]:
         """The private secrets that nothing in the pod refers to."""
-        listed = {name for rule in self.render for name in rule.secrets}
-        # A private secret is in the pod's namespace, which a rule may omit.
-        return tuple(name for name in self.private_secrets if not {name, name.partition("/")[2]} & listed)
+        return self.replaced.excluded(name for rule in self.render for name in rule.secrets) if self.replaced else ()
 
 
 def _parse_node(text: str) -> Node:

@@ -11,7 +11,7 @@ All secrets have full names here.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from sidecar.wire import names
@@ -92,6 +92,12 @@ class Replacement(NamedTuple):
         """Return the secrets that the pod refers to."""
         parts: list[Volume | Variables] = [*self.volumes.values(), *self.containers.values()]
         return {source.secret for part in parts for source in references(part)}
+
+    def excluded(self, rendered: Iterable[str]) -> tuple[str, ...]:
+        """Return the private secrets that nothing in the pod refers to. `rendered` are those that its rules name."""
+        used = self.referenced().union(rendered)
+        # A private secret is in the pod's namespace, which a rule may omit.
+        return tuple(name for name in self.private if not {name, name.partition("/")[2]} & used)
 
     def pinned(self) -> set[str]:
         """Return the secrets that a container reads only at startup: as variables, or through a subPath."""

@@ -20,7 +20,7 @@ from sidecar.wire import reasons
 from statefulset.client import merge, notify_checks, rotations
 from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM_NAMESPACES
-from statefulset.injector.annotations import PREFIX, PodDenied, asks_for_injection
+from statefulset.injector.annotations import PREFIX, SKIPPED, STATUS, PodDenied, asks_for_injection
 from statefulset.injector.patch import INJECTED
 from statefulset.kube.pod_summary import pick
 
@@ -67,6 +67,7 @@ def not_injected(pods: Iterable[Metadata], own_namespace: str) -> Iterator[Troub
         if (
             metadata["namespace"] in SYSTEM_NAMESPACES | {own_namespace}
             or INJECTED in labels
+            or annotations.get(STATUS) == SKIPPED
             or metadata.get("deletionTimestamp")
         ):
             continue

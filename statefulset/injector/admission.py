@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from sidecar.wire import names
 from statefulset.injector import merge, needs, pods, vault, workloads
-from statefulset.injector.annotations import PodDenied, asks_for_injection
+from statefulset.injector.annotations import SKIPPED, STATUS, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from statefulset.injector.replacement import rewrite
@@ -180,6 +180,8 @@ def _patch_and_warnings(
     options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
     rewritten, options, replacement_warnings = rewrite.rewrite(pod, options, namespace, injector.image)
     operations = rewrite.operations(pod, rewritten) + patch(rewritten, options, injector)
+    if not needs.needs_sidecar(rewritten, options):
+        return set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings]
     if translated and vault.must_disable_injector(annotations):
         # Vault's injector, if it is still installed, skips a pod with this annotation.
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})

@@ -26,7 +26,13 @@ from statefulset.injector.entrypoint import parse as parse_entrypoint
 PREFIX: Final = "raftsafe.io/"
 INJECT: Final = PREFIX + "inject"
 STATUS: Final = PREFIX + "status"
+SKIPPED: Final = "skipped"
+"""The STATUS of a pod that needs no sidecar, because it requests no secret."""
 REPLACE_SECRETS: Final = "replace-secrets"
+REFERENCED: Final = "(referenced)"
+"""In the annotation `secrets`, stands for the secrets that the pod refers to. It is not a valid name, so a webhook that
+does not know it denies the pod instead of giving it every secret.
+"""
 MODES: Final = ("native", "init", "classic")
 DEFAULT_PATH: Final = "/run/secrets/raftsafe"
 DEFAULT_SIZE: Final = "16Mi"
@@ -98,6 +104,15 @@ class Options:
     bypass_mesh: bool = True
     policies: tuple[Mapping[str, Any], ...] | None = None
     """The namespace's LimitRanges and ResourceQuotas, or None if they are unknown."""
+    only_referenced: bool = False
+    """Whether the annotation `secrets` has REFERENCED. If `secrets` stays empty, the pod then gets none."""
+    shared_secrets: tuple[str, ...] = ()
+    """With `only_referenced`, the secrets that have files at `path` even if they replace a Secret."""
+
+    @property
+    def limits_secrets(self) -> bool:
+        """Whether the pod gets only `secrets`, instead of all that are granted."""
+        return self.only_referenced or bool(self.secrets)
 
     @property
     def has_replacement(self) -> bool:
@@ -116,7 +131,7 @@ class Options:
 
     @property
     def secrets(self) -> tuple[str, ...]:
-        """The names of the requested secrets. Empty means all that are granted."""
+        """The names of the requested secrets. Empty means all that are granted, unless `only_referenced`."""
         return tuple(filter(None, self.environment.get("SAFE_SECRETS", "").split(",")))
 
     @property
@@ -280,6 +295,8 @@ def read_options(annotations: Mapping[str, str], namespace: str) -> Options:
             except ValueError as error:
                 raise InvalidOption(name, str(error)) from None
     environment = _sidecar_environment(values, namespace)
+    if REFERENCED in map(str.strip, values.get("secrets", "").split(",")):
+        parsed |= {"only_referenced": True, "shared_secrets": _full_names(values["secrets"], namespace)}
     resources = parsed.pop("resources", {})
     assert isinstance(resources, dict)
     # Split keys such as "requests.cpu" into the two fields `requests` and `limits` of Options.
@@ -308,9 +325,14 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
             )
     if "SAFE_SECRETS" in environment:
         listed = ",".join((environment["SAFE_SECRETS"], *_env_secrets(environment.get("SAFE_ENV", ""))))
-        secrets = [secret for part in listed.split(",") if (secret := part.strip())]
-        environment["SAFE_SECRETS"] = ",".join(qualified_name(secret, namespace) for secret in secrets)
+        environment["SAFE_SECRETS"] = ",".join(_full_names(listed, namespace))
     return environment
+
+
+def _full_names(listed: str, namespace: str) -> tuple[str, ...]:
+    """Return the full names of the secrets in a comma-separated list."""
+    items = map(str.strip, listed.split(","))
+    return tuple(qualified_name(item, namespace) for item in items if item not in ("", REFERENCED))
 
 
 def _env_secrets(text: str) -> list[str]:

@@ -54,7 +54,8 @@ def merge_options(
     if _RESOURCES in annotations and _RESOURCES in translated:
         options = _merge_resources(options, translated[_RESOURCES], warnings)
     vault_files = [render_rules.parse(json.dumps([rule]))[0] for rule in json.loads(translated.get(_RENDER, "[]"))]
-    nonstandard = vault.has_nonstandard_inject(annotations)
+    ran_earlier = not options.only_referenced  # earlier releases deny such a pod
+    nonstandard = ran_earlier and vault.has_nonstandard_inject(annotations)
     listed_secrets = options.secrets
     if nonstandard:
         options = _keep_earlier_behavior(options, annotations, namespace)
@@ -64,7 +65,7 @@ def merge_options(
             'annotations do not limit its secrets; write "true", or remove it'
         )
     # These are the two kinds of pods for which Vault's files are optional; see the module's docstring.
-    if optional := nonstandard or _RENDER in annotations:
+    if optional := nonstandard or (ran_earlier and _RENDER in annotations):
         vault_files = _compatible_files(
             options, vault_files, listed_secrets if _RENDER in annotations else None, namespace, warnings
         )

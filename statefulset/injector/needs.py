@@ -1,7 +1,7 @@
 """Adds the secrets that a pod's rendered files use to those that it requests, so none is listed twice. Pure.
 
 A *rendered file* is one that the sidecar builds from secrets, according to a rule in `raftsafe.io/render`. A rule may
-list the only `secrets` that its template can read. If `options.secrets` is empty, the pod gets all secrets that are
+list the only `secrets` that its template can read. Unless `options.limits_secrets`, the pod gets all secrets that are
 granted to it, and none has to be added.
 """
 
@@ -12,7 +12,8 @@ from typing import Final
 
 from sidecar.settings.render_rules import RenderRule
 from sidecar.wire import names
-from statefulset.injector.annotations import PREFIX, Options, PodDenied, qualified_name
+from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX, REFERENCED, Options, PodDenied, qualified_name
 
 MAX_PARSED_CHARS: Final = 32 << 10
 """How much template text is parsed for one pod. Parsing blocks all other requests to the webhook."""
@@ -38,20 +39,44 @@ def add_rendered_secrets(options: Options, namespace: str) -> tuple[Options, lis
             chars_left -= len(rule.template)
             required, referenced = _template_secrets(rule, namespace)
             wanted += required
+            if not rule.secrets:  # such a template cannot read a private secret
+                options = replace(options, shared_secrets=(*options.shared_secrets, *required))
             references += ((rule, name) for name in referenced)
     for rule, name in references:
         if rule.secrets and name not in (qualified_name(secret, namespace) for secret in rule.secrets):
             warnings.append(
                 f"{PREFIX}render: {rule.path}: the template has no access to {name}; add it to its `secrets`"
             )
-        elif options.secrets and name not in wanted:
+        elif options.limits_secrets and name not in wanted:
             warnings.append(
                 f"{PREFIX}render: {rule.path}: the template has no access to {name}; add it to {PREFIX}secrets"
             )
-    if options.secrets:
+    if options.limits_secrets:
         listed = ",".join(dict.fromkeys(wanted))
         options = replace(options, environment={**options.environment, "SAFE_SECRETS": listed})
     return options, warnings + _hidden_secret_warnings(options, wanted, namespace)
+
+
+def needs_sidecar(pod: pods.Pod, options: Options) -> bool:
+    """Return False for a pod that asks for only the secrets that it references, and references none.
+
+    Raises PodDenied if such a pod would get other secrets, or would lack a rendered file.
+    """
+    if not options.only_referenced:
+        return True
+    if sidecar := pods.sidecar(pod):
+        if not any(each["name"] == "SAFE_SECRETS" and each.get("value") for each in sidecar.get("env") or ()):
+            raise PodDenied(
+                f"annotation {PREFIX}secrets is {REFERENCED}, but the pod already has a container {sidecar['name']} "
+                "that gets every granted secret; remove that container, and set the annotation in the pod template"
+            )
+        return True
+    if options.rules and not options.secrets:
+        raise PodDenied(
+            f"annotation {PREFIX}secrets: the pod references no secret by name; list the secrets that the rendered "
+            f"file {options.rules[0].path} uses"
+        )
+    return bool(options.secrets)
 
 
 def _template_secrets(rule: RenderRule, namespace: str) -> tuple[list[str], list[str]]:

@@ -43,10 +43,18 @@ def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Option
     ):
         return replace(options, user=0)
     # Some programs, such as ssh, reject a key that is their own user's and that others can read.
-    users = {pods.user(pod, container) for container in pods.applications(pod)}
-    if pods.sidecar_user(pod, options) in users:
-        return replace(options, user=next(user for user in itertools.count(pods.DEFAULT_USER) if user not in users))
+    if pods.sidecar_user(pod, options) in _users(pod):
+        return replace(options, user=_unused_user(pod))
     return options
+
+
+def _users(pod: Pod) -> set[int | None]:
+    return {pods.user(pod, container) for container in pods.applications(pod)}
+
+
+def _unused_user(pod: Pod) -> int:
+    users = _users(pod)
+    return next(user for user in itertools.count(pods.DEFAULT_USER) if user not in users)
 
 
 def of_sidecar(sidecar: Container, options: Options) -> Options:
@@ -56,8 +64,16 @@ def of_sidecar(sidecar: Container, options: Options) -> Options:
 
 
 def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iterator[str]:
-    """Yield a warning for each container that could have read the kubelet's files, but may not read the sidecar's."""
+    """Yield a warning for each container that could have read the kubelet's files, but may not read the sidecar's, and
+    one if only the sidecar runs as root.
+    """
     user = pods.sidecar_user(pod, options)
+    is_root_unasked = user == 0 and f"{PREFIX}user" not in (pod["metadata"].get("annotations") or {})
+    if replaced and is_root_unasked and not any(_may_be_root(pod, each) for each in pods.applications(pod)):
+        yield (
+            f"{PREFIX}replace-secrets: the sidecar runs as root so that root owns the files, as with a Secret, and a "
+            f'policy may reject the pod; unless a program checks the owner, set {PREFIX}user: "{_unused_user(pod)}"'
+        )
     unreadable = {
         (volume, container["name"], mode)
         for volume, container, mode in _restricted_files(pod, replaced)

@@ -61,13 +61,22 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
             raise PodDenied(f"annotation {ANNOTATION}: the pod declares a sidecar of its own; remove that container")
         return Rewritten(pod, options, warnings)
     _replace_volumes(draft, found, options)
-    private = tuple(secret for secret in replaced.values() if secret not in options.secrets)
+    shared = options.shared_secrets if options.only_referenced else options.secrets
+    private = tuple(secret for secret in replaced.values() if secret not in shared)
     plan = Replacement(pods.FILES_PATH, private, found, containers)
-    settings = {replacement.VARIABLE: replacement.unparse(plan)}
-    if options.secrets:
-        settings["SAFE_SECRETS"] = ",".join(dict.fromkeys((*options.secrets, *sorted(plan.referenced()))))
+    settings = _sidecar_settings(plan, earlier, options)
     _update_sidecar(draft, settings)
     return Rewritten(draft, dataclasses.replace(options, environment={**options.environment, **settings}), warnings)
+
+
+def _sidecar_settings(plan: Replacement, earlier: Replacement | None, options: Options) -> dict[str, str]:
+    """Return the sidecar's variables that depend on the pod's references."""
+    if earlier and options.only_referenced and not (options.secrets or plan.referenced()):
+        plan = earlier  # another webhook has removed the last reference, and an empty list would request everything
+    settings = {replacement.VARIABLE: replacement.unparse(plan)}
+    if options.limits_secrets:
+        settings["SAFE_SECRETS"] = ",".join(dict.fromkeys((*options.secrets, *sorted(plan.referenced()))))
+    return settings
 
 
 def operations(pod: Pod, rewritten: Pod) -> list[Document]:
