@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from sidecar.wire import names
-from statefulset.injector import merge, needs, pods, vault, workloads
+from statefulset.injector import backups, merge, needs, pods, restored, vault, workloads
 from statefulset.injector.annotations import SKIPPED, STATUS, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
@@ -179,14 +179,18 @@ def _patch_and_warnings(
         template_warnings = []  # the existing sidecar has its own settings
     options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
     rewritten, options, replacement_warnings = rewrite.rewrite(pod, options, namespace, injector.image)
-    operations = rewrite.operations(pod, rewritten) + patch(rewritten, options, injector)
+    rewritten = restored.without_restored_files(rewritten)
+    injection = patch(rewritten, options, injector)  # also validates the options
     if not needs.needs_sidecar(rewritten, options):
         return set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings]
+    rewritten = restored.in_this_namespace(rewritten, options, injector)
+    operations = rewrite.operations(pod, rewritten) + injection + backups.operations(rewritten)
     if translated and vault.must_disable_injector(annotations):
         # Vault's injector, if it is still installed, skips a pod with this annotation.
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
     missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
-    return operations, [*missing_files, *warnings(rewritten, options, original=pod), *vault_warnings]
+    others = [*warnings(rewritten, options, original=pod), *backups.warnings(rewritten), *vault_warnings]
+    return operations, [*missing_files, *others]
 
 
 def _fit_warnings(messages: list[str]) -> list[str]:

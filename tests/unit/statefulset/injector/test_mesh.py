@@ -6,6 +6,7 @@ import copy
 
 import pytest
 
+from ....fakes.velero import EXCLUDED
 from .conftest import container, denial, injected, pod
 
 ISTIO, LINKERD = "traffic.sidecar.istio.io/excludeOutboundPorts", "config.linkerd.io/skip-outbound-ports"
@@ -87,11 +88,11 @@ def test_a_changed_user_does_not_shift_the_mounts_of_later_init_containers():
 
 def test_mesh_exclusion_is_added_to_a_pod_without_annotations():
     what = meshed(pod(), "istio-proxy") | {"metadata": {"labels": {"raftsafe.io/inject": "true"}}}
-    assert injected(what)["metadata"]["annotations"] == {ISTIO: "8400", "raftsafe.io/status": "injected"}
+    assert injected(what)["metadata"]["annotations"].items() >= {(ISTIO, "8400"), ("raftsafe.io/status", "injected")}
 
 
 def test_pod_without_a_mesh_or_with_opt_out_gets_no_exclusion():
-    assert injected(pod())["metadata"]["annotations"].keys() == {"raftsafe.io/inject", "raftsafe.io/status"}
+    assert injected(pod())["metadata"]["annotations"].keys() == {"raftsafe.io/inject", "raftsafe.io/status", EXCLUDED}
     setup = {"name": "istio-init", "args": ["istio-iptables"]}
     done = in_order(pod({"raftsafe.io/bypass-mesh": "false"}), False, "istio-proxy", setup)
     assert ISTIO not in done["metadata"]["annotations"] and container(done, "istio-init")["args"] == setup["args"]
