@@ -38,6 +38,8 @@ spec:
         raftsafe.io/inject: "false"
       annotations:
         kubectl.kubernetes.io/default-container: node
+        # Velero would copy these memory volumes, and `run` holds the root key. The other exists with a KMS plugin.
+        backup.velero.io/backup-volumes-excludes: run,kms-socket
     spec:
       priorityClassName: raftsafe-store
       serviceAccountName: safe-node

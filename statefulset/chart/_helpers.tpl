@@ -258,6 +258,7 @@ allow its deletion. Argo CD's options share one annotation: the given ones stay,
   {{- $own := get $values $component | default dict }}
   {{- $template := dig "jobTemplate" "spec" "template" $object.spec.template $object.spec }}
   {{- $pod := $template.spec }}
+  {{- $memoryVolumes := dig "annotations" "backup.velero.io/backup-volumes-excludes" "" $template.metadata }}
 
   {{- include "raftsafe.metadata" (list $object $own.labels $own.annotations) }}
   {{- include "raftsafe.metadata" (list $template $values.commonLabels nil) }}
@@ -267,6 +268,7 @@ allow its deletion. Argo CD's options share one annotation: the given ones stay,
       {{- if get $given . }}{{ include "raftsafe.merge" (list $pod (pick $given .)) }}{{ end }}
     {{- end }}
   {{- end }}
+  {{- with $memoryVolumes }}{{ include "raftsafe.keepOutOfBackups" (list $template.metadata.annotations .) }}{{ end }}
   {{- include "raftsafe.stringify" $pod.nodeSelector }}
   {{- /* Not both: node selector terms are alternatives, so two lists would allow more nodes than either. */}}
   {{- include "raftsafe.merge" (list $pod (dict "affinity" ($own.affinity | default $values.affinity))) }}
@@ -297,6 +299,17 @@ allow its deletion. Argo CD's options share one annotation: the given ones stay,
   {{- include "raftsafe.merge" (list $pod (dict "containers" $own.extraContainers "volumes" $own.extraVolumes)) }}
   {{- with $own.extraInitContainers }}
     {{- $_ := set $pod "initContainers" (concat . ($pod.initContainers | default list)) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Takes a pod's annotations and comma-separated volumes, and opts those out in both of Velero's lists. */}}
+{{- define "raftsafe.keepOutOfBackups" }}
+  {{- $annotations := first . }}
+  {{- $included := "backup.velero.io/backup-volumes" }}
+  {{- $excluded := "backup.velero.io/backup-volumes-excludes" }}
+  {{- range $volume := splitList "," (last .) }}
+    {{- $_ := set $annotations $excluded (append (splitList "," (get $annotations $excluded)) $volume | compact | uniq | join ",") }}
+    {{- with get $annotations $included }}{{ $_ := set $annotations $included (without (splitList "," .) $volume | join ",") }}{{ end }}
   {{- end }}
 {{- end }}
 

@@ -17,6 +17,8 @@ from statefulset.chart.write import write
 from statefulset.installation import KEEP_CLEAR, STORE_LABEL
 from statefulset.manifests import Options
 
+from ...fakes import velero
+
 Template = Callable[..., subprocess.CompletedProcess[str]]
 ARGO = "argocd.argoproj.io/sync-options"
 KEPT = {
@@ -465,3 +467,13 @@ def test_a_store_has_its_own_priority_class_while_it_uses_it(template, values, n
     assert used == {"StatefulSet": node, "Deployment": control}
     created = {each["metadata"]["name"] for each in objects(done) if each["kind"] == "PriorityClass"}
     assert created == {node, control} - {"own"}
+
+
+@pytest.mark.parametrize("own", [None, "data", "run,data", "data, run"])
+def test_velero_copies_no_memory_volume_whatever_the_pod_annotations(template: Template, own: str | None) -> None:
+    given = {"podAnnotations": {velero.EXCLUDED: own, velero.INCLUDED: own}}
+    values = {"kms": KMS, "ephemeral": True, "backup": {"schedule": "@daily"}, "node": given, **given}
+    found = pods(template(values=values))
+    assert found.keys() == set(WORKLOADS) and not any(map(velero.copied_from_memory, found.values()))
+    member = found["StatefulSet"]
+    assert velero.copied(member, by_default=not own) == {"data"} and not velero.copied(member, by_default=bool(own))
