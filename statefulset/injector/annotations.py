@@ -175,6 +175,11 @@ def parse_bytes(text: str) -> int:
     return math.ceil(amount)
 
 
+def list_items(text: str) -> tuple[str, ...]:
+    """Split a list at commas and white space. YAML turns the line breaks of a folded block into spaces."""
+    return tuple(text.replace(",", " ").split())
+
+
 def _parse_mode(text: str) -> str:
     if text not in MODES:
         raise ValueError(f"one of {', '.join(MODES)}")
@@ -199,14 +204,14 @@ def _parse_size(text: str) -> str:
 
 
 def _parse_containers(text: str) -> tuple[str, ...]:
-    names = tuple(dict.fromkeys(word for part in text.split(",") if (word := part.strip())))
+    names = tuple(dict.fromkeys(list_items(text)))
     if not names or not all(_CONTAINER.fullmatch(name) for name in names):
         raise ValueError("names of this pod's containers, separated by commas")
     return names
 
 
 def _parse_secret_names(text: str) -> tuple[str, ...]:
-    names = tuple(dict.fromkeys(text.replace(",", " ").split()))
+    names = tuple(dict.fromkeys(list_items(text)))
     # is_secret() needs a namespace, for which `own` is a placeholder.
     if not all(is_secret(f"own/{name}") for name in names):
         raise ValueError("names of Secrets in the pod's namespace, separated by commas")
@@ -228,8 +233,8 @@ def _parse_boolean(text: str) -> bool:
 def _parse_resources(text: str) -> dict[str, str]:
     """Parse a list such as `requests.cpu=5m,limits.memory=96Mi` into a mapping with those keys."""
     amounts: dict[str, str] = {}
-    for item in text.split(","):
-        key, equals, value = (part.strip() for part in item.partition("="))
+    for item in list_items("=".join(map(str.strip, text.split("=")))):
+        key, equals, value = item.partition("=")
         kind, _, resource = key.partition(".")
         try:
             known = bool(equals) and kind in ("requests", "limits") and resource in ("cpu", "memory")
@@ -287,6 +292,8 @@ def read_options(annotations: Mapping[str, str], namespace: str) -> Options:
     """Parse the annotations of a pod in `namespace`. Raises PodDenied with a message that names the annotation."""
     values = {key.removeprefix(PREFIX): value for key, value in annotations.items() if key.startswith(PREFIX)}
     _reject_unknown(values)
+    if replaced := list_items(values.get(REPLACE_SECRETS, "")):
+        values[REPLACE_SECRETS] = ",".join(item.removeprefix(f"{namespace}/") or item for item in replaced)
     parsed: dict[str, object] = {}
     for name, parse in OPTIONS.items():
         if name in values:
@@ -295,7 +302,7 @@ def read_options(annotations: Mapping[str, str], namespace: str) -> Options:
             except ValueError as error:
                 raise InvalidOption(name, str(error)) from None
     environment = _sidecar_environment(values, namespace)
-    if REFERENCED in map(str.strip, values.get("secrets", "").split(",")):
+    if REFERENCED in list_items(values.get("secrets", "")):
         parsed |= {"only_referenced": True, "shared_secrets": _full_names(values["secrets"], namespace)}
     resources = parsed.pop("resources", {})
     assert isinstance(resources, dict)
@@ -330,9 +337,8 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
 
 
 def _full_names(listed: str, namespace: str) -> tuple[str, ...]:
-    """Return the full names of the secrets in a comma-separated list."""
-    items = map(str.strip, listed.split(","))
-    return tuple(qualified_name(item, namespace) for item in items if item not in ("", REFERENCED))
+    """Return the full names of the secrets in a list."""
+    return tuple(qualified_name(item, namespace) for item in list_items(listed) if item != REFERENCED)
 
 
 def _env_secrets(text: str) -> list[str]:
