@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint, parse
 
-from .conftest import container, denial, injected, pod
+from .conftest import ask, container, denial, injected, pod
 
 WORDS = st.lists(st.text(st.characters(exclude_characters="\0", codec="utf-8"), min_size=1), min_size=1, max_size=4)
 NAMES = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,5}[a-z0-9])?", fullmatch=True)
@@ -72,3 +72,56 @@ def test_one_command_is_not_used_for_different_images():
     containers = [{"name": "web", "image": "w"}, {"name": "proxy", "image": "p"}]
     message = denial(pod({"raftsafe.io/env": "db:*", "raftsafe.io/entrypoint": "/run.sh"}, containers=containers))
     assert message.endswith("write web=COMMAND; proxy=COMMAND")
+
+
+def admitted(text):
+    """Return what the launcher executes, and the warnings."""
+    asked = pod({"raftsafe.io/env": "db:*", "raftsafe.io/entrypoint": text})
+    return container(injected(asked), "web")["command"][2:], ask(asked).get("warnings", [])
+
+
+@pytest.mark.parametrize(
+    ("text", "command"),
+    [
+        ('[""] ["nginx"]', ["nginx"]),
+        ("/run.sh \\\n  --require-tls \\\r\n  --port 80\n", ["/run.sh", "--require-tls", "--port", "80"]),
+        ("/run.sh 'a\\\nb' \"it's\\\n one\"", ["/run.sh", "a\\\nb", "it's one"]),
+        ("""web='["/run.sh"] ["serve"]'""", ["/run.sh", "serve"]),
+        ("sh -c '/migrate && /run.sh > log'", ["sh", "-c", "/migrate && /run.sh > log"]),
+        ("/run.sh --set path=/a --to=a,b [::]:80", ["/run.sh", "--set", "path=/a", "--to=a,b", "[::]:80"]),
+        ('["/run.sh", "&&", "a,"]', ["/run.sh", "&&", "a,"]),
+        ("/other\nweb=/run.sh\nworker=/jobs", ["/run.sh"]),
+    ],
+)
+def test_a_clear_command_runs_as_meant_without_a_warning(text, command):
+    assert admitted(text) == (command, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("web=/run.sh\n  --require-tls\n", "backslash"),
+        ("web=/run.sh\n  tls=required\n", "backslash"),
+        ("web=/migrate; /run.sh", "backslash"),
+        ("/run.sh \\ --require-tls", "YAML"),
+        ("web=/run.sh worker=/jobs", "semicolon"),
+        ("web=/run.sh --verbose worker=/jobs", "semicolon"),
+        ("web=/run.sh, worker=/jobs", "semicolon"),
+        ("web=/run.sh,\nworker=/jobs", "semicolon"),
+        ("web: /run.sh", "not a program"),
+        ("- /run.sh", "not a program"),
+        ("MODE=fast /run.sh", "not a program"),
+        ("web=OUTPUT", "not a program"),
+        ('["/run.sh serve"]', "not a program"),
+        ('{"Entrypoint":["/run.sh"],"Cmd":["serve"]}', "not a program"),
+        ('ENTRYPOINT ["/run.sh"]', "arrays"),
+        ('/run.sh ["serve"]', "arrays"),
+        ("/run.sh null", "arrays"),
+        ("/migrate && /run.sh", "sh -c"),
+        ("/run.sh --port $PORT", "sh -c"),
+        ("/run.sh # from the image", "sh -c"),
+    ],
+)
+def test_a_near_miss_is_admitted_with_a_warning(text, advice):
+    (warning,) = admitted(text)[1]
+    assert warning.startswith("raftsafe.io/entrypoint: ") and advice in warning and len(warning) < 256
