@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
-from statefulset.injector import pod_files, pods, resources, restart, signals, variables, vault
+from statefulset.injector import entrypoint, pod_files, pods, resources, restart, signals, variables, vault
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
 
@@ -143,6 +143,8 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     `original` is the pod as its author wrote it, if its references to Secrets have been rewritten.
     """
     access = pod_files.plan_access(pod, options)
+    yield from _runtime_warnings(pod)
+    yield from _entrypoint_warnings(pod)
     yield from access.warnings
     yield from _permission_warnings(pod, options)
     yield from variables.warnings(original or pod, options)
@@ -173,6 +175,23 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
             "the pod uses its node's DNS; if that does not resolve Services, the sidecar cannot find the store: "
             "dnsPolicy " + ("ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst")
         )
+
+
+def _runtime_warnings(pod: Pod) -> Iterator[str]:
+    """Warn about a sandbox, which can keep a memory volume to itself while the kubelet resolves subPaths outside it."""
+    runtime = pod["spec"].get("runtimeClassName") or ""
+    if any(name in runtime for name in ("gvisor", "runsc", "kata")):
+        yield (
+            f"runtimeClassName {runtime}: under gVisor and Kata Containers, the sidecar may not start, or the "
+            "application may find its directories empty; use the default runtime, or keep a Kubernetes Secret"
+        )
+
+
+def _entrypoint_warnings(pod: Pod) -> Iterator[str]:
+    key = f"{PREFIX}entrypoint"
+    if text := (pod["metadata"].get("annotations") or {}).get(key):
+        names = {container["name"] for container in pods.containers(pod)}
+        yield from (f"{key}: {warning}" for warning in entrypoint.warnings(text.strip(), names))
 
 
 def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:

@@ -15,7 +15,7 @@ from typing import Final
 
 from sidecar.settings import render_rules
 from sidecar.settings.render_rules import RenderRule
-from statefulset.injector import commands, pods
+from statefulset.injector import commands, pods, tools
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import Container, Pod
 
@@ -91,7 +91,7 @@ def warnings(pod: Pod, options: Options) -> Iterator[str]:
                 f"{PREFIX}env: {', '.join(f'$({name})' for name in unexpanded)} in container {container['name']} gets "
                 "no value from a secret: the kubelet expands it before the container starts; let a shell expand $NAME"
             )
-        if unset := sorted(_named_variables(rule) & _probe_variables(container)):
+        if unset := sorted(_named_variables(rule) & _probe_variables(pod, container)):
             yield (
                 f"{PREFIX}env: a probe or hook of container {container['name']} reads {', '.join(unset)}, which only "
                 f"the container's command gets from the secret; read its file, or use {PREFIX}{REPLACE_SECRETS}"
@@ -119,9 +119,10 @@ def _unexpanded_references(container: Container, rule: RenderRule) -> set[str]:
     }
 
 
-def _probe_variables(container: Container) -> set[str]:
+def _probe_variables(pod: Pod, container: Container) -> set[str]:
     """Return the variables that a shell in one of the container's probes or hooks would read."""
     scripts = [" ".join(action["command"]) for action in pods.exec_actions(container)]
+    scripts += tools.exec_commands(pod, container).values()
     # A script may set the variable itself, for example from the secret's file.
     return {name for script in scripts for name in _SHELL_REFERENCE.findall(script) if not _assigns(script, name)}
 

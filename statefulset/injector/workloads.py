@@ -11,9 +11,10 @@ import copy
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from statefulset.injector import resources, restart
-from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, STATUS
+from statefulset.injector import resources, restart, tools
+from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
 from statefulset.injector.pods import Pod
+from statefulset.injector.replacement import environment, volumes
 
 KINDS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"})
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
@@ -53,6 +54,16 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
             f"{restart.NOTIFY}: with the update strategy OnDelete, pods are not restarted after a change; use "
             "RollingUpdate, or delete the pods yourself"
         )
+    if inject == "true" and kind in restart.WORKLOADS:
+        replaced = _replaced_secrets(pod["spec"], annotations)
+        yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
+
+
+def _replaced_secrets(spec: Document, annotations: Mapping[str, str]) -> set[str]:
+    """Return the replaced Secrets that the pod refers to."""
+    referenced = {name for container in _containers(spec) for name in environment.secret_names(container)}
+    referenced.update(name for volume in spec.get("volumes") or () for name in volumes.secret_names(volume))
+    return referenced & {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}
 
 
 def _own_settings(workload: Mapping[str, Any]) -> set[str]:
@@ -71,11 +82,11 @@ def _containers(spec: Document) -> list[Document]:
 
 def _add_pvc_volumes(spec: Document, pvc_templates: Iterable[Mapping[str, Any]]) -> None:
     """Adds a volume for each of a StatefulSet's volumeClaimTemplates, which replaces a volume of the same name."""
-    volumes = {volume["name"]: volume for volume in spec.get("volumes") or ()}
+    by_name = {volume["name"]: volume for volume in spec.get("volumes") or ()}
     for pvc_template in pvc_templates:
         name = pvc_template["metadata"]["name"]
-        volumes[name] = {"name": name, "persistentVolumeClaim": {"claimName": name}}
-    spec["volumes"] = list(volumes.values())
+        by_name[name] = {"name": name, "persistentVolumeClaim": {"claimName": name}}
+    spec["volumes"] = list(by_name.values())
 
 
 def _mount_token(spec: Document) -> None:

@@ -203,9 +203,15 @@ def warnings(container: Container, sources: Variables) -> Iterator[str]:
                 )
 
 
+def secret_names(container: Container) -> set[str]:
+    """Return the Secrets from which the container takes variables."""
+    entries = (entry for key in ("envFrom", "env") for entry in container.get(key) or ())
+    return {name for entry in entries if (name := _secret_reference(entry).get("name"))}
+
+
 def needs_launcher(container: Container, replaced: Mapping[str, str]) -> bool:
     """Return whether the container takes a variable from a replaced Secret."""
-    return any(_is_replaced(entry, replaced) for key in ("envFrom", "env") for entry in container.get(key) or ())
+    return not secret_names(container).isdisjoint(replaced)
 
 
 def check_no_placeholder(container: Container) -> None:

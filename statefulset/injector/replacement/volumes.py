@@ -48,19 +48,35 @@ def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, A
         yield from ((container, mount) for mount in container.get("volumeMounts") or () if mount["name"] == volume)
 
 
+def _projections(volume: Mapping[str, Any]) -> list[Document]:
+    if body := volume.get("secret"):
+        return [{"secret": {**body, "name": body.get("secretName")}}]
+    return (volume.get("projected") or {}).get("sources") or []
+
+
+def secret_names(volume: Mapping[str, Any]) -> list[str]:
+    """Return the Secrets whose keys are files of the volume."""
+    return [name for each in _projections(volume) if (name := (each.get("secret") or {}).get("name"))]
+
+
+def _remedy(volume: Mapping[str, Any], replaced: Mapping[str, str]) -> str:
+    """Say how to replace a Secret that is projected together with other sources."""
+    secrets = secret_names(volume)
+    if len(secrets) < len(_projections(volume)):
+        return "mount it as a volume of its own"
+    others = ", ".join(name for name in dict.fromkeys(secrets) if name not in replaced)
+    return f"import {others} too and extend the annotation"
+
+
 def _sources(pod: Pod, volume: Mapping[str, Any], replaced: Mapping[str, str]) -> tuple[VolumeSource, ...]:
     """Return the volume's sources if they are replaced Secrets. Raises PodDenied if only some are."""
-    if body := volume.get("secret"):
-        projections = [{"secret": {**body, "name": body.get("secretName")}}]
-    else:
-        body = volume.get("projected") or {}
-        projections = body.get("sources") or []
+    body, projections = volume.get("secret") or volume.get("projected") or {}, _projections(volume)
     secrets = [secret for each in projections if (secret := each.get("secret") or {}).get("name") in replaced]
     if secrets and len(secrets) < len(projections):
         raise PodDenied(
             f"annotation {PREFIX}{REPLACE_SECRETS}: the volume {volume['name']} projects the Secret "
-            f"{secrets[0]['name']} together with sources that are not replaced; mount it as a volume of its own, or "
-            "keep this Secret and remove it from the annotation"
+            f"{secrets[0]['name']} together with sources that are not replaced; {_remedy(volume, replaced)}, "
+            "or keep this Secret and remove it from the annotation"
         )
     added_mode = 0 if pods.security_context(pod).get("fsGroup") is None else FS_GROUP_MODE
 

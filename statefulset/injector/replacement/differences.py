@@ -1,0 +1,37 @@
+"""Warns where a pod's manifest shows that it will not behave as it does with Secrets. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from sidecar.settings.replacement import Replacement
+from statefulset.injector import pods, tools
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options
+from statefulset.injector.pods import Pod
+
+_SWITCHES: Final = frozenset({"true", "yes", "on", "enabled", "all", "auto"})
+"""Valid names of Secrets, which are more likely meant to turn replacement on."""
+_HOOK_ANNOTATIONS: Final = frozenset({"helm.sh/hook", "argocd.argoproj.io/hook"})
+"""A pod with one of these is created again for each release."""
+
+
+def warnings(pod: Pod, plan: Replacement, options: Options, namespace: str) -> Iterator[str]:
+    """Yield the warnings for a pod, as it was before this review, whose references are replaced as in `plan`."""
+    for container in pods.containers(pod):
+        yield from tools.exec_warnings(pod, container, container["name"] in plan.containers)
+    yield from tools.reader_warnings(pod, namespace, options.replace_secrets)
+    if not plan.containers and not plan.volumes:
+        for word in sorted(_SWITCHES.intersection(options.replace_secrets)):
+            yield f'{PREFIX}{REPLACE_SECRETS}: "{word}" replaces nothing; list the names of the Secrets'
+    elif _may_be_applied_again(pod):
+        yield (
+            f"{PREFIX}{REPLACE_SECRETS}: applying this Pod again will fail, because its references are rewritten and "
+            "its spec is immutable; use `kubectl replace --force`, or a Deployment or Job"
+        )
+
+
+def _may_be_applied_again(pod: Pod) -> bool:
+    metadata = pod["metadata"]
+    is_generated = metadata.get("ownerReferences") or metadata.get("generateName") or pods.sidecar(pod)
+    return bool(metadata.get("name")) and not is_generated and _HOOK_ANNOTATIONS.isdisjoint(metadata["annotations"])
