@@ -1,6 +1,6 @@
 """Rewrites a container whose variables come from replaced Secrets. Pure.
 
-The references are removed, and the *launcher* (statefulset/images/safe-env.c) sets the variables instead. It must
+The references become stand-ins, and the *launcher* (statefulset/images/safe-env.c) sets the variables. It must
 arrive at the kubelet's result, although the webhook knows the keys of no Secret and no ConfigMap:
 
 - Each entry of `envFrom` and `env` has a *position*. The last one that defines a variable wins.
@@ -25,12 +25,14 @@ from sidecar.wire import names
 from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import LAUNCHER_DIRECTORY, PROBE_LAUNCHER, REPLACED_VOLUME, START_LAUNCHER, Container
+from statefulset.injector.replacement import stand_ins
 
 FIRST_ENV_POSITION: Final = 100_000
 """The position of the first entry of `env`. Those of `envFrom` start at 0, and no object is large enough for more."""
 COMMAND_POSITION: Final = 2 * FIRST_ENV_POSITION
 """The position of the command and its arguments, which see the final variables."""
 MARKER: Final = "RAFTSAFE_KEEP_"
+_MARKED: Final = re.compile(f"{MARKER}[0-9]")
 _PLACEHOLDER: Final = re.compile(r"<raftsafe:[0-9]+:[^=]*=(\$\([^)]*\)):raftsafe>")
 
 Document = dict[str, Any]
@@ -67,14 +69,15 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
 def _rewrite_env_from(
     entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
 ) -> list[Document]:
-    """Return the entries that stay, followed by their markers, and add the others to `sources`."""
+    """Return the rewritten entries, followed by their markers, and add the replaced ones to `sources`."""
     kept: list[Document] = []
-    markers, labels = [], _labels([entry for entry in entries if not _is_replaced(entry, replaced)])
+    markers, labels = [], stand_ins.labels([entry for entry in entries if not _is_replaced(entry, replaced)])
     for position, entry in enumerate(entries):
         reference, prefix = _secret_reference(entry), entry.get("prefix") or ""
         if secret := replaced.get(reference.get("name", "")):
-            anchor = _anchor(labels, len(kept))
+            anchor = stand_ins.anchor(labels, position - len(sources))
             sources.append(VariableSource(position, prefix, secret, "", bool(reference.get("optional")), anchor))
+            kept.append(stand_ins.stand_in(sources[-1]))
             continue
         kept.append(entry)
         if any(prefix.startswith(source.name) or source.name.startswith(prefix) for source in sources):
@@ -85,17 +88,18 @@ def _rewrite_env_from(
 def _rewrite_env(
     entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
 ) -> list[Document]:
-    """Return the entries that stay, followed by their markers, and add to `sources` what the launcher must know."""
+    """Return the rewritten entries, followed by their markers, and add to `sources` what the launcher must know."""
     kept: list[Document] = []
-    markers, labels = [], _labels([entry for entry in entries if not _is_replaced(entry, replaced)])
+    markers, labels = [], stand_ins.labels(entries)
     for position, entry in enumerate(entries, FIRST_ENV_POSITION):
         name, value_from = entry["name"], entry.get("valueFrom") or {}
         reference = _secret_reference(entry)
         if secret := replaced.get(reference.get("name", "")):
             if not reference.get("key"):
                 raise PodDenied(f"the variable {name[:100]} has a secretKeyRef without a key")
-            is_optional, anchor = bool(reference.get("optional")), _anchor(labels, len(kept))
+            is_optional, anchor = bool(reference.get("optional")), stand_ins.anchor(labels, len(kept))
             sources.append(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
+            kept.append(stand_ins.stand_in(sources[-1]))
             continue
         value = entry.get("value")
         kept.append({**entry, "value": _with_placeholders(value, sources, position)} if value else entry)
@@ -115,19 +119,6 @@ def _secret_reference(entry: Document) -> Document:
 
 def _is_replaced(entry: Document, replaced: Mapping[str, str]) -> bool:
     return _secret_reference(entry).get("name") in replaced
-
-
-def _labels(entries: Sequence[Document]) -> list[str]:
-    """Identify each entry of `env` or `envFrom` by its name, and by how many earlier ones have that name."""
-    found = [(entry.get("configMapRef") or entry.get("secretRef") or entry).get("name") for entry in entries]
-    return [f"{name} {found[:position].count(name)}" for position, name in enumerate(found)]
-
-
-def _anchor(labels: Sequence[str], preceding: int) -> str:
-    """Return the anchor of a reference that follows this many of the entries that stay."""
-    if preceding < len(labels):
-        return f"before {labels[preceding]}"
-    return f"after {labels[-1]}" if labels else ""
 
 
 def _last_source(name: str, sources: Sequence[VariableSource]) -> VariableSource | None:
@@ -239,10 +230,18 @@ def _set_list(container: Document, key: str, entries: Sequence[Any]) -> None:
         container[key] = list(entries)
 
 
-def restore(container: Container, sources: Variables) -> Document:
-    """Undo rewrite(), and keep what other webhooks have added since. The command and probes stay equivalent."""
+def has_stand_ins(container: Container, known: Mapping[str, VariableSource]) -> bool:
+    """Return whether the container has a stand-in for one of these sources, which are indexed by their tags."""
+    return any(stand_ins.tag_of(entry) in known for key in ("envFrom", "env") for entry in container.get(key) or ())
+
+
+def restore(container: Container, sources: Variables, known: Mapping[str, VariableSource] | None = None) -> Document:
+    """Undo rewrite(), and keep what other webhooks have added since. The command and probes stay equivalent.
+
+    `known` has the sources of all containers by their tags, because a webhook may have copied their stand-ins.
+    """
     restored = pods.deep_copy(container)
-    _restore_variables(restored, sources)
+    _restore_variables(restored, sources, known or stand_ins.by_tag(sources))
     for key in ("command", "args"):
         words = _without(restored.get(key) or (), START_LAUNCHER)
         _set_list(restored, key, [_PLACEHOLDER.sub(r"\1", word) for word in words])
@@ -254,36 +253,14 @@ def restore(container: Container, sources: Variables) -> Document:
     return restored
 
 
-def _restore_variables(restored: Document, sources: Variables) -> None:
+def _restore_variables(restored: Document, sources: Variables, known: Mapping[str, VariableSource]) -> None:
     """Remove the markers and placeholders from `envFrom` and `env`, and insert the references again."""
-    env_from = [entry for entry in restored.get("envFrom") or () if not (entry.get("prefix") or "").startswith(MARKER)]
-    env = [entry for entry in restored.get("env") or () if not entry["name"].startswith(MARKER)]
-    for entry in (entry for entry in env if entry.get("value")):
-        entry["value"] = _PLACEHOLDER.sub(r"\1", entry["value"])
-    references = [source for source in sources if source.secret]
-    _set_list(restored, "envFrom", _insert_references(env_from, [each for each in references if not each.key]))
-    _set_list(restored, "env", _insert_references(env, [each for each in references if each.key]))
-
-
-def _insert_references(kept: Sequence[Document], sources: Sequence[VariableSource]) -> list[Document]:
-    """Return the list with each source's entry beside its anchor. Other webhooks may have shifted the positions."""
-    entries = []
-    for label, entry in zip(_labels(kept), kept, strict=True):
-        entries += [_reference(source) for source in sources if source.anchor == f"before {label}"]
-        entries.append(entry)
-        entries += [_reference(source) for source in sources if source.anchor == f"after {label}"]
-    anchors = {f"{side} {label}" for label in _labels(kept) for side in ("before", "after")}
-    for source in (source for source in sources if source.anchor not in anchors):
-        entries.insert(source.position % FIRST_ENV_POSITION, _reference(source))
-    return entries
-
-
-def _reference(source: VariableSource) -> Document:
-    """Return the entry of `env` or `envFrom` that a source stands for."""
-    reference = {"name": source.secret.partition("/")[2], "optional": source.optional}
-    if source.key:
-        return {"name": source.name, "valueFrom": {"secretKeyRef": {**reference, "key": source.key}}}
-    return {"prefix": source.name, "secretRef": reference}
+    for key, field, first_position in (("envFrom", "prefix", 0), ("env", "name", FIRST_ENV_POSITION)):
+        entries = [entry for entry in restored.get(key) or () if not _MARKED.match(entry.get(field) or "")]
+        for entry in (entry for entry in entries if entry.get("value")):
+            entry["value"] = _PLACEHOLDER.sub(r"\1", entry["value"])
+        own = [source for source in sources if source.secret and bool(source.key) == (key == "env")]
+        _set_list(restored, key, stand_ins.restore(entries, own, known, first_position))
 
 
 def _without(words: Sequence[str], launcher: Sequence[str]) -> list[str]:

@@ -17,7 +17,7 @@ from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.entrypoint import ANY_CONTAINER
 from statefulset.injector.pods import REPLACED_VOLUME, Pod
-from statefulset.injector.replacement import differences, environment, owner, volumes
+from statefulset.injector.replacement import differences, environment, owner, stand_ins, volumes
 
 ANNOTATION: Final = PREFIX + REPLACE_SECRETS
 _OLD_IMAGE: Final = re.compile(r"/sidecar:v?0\.[1-4]\.[0-9]+(@|$)")
@@ -41,10 +41,11 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
     if options.plain_path:
         raise PodDenied(f'annotation {ANNOTATION}: write Vault\'s `agent-inject` as "true", or remove it')
     earlier = _earlier_replacement(pod)
-    draft = _restore(pod, earlier) if earlier else {**pod, "spec": pods.deep_copy(pod["spec"])}
+    draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
+    warnings = _restore(draft, earlier, options) if earlier else []
     replaced = {name: f"{namespace}/{name}" for name in options.replace_secrets}
     found = volumes.find(draft, replaced, options)
-    warnings = list(_kept_reference_warnings(draft, replaced))
+    warnings += _kept_reference_warnings(draft, replaced)
     if (sidecar := pods.sidecar(pod)) is None:
         _check_new_pod(pod, image)
         options = owner.choose(draft, found, options)
@@ -136,8 +137,10 @@ def _rewrite_containers(
 
 
 def _replace_volumes(draft: Document, found: Mapping[str, Volume], options: Options) -> None:
-    """Remove the replaced volumes from the draft, and add the one in which the sidecar writes their files."""
-    kept = [volume for volume in draft["spec"].get("volumes") or () if volume["name"] not in found]
+    """Empty the draft's replaced volumes, and add the one in which the sidecar writes their files."""
+    kept = [
+        volumes.stand_in(each["name"]) if each["name"] in found else each for each in draft["spec"].get("volumes") or ()
+    ]
     if not pods.volume(draft, REPLACED_VOLUME):
         kept.append({"name": REPLACED_VOLUME, "emptyDir": {"medium": "Memory", "sizeLimit": options.size}})
     draft["spec"]["volumes"] = kept
@@ -182,16 +185,28 @@ def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
             variable["value"] = pods.escape(settings[variable["name"]])
 
 
-def _restore(pod: Pod, earlier: Replacement) -> Document:
-    """Return a copy of the pod with the references that an earlier review has removed. Raises PodDenied."""
-    draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
+def _restore(draft: Document, earlier: Replacement, options: Options) -> list[str]:
+    """Give the draft the references that an earlier review has replaced, and return warnings. Raises PodDenied."""
+    known = stand_ins.by_tag(source for sources in earlier.containers.values() for source in sources)
+    warnings = []
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
-            if sources := earlier.containers.get(container["name"]):
-                containers[position] = environment.restore(container, sources)
+            name, sources = container["name"], earlier.containers.get(container["name"], ())
+            has_copies = name not in pods.INJECTED_CONTAINERS and environment.has_stand_ins(container, known)
+            if sources or (has_copies and _can_launch(draft, container, options)):
+                containers[position] = environment.restore(container, sources, known)
             else:
                 environment.check_no_placeholder(container)
+                if has_copies:
+                    warnings.append(
+                        f"{ANNOTATION}: the replaced variables that were copied into container {name} stay unset; it "
+                        f"must start after the sidecar, and have a command or be named in {PREFIX}entrypoint"
+                    )
             volumes.restore_mounts(containers[position])
-    restored = (volumes.restore(name, volume) for name, volume in earlier.volumes.items())
-    draft["spec"]["volumes"] = [*restored, *(draft["spec"].get("volumes") or ())]
-    return draft
+    draft["spec"]["volumes"] = volumes.restore_all(draft["spec"].get("volumes") or (), earlier.volumes)
+    return warnings
+
+
+def _can_launch(pod: Pod, added: pods.Container, options: Options) -> bool:
+    has_command = added.get("command") or added["name"] in options.entrypoint
+    return bool(has_command and pods.targets(pod, [added["name"]]))

@@ -1,6 +1,6 @@
 """Rewrites the volumes of replaced Secrets. Pure.
 
-The volume is removed, and each of its mounts becomes a read-only mount of a directory that the sidecar writes. The
+The volume becomes empty, and each of its mounts becomes a read-only mount of a directory that the sidecar writes. The
 kubelet's rules are in pkg/volume/secret and pkg/volume/projected.
 """
 
@@ -142,6 +142,24 @@ def restore_mounts(container: Document) -> None:
         if mount["name"] == REPLACED_VOLUME and (mount.get(key) or "").startswith(f"{VOLUMES}/"):
             mount["name"], _, sub_path = mount.pop(key).removeprefix(f"{VOLUMES}/").partition("/")
             mount.update({key: sub_path} if sub_path else {})
+    if mounts := container.get("volumeMounts"):
+        # A webhook that looks for its mount by the volume's name has added it a second time.
+        distinct = {tuple(map(mount.get, ("name", "mountPath", *_SUB_PATH_KEYS))): mount for mount in mounts}
+        container["volumeMounts"] = list(distinct.values())
+
+
+def stand_in(name: str) -> Document:
+    """Return an empty volume, by which other webhooks find that the pod has a volume of this name."""
+    return {"name": name, "projected": {"defaultMode": DEFAULT_MODE, "sources": []}}
+
+
+def restore_all(present: Sequence[Document], replaced: Mapping[str, Volume]) -> list[Document]:
+    """Return a pod's volumes with the replaced ones, except those for which another webhook has set a new source."""
+    by_name = {volume["name"]: volume for volume in present}
+    for name, volume in replaced.items():
+        if name not in by_name or ("projected" in by_name[name] and not _projections(by_name[name])):
+            by_name[name] = restore(name, volume)
+    return list(by_name.values())
 
 
 def restore(name: str, volume: Volume) -> Document:

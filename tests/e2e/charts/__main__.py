@@ -27,6 +27,7 @@ from ..healing.store import NAMESPACE, Store
 from . import oracle, report, scenarios
 from .guide import guide
 from .namespace import Namespace, remove_all
+from .neighbours import neighbours
 
 RANDOM: Final = "random"
 QUICK: Final = (
@@ -37,7 +38,7 @@ QUICK: Final = (
     scenarios.job,
     scenarios.denials,
 )
-SLOW: Final = (scenarios.canary, guide, scenarios.missing, scenarios.sub_path)
+SLOW: Final = (scenarios.canary, guide, scenarios.missing, scenarios.sub_path, neighbours)
 SCENARIOS: Final = {scenario.__name__.replace("_", "-"): scenario for scenario in (*SLOW, *QUICK)}
 
 

@@ -205,7 +205,8 @@ def with_added(build, *volumes):
 
 
 def test_an_added_container_never_starts_with_a_copied_placeholder():
-    assert "container added was added with a copy" in denial(with_added(lambda first: web("added", env=first["env"])))
+    without_its_source = with_added(lambda first: web("added", env=first["env"][1:]))
+    assert "container added was added with a copy" in denial(without_its_source)
 
 
 def test_an_added_container_gets_the_unnamed_entrypoint_only_for_the_same_image():

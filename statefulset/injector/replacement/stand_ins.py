@@ -1,0 +1,102 @@
+"""Keeps the place of each replaced entry of `env` and `envFrom` while other webhooks change the pod. Pure.
+
+A *stand-in* takes the entry's place, and gives the application nothing. A webhook that adds a default for a missing
+variable therefore finds the name, and one that moves or copies the stand-in does the same to the reference.
+
+A stand-in is an optional reference to the CA's ConfigMap, which the kubelet watches for the pod anyway. In `env`, it
+names a key that does not exist; a literal would hide the image's value if the secret lacks an optional key. In
+`envFrom`, it has a prefix whose variables the launcher removes.
+
+A source's *anchor* says where its entry belongs if it has no stand-in, as in a pod that release 0.5.0 has rewritten.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from sidecar.settings.replacement import VariableSource
+
+_CONFIG_MAP: Final = {"name": "raftsafe-ca", "optional": True}
+
+Document = dict[str, Any]
+
+
+def _tag(source: VariableSource) -> str:
+    """Identify what a source refers to, in any container and namespace. The tag starts like a marker."""
+    reference = f"{source.secret.partition('/')[2]} {source.key} {source.optional} {source.name}"
+    return f"RAFTSAFE_KEEP_PLACE_{hashlib.sha256(reference.encode()).hexdigest()[:12]}_"
+
+
+def tag_of(entry: Document) -> str:
+    """Return the part of an entry in which a stand-in has its tag."""
+    return entry.get("prefix") or ((entry.get("valueFrom") or {}).get("configMapKeyRef") or {}).get("key") or ""
+
+
+def by_tag(sources: Iterable[VariableSource]) -> dict[str, VariableSource]:
+    return {_tag(source): source for source in sources if source.secret}
+
+
+def stand_in(source: VariableSource) -> Document:
+    if source.key:
+        return {"name": source.name, "valueFrom": {"configMapKeyRef": {**_CONFIG_MAP, "key": _tag(source)}}}
+    return {"prefix": _tag(source), "configMapRef": dict(_CONFIG_MAP)}
+
+
+def labels(entries: Sequence[Document]) -> list[str]:
+    """Identify each entry by its name, and by how many earlier ones have that name."""
+    found, seen = [], Counter[str]()
+    for entry in entries:
+        name = (entry.get("configMapRef") or entry.get("secretRef") or entry).get("name", "")
+        found.append(f"{name} {seen[name]}")
+        seen[name] += 1
+    return found
+
+
+def anchor(kept_labels: Sequence[str], preceding: int) -> str:
+    """Return the anchor of a reference that follows this many of the labelled entries."""
+    if preceding < len(kept_labels):
+        return f"before {kept_labels[preceding]}"
+    return f"after {kept_labels[-1]}" if kept_labels else ""
+
+
+def restore(
+    entries: Sequence[Document], own: Sequence[VariableSource], known: Mapping[str, VariableSource], first_position: int
+) -> list[Document]:
+    """Return a list with its references again. `own` were replaced in this list, and `known` anywhere in the pod."""
+    present = {known[tag_of(entry)] for entry in entries if tag_of(entry) in known}
+    whole_secrets = [_reference(source) for source in present if not source.key]
+    # A webhook that adds a whole Secret unless the container has it does not recognize the stand-in.
+    entries = [entry for entry in entries if entry not in whole_secrets]
+    if lost := [source for source in own if known[_tag(source)] not in present]:
+        entries = _insert_at_anchors(entries, lost, first_position)
+    return [_resolve(entry, known[tag_of(entry)]) if tag_of(entry) in known else entry for entry in entries]
+
+
+def _resolve(entry: Document, source: VariableSource) -> Document:
+    return _reference(source._replace(name=entry["name"]) if source.key else source)
+
+
+def _insert_at_anchors(kept: Sequence[Document], lost: Sequence[VariableSource], first_position: int) -> list[Document]:
+    """Return the list with each source's entry beside its anchor. Other webhooks may have shifted the positions."""
+    entries = []
+    for label, entry in zip(labels(kept), kept, strict=True):
+        entries += [_reference(source) for source in lost if source.anchor == f"before {label}"]
+        entries.append(entry)
+        entries += [_reference(source) for source in lost if source.anchor == f"after {label}"]
+    anchors = {f"{side} {label}" for label in labels(kept) for side in ("before", "after")}
+    for source in (source for source in lost if source.anchor not in anchors):
+        is_removed_by_name = source.key and source.anchor.startswith(f"before {source.name} ")
+        if not is_removed_by_name:
+            entries.insert(source.position - first_position, _reference(source))
+    return entries
+
+
+def _reference(source: VariableSource) -> Document:
+    """Return the entry that a source was made from, without the fields that have their default."""
+    reference = {"name": source.secret.partition("/")[2], **({"optional": True} if source.optional else {})}
+    if source.key:
+        return {"name": source.name, "valueFrom": {"secretKeyRef": {**reference, "key": source.key}}}
+    return {"secretRef": reference, **({"prefix": source.name} if source.name else {})}
