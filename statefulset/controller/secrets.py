@@ -26,7 +26,7 @@ from statefulset.client import appliers, census
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
-from statefulset.controller import applier_condition, event_schedule, reconcile
+from statefulset.controller import applier_condition, drift, event_schedule, reconcile
 from statefulset.controller.canary_events import untried_event
 from statefulset.controller.reconcile import (
     API_VERSION,
@@ -112,7 +112,7 @@ class SecretReconciler:
                 if isinstance(action, Apply) and (status := reconcile.pending_status(resource, stored)):
                     self._write_status(resource, status)
                     resource = {**resource, "status": status}
-                self._carry_out(resource, action)
+                self._carry_out(resource, action, stored)
             except InvalidSpec as error:
                 self._write_status(resource, reconcile.failed_status(resource, "Invalid", str(error), self._now()))
                 return RESYNC_SECONDS
@@ -121,7 +121,7 @@ class SecretReconciler:
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
 
-    def _carry_out(self, resource: Document, action: Action) -> None:
+    def _carry_out(self, resource: Document, action: Action, stored: Secret | None) -> None:
         """Carry out one action. After an apply, also record the status and an Event for each warning."""
         name = reconcile.name_of(resource)
         finalizers = list(resource["metadata"].get("finalizers") or ())
@@ -139,6 +139,8 @@ class SecretReconciler:
                 self._store.check_patterns(body)
                 answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
                 version = answer.version
+                if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
+                    self._warn(resource["metadata"], "Reverted", reverted)
                 self._warn_of_contents(resource["metadata"], answer.warnings or ())
                 if answer.in_progress and (risks := "; ".join(appliers.describe_risks(name, answer.in_progress))):
                     self._warn(resource["metadata"], applier_condition.LOGINS_AT_RISK, risks)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,6 +11,7 @@ from node.model.answers_cluster import Quotas, Status
 from statefulset.client.census import Census
 from statefulset.client.crashes import Failure
 from statefulset.client.hung_pods import HungPods
+from statefulset.client.unrequested import Reader
 from statefulset.controller.replacement.zones import Imbalance
 
 Document = Mapping[str, Any]
@@ -110,6 +111,8 @@ class Installed:
     """The FailedCreate Events of all namespaces."""
     preemptions: Sequence[Document] | Unknown = ()
     """The Preempted Events in the store's namespace."""
+    readers: Collection[Reader] | Unknown = Unknown("the pods were not listed")
+    """The workloads that replace Secrets, and get every other granted secret too."""
 
 
 @dataclass(frozen=True)

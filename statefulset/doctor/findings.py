@@ -20,6 +20,7 @@ from statefulset.doctor import (
     nodes,
     pods,
     quotas,
+    readers,
     rotations,
     storage,
     updates,
@@ -61,6 +62,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     machines.spread,
     storage.backups,
     namespaces.namespaces,
+    readers.readers,
 )
 """All checks, ordered so that a cause is reported before its effects."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from statefulset.client import unrequested
 from statefulset.doctor.facts import Document, Unknown
 from statefulset.injector.patch import INJECTED
 from statefulset.installation import delivery_address
@@ -18,9 +19,12 @@ if TYPE_CHECKING:
 
 def read(api: Api, namespace: str) -> dict[str, Any]:
     """Return these fields of `Installed`. Each is Unknown if its list fails."""
+    clients = _or_unknown("pods of all namespaces", lambda: _clients(api, namespace))
+    priorities, readers = clients if isinstance(clients, tuple) else (clients, clients)
     return {
         "namespaces": _or_unknown("namespaces", lambda: _namespaces(api)),
-        "client_priorities": _or_unknown("pods of all namespaces", lambda: _client_priorities(api, namespace)),
+        "client_priorities": priorities,
+        "readers": readers,
         "failed_creations": _or_unknown("events", lambda: _events(api, "/api/v1", "FailedCreate")),
         "preemptions": _or_unknown("events", lambda: _events(api, f"/api/v1/namespaces/{namespace}", "Preempted")),
     }
@@ -42,13 +46,15 @@ def _namespaces(api: Api) -> dict[str, int]:
     return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
 
 
-def _client_priorities(api: Api, namespace: str) -> dict[str, int]:
+def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.Reader]]:
+    """Return the priority of each of the store's injected pods, and the readers among their workloads."""
     address = delivery_address(namespace)  # a cluster may have several stores
-    return {
-        f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": pod["spec"].get("priority", 0)
-        for pod in api.items("/api/v1/pods", labelSelector=INJECTED)
-        if address in str(pod.get("spec")) and not pod_status.ended(pod)
-    }
+    priorities, readers = {}, set()
+    for pod in api.items("/api/v1/pods", labelSelector=INJECTED):
+        if address in str(pod.get("spec")) and not pod_status.ended(pod):
+            priorities[f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = pod["spec"].get("priority", 0)
+            readers |= unrequested.readers([pod], namespace)
+    return priorities, readers
 
 
 def _events(api: Api, scope: str, reason: str) -> list[Document]:

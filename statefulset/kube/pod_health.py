@@ -89,7 +89,7 @@ def observe(pod: Document, now_ms: int) -> PodHealth:
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata.get("uid", ""),
-        workload=_workload(metadata),
+        workload=workload_name(metadata),
         program=hash(str([[container.get(key) for key in ("image", "command", "args")] for container in containers])),
         digests=tuple(map(_digest, states)),
         reloads=_reloads(pod),
@@ -118,7 +118,7 @@ def _application(pod: Document) -> tuple[list[Document], list[Document]]:
     return containers, [state for state in states if state["name"] in names]
 
 
-def _workload(metadata: Document) -> str:
+def workload_name(metadata: Document) -> str:
     """Return the kind and name of the pod's workload, or of the pod if it has none."""
     owners = (owner for owner in metadata.get("ownerReferences") or () if owner.get("controller"))
     owner = next(owners, {"kind": "Pod", "name": metadata["name"]})

@@ -32,6 +32,7 @@ from statefulset.cli import (
     arguments,
     batches,
     blank_fields,
+    cluster_notes,
     effects,
     options,
     parsing,
@@ -157,6 +158,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
             if len(secret_batches) > 1:
                 _check_with_store(client, secret_batches, dry_run=False)
             outcome = batches.send(client, secret_batches)
+            cluster_notes.warn_of_applied(client, secrets, outcome.applied)
             rotation_warnings.warn_declared(client, [] if outcome.error else secrets)
             _note_canaries(client, secrets, ((secret.name, secret.result, secret) for secret in outcome.applied))
     _note_side_effects(outcome.applied, {secret.name for secret in secrets if secret.canary}, as_json)

@@ -10,7 +10,7 @@ import click
 from node.model import queries, routes
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, options, parsing, printing
+from statefulset.cli import answers, cluster_notes, options, parsing, printing
 from statefulset.client.errors import DONE, REFUSED, ClientError, usage
 
 if TYPE_CHECKING:
@@ -42,6 +42,7 @@ def _change_each(
         for number, name in enumerate(names, start=1):
             try:
                 answer = send(client, name)
+                cluster_notes.warn_of_reverts(client, [name])
                 answers.show(answer, as_json, describe(answer))
             except output.OutputLostError as error:  # `| head` must not decide which secrets are changed
                 output_error = error
@@ -110,9 +111,15 @@ def delete(names: Sequence[str], if_version: int | None, ignore_not_found: bool,
 @options.name_json_and_timeout
 def undelete(names: Sequence[str], as_json: bool, timeout: float) -> int:
     """Restore deleted secrets. Workloads with a grant receive them again."""
+
+    def send(client: Client, name: str) -> Written:
+        answer = client.send(routes.UNDELETE, name)
+        cluster_notes.warn_of_restored_readers(client, name)
+        return answer
+
     return _change_each(
         names,
-        lambda client, name: client.send(routes.UNDELETE, name),
+        send,
         lambda written: f"{written.name} is back, at version {written.version}",
         as_json,
         timeout,

@@ -10,7 +10,7 @@ import click
 
 from node.model import queries, requests, routes
 from statefulset import output
-from statefulset.cli import answers, arguments, options, parsing, printing
+from statefulset.cli import answers, arguments, cluster_notes, options, parsing, printing
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 
@@ -33,6 +33,8 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
     unique_workloads = tuple(dict.fromkeys(workloads))
     with options.client(timeout) as client:
         answer = client.send(routes.GRANTS, name, requests.Grants(add=unique_workloads))
+        cluster_notes.warn_of_reverts(client, [name])
+        cluster_notes.warn_of_readers(client, {name: unique_workloads})
     answers.show(answer, as_json, f"{name} is granted to {', '.join(unique_workloads)}")
 
 
@@ -47,12 +49,14 @@ def revoke(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float)
     still matches one of the workloads. 1: one of the grants did not exist; the others are removed. A pod that has
     kept the file from a lost store loses it in either case.
 
-    A workload may remember the value. If it must not use it any more, put a new value too.
+    A workload may remember the value. If it must not use it any more, put a new value too. If a SafeSecret declares
+    the grant, remove it from that manifest first, or it returns within five minutes.
     """
     unique_workloads = tuple(dict.fromkeys(workloads))
     with options.client(timeout) as client:
         before = answers.read_before_change(client, name).grants
         answer = client.send(routes.GRANTS, name, requests.Grants(remove=unique_workloads))
+        cluster_notes.warn_of_reverts(client, [name])
     outcome = classify_revocation(unique_workloads, before, answer.grants)
     # The workloads that still get the secret through another grant, such as a wildcard.
     still = [{"workload": workload, "grant": grant} for workload, grant in outcome.still]
@@ -142,6 +146,9 @@ def explain(workload: str, name: str | None, namespace: str | None, local: bool,
         from statefulset.client import verdicts
 
         answer = verdicts.ask(client, workload, query)
+        if not as_json:
+            granted = [verdict.secret for verdict in answer.data.verdicts if verdict.allowed]
+            cluster_notes.note_not_requested(client, workload, granted)
     if as_json:
         output.say_json(to_json(answer.data))
     elif not (explanations := answer.data.verdicts):

@@ -21,7 +21,16 @@ from node.model.answers_changes import Written
 from node.model.attributes import NONE, Attributes
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import answers, arguments, effects, emptied_fields, options, parsing, rotation_warnings
+from statefulset.cli import (
+    answers,
+    arguments,
+    cluster_notes,
+    effects,
+    emptied_fields,
+    options,
+    parsing,
+    rotation_warnings,
+)
 from statefulset.cli.input import times
 from statefulset.cli.input.fields import (
     NAMING_OPTIONS,
@@ -226,6 +235,8 @@ def put(
     )
     pattern_level.check(client, name, body.patterns)
     answer = emptied_fields.send(client, routes.PUT_SECRET, name, body, values.blank)
+    cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
+    cluster_notes.warn_of_readers(client, {name: grants})
     if answer.pruned:
         answers.note_pruned(name)
     if ending := effects.describe_rotation_end(answer, canary=canary):
@@ -296,6 +307,7 @@ def patch(
     body = _build_patch(values, remove, if_version, change)
     pattern_level.check(client, name, body.patterns)
     answer = emptied_fields.send(client, routes.PATCH_SECRET, name, body, values.blank if values else ())
+    cluster_notes.warn_of_reverts(client, [name], wrote_fields=bool(body.fields))
 
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     _warn_about_applier(client, name, change, answer)

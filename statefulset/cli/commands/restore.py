@@ -24,7 +24,7 @@ from node.model.basic import MAX_INT
 from node.model.levels import Level
 from node.model.queries import RestoreQuery
 from statefulset import output
-from statefulset.cli import arguments, backup_file, options, parsing
+from statefulset.cli import arguments, backup_file, cluster_notes, options, parsing
 from statefulset.client import attributes
 from statefulset.client.decoding import amended, to_json
 from statefulset.client.errors import REFUSED, ClientError
@@ -101,6 +101,7 @@ def restore(
             result = _execute_plan(client, backup, query, result)
             # The store has changed, so lost output must not fail the command.
             options.Changes.record()
+            cluster_notes.warn_of_restore(client, result)
             if not needs_plan:
                 show_notes(result)
     if as_json:

@@ -24,7 +24,7 @@ from node.model import requests, routes
 from node.model.answers import HIDDEN, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
-from statefulset.cli import answers, options, parsing, spellings
+from statefulset.cli import answers, cluster_notes, options, parsing, spellings
 from statefulset.cli.patience import Patience
 from statefulset.client import canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
@@ -321,6 +321,7 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
             if error.is_unknown_key:
                 error.message, error.hint = "promoting requires nodes of 0.3.0 or later", "upgrade the store"
             raise
+        cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
     when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"
     answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it {when}")
 

@@ -10,7 +10,7 @@ from node.model import requests, routes
 from node.model.answers import Secret
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, options, parsing
+from statefulset.cli import answers, cluster_notes, options, parsing
 from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
@@ -88,6 +88,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
+        cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
         _report(name, answer, secret, force=force, now=now, as_json=as_json)
         if secret is not None and secret.rotate_canary and not now:

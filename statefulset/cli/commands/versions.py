@@ -16,7 +16,7 @@ from node.model.answers import History, Version
 from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from statefulset import output
-from statefulset.cli import answers, options, parsing, printing
+from statefulset.cli import answers, cluster_notes, options, parsing, printing
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 
@@ -227,6 +227,9 @@ def rollback(
             if with_grants:
                 _explain_with_grants_error(error, name, to, replaced_by_restore)
             raise
+        cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
+        if with_grants:
+            cluster_notes.warn_of_restored_readers(client, name)
     if answer.pruned:
         answers.note_pruned(name)
     restored_parts = "fields, grants and window" if with_grants else "fields"

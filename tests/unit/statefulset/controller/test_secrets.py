@@ -322,3 +322,24 @@ def test_change_that_can_end_a_login_gets_an_event(look: Any, api: Any) -> None:
     look(b"three", canary=False, applier="shop/applier")
     (message,) = [each["message"] for each in api.cluster.list("", "events", "") if each["reason"] == "LoginsAtRisk"]
     assert "changes without overlap" in message and "ends all logins that its version lacks" in message
+
+
+@pytest.mark.parametrize(
+    ("command", "reverted"),
+    [
+        ("revoke shop/db shop/web", "revocation from shop/web"),
+        ("put shop/db", "fields"),
+        ("delete shop/db", "deletion"),
+    ],
+)
+def test_a_revert_is_an_event_and_an_edit_of_the_spec_is_not(api, server, reconciler, safe, command, reverted):
+    sealed = seal(server.node.sealing.public, "shop/db", {"pw": b"1"})
+    api.cluster.put(*KEY[:2], manifest("shop/db", sealed, ("shop/old",), KEPT, "Delete"))
+    reconciler.reconcile("shop/db")
+    api.cluster.patch(KEY, {"spec": {"grants": ["shop/web"]}})
+    reconciler.reconcile("shop/db")
+    assert not api.cluster.list("", "events", "")
+    assert safe(*command.split(), stdin=b"2").code == 0
+    reconciler.reconcile("shop/db")
+    (event,) = api.cluster.list("", "events", "")
+    assert event["reason"] == "Reverted" and reverted in event["message"]

@@ -72,6 +72,7 @@ def installed(**more: Any) -> Installed:
         "handshakes": {"safe-control-a": None, "safe-control-b": None},
         "permissions": {"see the store": True, "put": True, "reveal": False},
         "namespaces": {"raftsafe": 0, "shop": 0},
+        "readers": (),
         "client_priorities": {"shop/web": 0},
         "safesecrets": [declared("True")],
         **more,

@@ -1,0 +1,140 @@
+"""Warns of what only the API server knows about a secret: that a SafeSecret declares it, and which pods request it.
+
+These lookups never fail a command. They are skipped if the store is not reached through the API server.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from node.model import routes
+from statefulset import output
+from statefulset.client.errors import ClientError
+from statefulset.client.together import BackgroundCall
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+
+if TYPE_CHECKING:
+    from node.model.answers import Secret
+    from node.model.answers_changes import AppliedSecret
+    from node.model.answers_cluster import Restored
+    from node.model.requests import Declared
+    from statefulset.client.connection import Tunnel
+    from statefulset.client.http import Client
+
+_TIMEOUT_SECONDS: Final = 5.0
+
+
+def warn_of_reverts(client: Client, names: Collection[str], *, wrote_fields: bool = False) -> None:
+    """Say what SafeSecrets will revert in these secrets, which the command has just changed."""
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        for name, resource in _safe_secrets(tunnel, set(names)):
+            from statefulset.controller import drift  # slow to import
+
+            if text := drift.forecast(resource, _read(client, name), wrote_fields):
+                yield f"warning: {text}"
+
+    _note(client, find, "a SafeSecret will revert this")
+
+
+def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> None:
+    """Name the workloads to which these grants, by secret, give a secret that they never asked for."""
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        from statefulset.client import unrequested  # slow to import
+
+        namespaces = {grant.partition("/")[0] for workloads in grants.values() for grant in workloads}
+        pods = (pod for namespace in namespaces for pod in _injected_pods(tunnel, namespace))
+        for line in unrequested.describe(unrequested.readers(pods, tunnel.namespace), grants):
+            yield f"warning: {line}; {unrequested.REMEDY}"
+
+    if any(grants.values()):
+        _note(client, find, "a workload gets a secret that it does not reference")
+
+
+def warn_of_restored_readers(client: Client, name: str) -> None:
+    """Like `warn_of_readers`, for a secret whose earlier grants apply again."""
+    with contextlib.suppress(ClientError):
+        if client.connection.tunnel is not None and (stored := _read(client, name)):
+            warn_of_readers(client, {name: stored.grants})
+
+
+def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
+    """Give both warnings for the secrets that `safe apply` has changed."""
+    changed = {secret.name for secret in applied if secret.result != "unchanged"}
+    warn_of_reverts(client, changed, wrote_fields=True)
+    warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})
+
+
+def warn_of_restore(client: Client, result: Restored) -> None:
+    """Give both warnings for the secrets and grants that the result of a restore lists."""
+    changed = {*result.restored_names, *result.replaced_names, *result.removed_names, *result.regranted_names}
+    warn_of_reverts(client, changed, wrote_fields=True)
+    warn_of_readers(client, {each.name: each.grants_added or () for each in result.changes if each.name in changed})
+
+
+def note_not_requested(client: Client, workload: str, granted: Collection[str]) -> None:
+    """Name the granted secrets that none of a service account's injected pods requests."""
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        from node.model import pods as specs  # slow to import
+
+        namespace, _, account = workload.partition("/")
+        pods = _injected_pods(tunnel, namespace, fieldSelector=f"spec.serviceAccountName={account}")
+        sidecars = [request for pod in pods for request in specs.requests(pod, tunnel.namespace)]
+        if sidecars and (names := [name for name in granted if not specs.mode_for(sidecars, name)]):
+            yield f"note: no pod of {workload} requests {output.few(names, 5)}; see their raftsafe.io/secrets"
+
+    if granted:
+        _note(client, find, "its pods request these secrets")
+
+
+def _note(client: Client, find: Callable[[Tunnel], Iterable[str]], question: str) -> None:
+    """Print the lines that `find` yields in time. If it does not finish, say that the `question` is open."""
+    if (tunnel := client.connection.tunnel) is None:
+        return
+    lines: list[str] = []
+
+    def collect() -> str:
+        try:
+            lines.extend(find(tunnel))
+        except (ClientError, UnavailableError) as error:
+            return str(error)
+        return ""
+
+    failure = BackgroundCall(collect).result_by(time.monotonic() + _TIMEOUT_SECONDS, "the lookup timed out")
+    for line in tuple(lines):
+        output.note(line)
+    if failure:
+        output.note(f"note: it is unknown whether {question}: {failure}")
+
+
+def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the name and the SafeSecret of each of these secrets that has one which the user may read."""
+    session = tunnel.user.session
+    for namespace in sorted({name.partition("/")[0] for name in names}):
+        path = f"/apis/raftsafe.io/v1alpha1/namespaces/{namespace}/safesecrets"
+        wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
+        with contextlib.suppress(ForbiddenError):
+            for resource in session.items(path) if len(wanted) > 1 else [session.get(f"{path}/{wanted[0]}")]:
+                if resource and (name := f"{namespace}/{resource['metadata']['name']}") in names:
+                    yield name, resource
+
+
+def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dict[str, Any]]:
+    """Yield the injected pods of a namespace, or of all for `*`, if the user may list them."""
+    path = "/api/v1/pods" if namespace == "*" else f"/api/v1/namespaces/{namespace}/pods"
+    with contextlib.suppress(ForbiddenError):
+        yield from tunnel.user.session.items(path, labelSelector="raftsafe.io/injected", **query)
+
+
+def _read(client: Client, name: str) -> Secret | None:
+    try:
+        return client.get(routes.GET_SECRET, name).data
+    except ClientError as error:
+        if error.code == "not_found":
+            return None
+        raise

@@ -1,0 +1,80 @@
+"""What `safe` and its doctor say about SafeSecrets and pods, with a real admin API behind an in-memory API server."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.model.answers import Secret
+from node.model.attributes import KEPT
+from statefulset.cli.commands.seal import manifest
+from statefulset.cli.sealing import seal
+from statefulset.client import unrequested
+
+from ....fakes.answers import made
+from ....fakes.installation import installation, placed
+from ..doctor.healthy import facts, installed, levels, said
+from ..injector.conftest import injected, pod
+
+
+@pytest.fixture
+def api(tmp_path, tls, server):
+    ports = {"safe-0": int(server.url.rpartition(":")[2])}
+    with installation(tmp_path, ports, tls.ca.cert_pem.bytes().decode()) as running:
+        running.tokens["good-token"] = "ops/admin"
+        yield running
+
+
+@pytest.fixture
+def safe(api, make_safe):
+    found = make_safe()
+    path = api.kubeconfig("k", {"token": "good-token"})
+    found.env = {"PATH": found.env["PATH"], "KUBECONFIG": str(path), **found.alone}
+    return found
+
+
+def moved(name, secrets=""):
+    web = {"name": "web", "image": "web:1", "command": ["/web"], "envFrom": [{"secretRef": {"name": "first"}}]}
+    annotations = {"raftsafe.io/replace-secrets": "first", "raftsafe.io/secrets": secrets}
+    created = injected(pod(annotations, containers=[web], serviceAccountName="default"))
+    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": f"{name}-abc", "controller": True}
+    created["metadata"] |= {"name": f"{name}-abc-1", "namespace": "shop", "ownerReferences": [owner]}
+    created["metadata"]["labels"]["pod-template-hash"] = "abc"
+    return created | {"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Running"}}
+
+
+def test_granting_names_the_workload_that_never_asked(safe, api):
+    placed(api.cluster, moved("careful", "(referenced)"))
+    assert safe("put", "shop/second", "--for", "shop/default", stdin=b"1").error == ""
+    assert "no pod of shop/default requests shop/second" in safe("explain", "shop/default").error
+    placed(api.cluster, moved("frontend"))
+    assert safe("put", "shop/first", "--for", "shop/default", stdin=b"1").error == ""
+    for done in (
+        safe("grant", "shop/second", "*/default"),
+        safe("put", "shop/third", "--for", "shop/*", stdin=b"1"),
+        safe("apply", "-f", "-", stdin=b"secrets: {shop/fourth: {value: a, for: [shop/default]}}"),
+    ):
+        assert done.code == 0 and "Deployment shop/frontend " in done.error and "careful" not in done.error
+
+
+@pytest.mark.parametrize(
+    ("name", "grant", "level"),
+    [("shop/second", "shop/*", "warn"), ("shop/first", "shop/*", "ok"), ("shop/second", "shop/other", "ok")],
+)
+def test_doctor_names_the_workload_that_never_asked(name, grant, level):
+    readers = unrequested.readers([moved("frontend"), moved("careful", "(referenced)")], "raftsafe")
+    secret = made(Secret, name=name, grants=[grant], deleted=False)
+    found = facts(secrets=[secret], installed=installed(readers=readers))
+    assert levels(found, "readers") == [level]
+    assert ("Deployment shop/frontend " in said(found, "readers")) == (level == "warn")
+
+
+def test_a_command_says_what_a_safesecret_will_revert(safe, api, server):
+    safe("put", "shop/db", "--for", "shop/web", stdin=b"1")
+    sealed = seal(server.node.sealing.public, "shop/db", {"value": b"1"})
+    api.cluster.put("raftsafe.io", "safesecrets", manifest("shop/db", sealed, ("shop/web",), KEPT, "Delete"))
+    assert "SafeSecret shop/db will revert the revocation from shop/web" in safe("revoke", "shop/db", "shop/web").error
+    assert safe("grant", "shop/db", "shop/web").error == ""
+    assert "will revert fields" in safe("put", "shop/db", stdin=b"2").error
+    assert "will revert fields" in safe("rollback", "shop/db").error
+    assert "will revert the grant to shop/x" in safe("grant", "shop/db", "shop/x").error
+    assert "will revert the deletion" in safe("purge", "shop/db", "--yes").error
