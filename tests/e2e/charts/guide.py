@@ -82,9 +82,12 @@ def guide(namespace: Namespace) -> None:
         with repeating(request, 0.1):
             shell(copy)
             require("db" in shell(verify).splitlines()[-1].split(), "the check misses the pods that use the Secret")
+            namespace.put({"other": {"password": b"of another release"}})
             shell(upgrade)
             wait_until_serving(FIRST, injected=True)
             require("db" not in shell(verify).splitlines()[-1].split(), "the check still names the Secret")
+            other = shell(f"safe rollout status {namespace.name}/other 2>&1")
+            require("no pod uses this secret" in other, f"the pods get a secret that they do not reference: {other}")
             shell(delete)
             require(not namespace.kubectl("get", "secret", "db", "--ignore-not-found"), "the Secret still exists")
             namespace.put({"db": {"password": SECOND}})

@@ -175,6 +175,7 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
     skipped = {each.check for each in found if each.level == "skipped"}
     assert skipped == {
         "namespaces",
+        "readers",
         "priority",
         "machines",
         "spread",
@@ -202,7 +203,13 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
         )
     )
     assert not [each for each in found if each.level == "FAIL"]
-    assert {each.check for each in found if each.level == "ok"} == {"install", "services", "sidecars", "namespaces"}
+    assert {each.check for each in found if each.level == "ok"} == {
+        "install",
+        "services",
+        "sidecars",
+        "namespaces",
+        "readers",
+    }
     assert not [each for each in found if "respond" in each.what], "the nodes may be healthy"
 
 
@@ -211,7 +218,7 @@ def test_findings_are_sorted_worst_first() -> None:
     assert [each.level for each in found] == sorted(
         (each.level for each in found), key=("FAIL", "warn", "skipped", "ok").index
     )
-    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 13; ok ")
+    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 14; ok ")
 
 
 @pytest.mark.parametrize(
