@@ -17,7 +17,7 @@ from statefulset.client.together import BackgroundCall
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 if TYPE_CHECKING:
-    from node.model.answers import Secret
+    from node.model.answers import Secret, Verdict
     from node.model.answers_changes import AppliedSecret
     from node.model.answers_cluster import Restored
     from node.model.requests import Declared
@@ -76,8 +76,9 @@ def warn_of_restore(client: Client, result: Restored) -> None:
     warn_of_readers(client, {each.name: each.grants_added or () for each in result.changes if each.name in changed})
 
 
-def note_not_requested(client: Client, workload: str, granted: Collection[str]) -> None:
+def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict]) -> None:
     """Name the granted secrets that none of a service account's injected pods requests."""
+    granted = [verdict.secret for verdict in verdicts if verdict.allowed]
 
     def find(tunnel: Tunnel) -> Iterator[str]:
         from node.model import pods as specs  # slow to import

@@ -54,8 +54,7 @@ def merge_options(
     if _RESOURCES in annotations and _RESOURCES in translated:
         options = _merge_resources(options, translated[_RESOURCES], warnings)
     vault_files = [render_rules.parse(json.dumps([rule]))[0] for rule in json.loads(translated.get(_RENDER, "[]"))]
-    ran_earlier = not options.only_referenced  # earlier releases deny such a pod
-    nonstandard = ran_earlier and vault.has_nonstandard_inject(annotations)
+    nonstandard, optional = _compatibility(annotations, options)
     listed_secrets = options.secrets
     if nonstandard:
         options = _keep_earlier_behavior(options, annotations, namespace)
@@ -64,8 +63,7 @@ def merge_options(
             f'{vault.VAULT}agent-inject is not spelled "true": the files are in {options.path}{also}, and Vault\'s '
             'annotations do not limit its secrets; write "true", or remove it'
         )
-    # These are the two kinds of pods for which Vault's files are optional; see the module's docstring.
-    if optional := nonstandard or (ran_earlier and _RENDER in annotations):
+    if optional:
         vault_files = _compatible_files(
             options, vault_files, listed_secrets if _RENDER in annotations else None, namespace, warnings
         )
@@ -83,6 +81,14 @@ def merge_options(
         environment["SAFE_OPTIONAL_FILES"] = ",".join(rule.path for rule in vault_files)
         environment |= {"SAFE_PLAIN_VIEW": "true"} if options.plain_path else {}
     return replace(options, environment=environment), warnings
+
+
+def _compatibility(annotations: Mapping[str, str], options: Options) -> tuple[bool, bool]:
+    """Return whether the pod is nonstandard, and whether Vault's files are optional; see the module's docstring."""
+    if options.only_referenced:  # earlier releases deny such a pod, so there is no behavior to keep
+        return False, False
+    nonstandard = vault.has_nonstandard_inject(annotations)
+    return nonstandard, nonstandard or _RENDER in annotations
 
 
 def _read_combined(annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str) -> Options:

@@ -147,8 +147,7 @@ def explain(workload: str, name: str | None, namespace: str | None, local: bool,
 
         answer = verdicts.ask(client, workload, query)
         if not as_json:
-            granted = [verdict.secret for verdict in answer.data.verdicts if verdict.allowed]
-            cluster_notes.note_not_requested(client, workload, granted)
+            cluster_notes.note_not_requested(client, workload, answer.data.verdicts)
     if as_json:
         output.say_json(to_json(answer.data))
     elif not (explanations := answer.data.verdicts):

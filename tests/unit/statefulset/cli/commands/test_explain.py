@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,6 +18,8 @@ NO = {"secret": "pay/x", "version": 0, "allowed": False, "code": "not_found", "r
 
 
 class Canned(Client):
+    connection = SimpleNamespace(tunnel=None)
+
     def __init__(self, data: dict[str, Any]) -> None:
         self.data, self.asked = data, []
 
