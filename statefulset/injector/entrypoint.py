@@ -24,7 +24,7 @@ _WORDS: Final = re.compile(r"""(?:[^;\n'"\\]|\\\r\n|\\.|'[^']*'|"(?:[^"\\]|\\.)*
 _END: Final = re.compile(r"[ \t\r]*(?:[;\n]|\Z)")
 _QUOTED: Final = re.compile(r"""\\\r\n|\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\\r?\n|(\\.)", re.DOTALL)
-_QUOTED_JSON: Final = re.compile(r"'((?:\[|null\s)[^\n]*?(?:\]|null))'(?=[ \t]*(?:[;\n]|\Z))")
+_QUOTED_JSON: Final = re.compile(r"'((?:\[|null\s)[^']*)'(?=[ \t]*(?:[;\n]|\Z))")
 """Matches the output of `docker inspect` in the single quotes that YAML needs only around the whole annotation."""
 _NO_PROGRAM: Final = re.compile(r"^[-\[{]|[\s=]|:$|^(?:ENTRYPOINT|CMD|OUTPUT|COMMAND|exec|)$")
 _NEAR_MISSES: Final = (

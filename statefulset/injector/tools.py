@@ -39,6 +39,8 @@ _RELOADER_ALL: Final = (
 )
 _RELOADER_NAMED: Final = "secret.reloader.stakater.com/reload"
 _RELOADER_EXCLUDED: Final = "secrets.exclude.reloader.stakater.com/reload"
+_MAX_WILDCARDS: Final = 32
+_MAX_NAME_CHARS: Final = 253
 _WAVE: Final = "wave.pusher.com/update-on-config-change"
 
 
@@ -100,4 +102,5 @@ def _watched_by_reloader(annotations: Mapping[str, str], secrets: Collection[str
         return candidates
     # The names are regular expressions, which could block the webhook. Only their wildcards are interpreted.
     patterns = list_items(annotations.get(_RELOADER_NAMED, "").replace(".*", "*").replace(".+", "?*"))
-    return {name for pattern in patterns for name in fnmatch.filter(candidates, pattern)}
+    wildcards = [pattern[:_MAX_NAME_CHARS] for pattern in patterns if "*" in pattern][:_MAX_WILDCARDS]
+    return candidates.intersection(patterns).union(*(fnmatch.filter(candidates, pattern) for pattern in wildcards))

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint, parse
+from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint, parse, warnings
 
 from .conftest import ask, container, denial, injected, pod
 
@@ -55,6 +55,7 @@ def test_other_text_raises_only_value_errors(text):
     except ValueError:
         return
     assert all(any((*each.command, *each.default_args)) for each in entrypoints.values())
+    assert len(list(warnings(text, ()))) <= len(entrypoints)
 
 
 @pytest.mark.parametrize(("args", "rest"), [([], ["/run.sh", "$$(HOME)", "serve"]), (["-v"], ["/run.sh", "$$(HOME)"])])

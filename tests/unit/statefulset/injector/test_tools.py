@@ -75,6 +75,7 @@ def test_a_backup_command_that_reads_a_variable_of_env_is_reported():
         ({"reloader.stakater.com/search": "true"}, "db, tls"),
         (AUTO | {"secrets.exclude.reloader.stakater.com/reload": "db"}, "tls"),
         ({"secret.reloader.stakater.com/reload": "other, d.*"}, "db"),
+        ({"secret.reloader.stakater.com/reload": "tls"}, "tls"),
         ({"secret.reloader.stakater.com/reload": "other"}, ""),
         ({"reloader.stakater.com/auto": "false", "configmap.reloader.stakater.com/auto": "true"}, ""),
     ],
