@@ -72,7 +72,7 @@ def patch(pod: Pod, options: Options, injector: InjectorSettings) -> list[Operat
     operations = _set_mesh_user(pod, options)
     if pods.sidecar(pod) is None:
         variables.check_image(options, injector.image)
-        if raised_pod_resources := resources.fit(pod, options).pod:
+        if pod["spec"].get("resources") and (raised_pod_resources := resources.fit(pod, options).pod):
             operations.append({"op": "replace", "path": "/spec/resources", "value": raised_pod_resources})
     operations += _add_missing("/spec/volumes", pod["spec"].get("volumes"), _volumes(options, injector))
     init_containers, containers = _containers(pod, options, injector)

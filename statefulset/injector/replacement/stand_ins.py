@@ -12,6 +12,7 @@ A source's *anchor* says where its entry belongs if it has no stand-in, as in a 
 
 from __future__ import annotations
 
+import functools
 import hashlib
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -24,6 +25,7 @@ _CONFIG_MAP: Final = {"name": "raftsafe-ca", "optional": True}
 Document = dict[str, Any]
 
 
+@functools.lru_cache(maxsize=256)
 def _tag(source: VariableSource) -> str:
     """Identify what a source refers to, in any container and namespace. The tag starts like a marker."""
     reference = f"{source.secret.partition('/')[2]} {source.key} {source.optional} {source.name}"
