@@ -1,6 +1,6 @@
 """Converts Kubernetes Secrets, as `kubectl get secrets -o yaml` prints them, into declarations for `safe apply`.
 
-Secrets that belong to the cluster are skipped with a note. Annotations are never read, because the one from `kubectl
+Secrets that belong to the cluster are skipped with a note. Annotations are never copied, because the one from `kubectl
 apply` contains the values.
 """
 
@@ -12,8 +12,9 @@ from typing import Any, Final
 
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli.input import tree
+from statefulset.cli.input import files, tree
 from statefulset.client.errors import usage
+from statefulset.kube.secret_writers import writer_of
 
 LIST_KINDS: Final = ("List", "SecretList")
 _LIST_KEYS: Final = ("apiVersion", "kind", "metadata", "items")
@@ -63,10 +64,35 @@ def to_declarations(
             skip_reason = "it has no data"
         if skip_reason is None:
             declarations.append((name, {"fields": _merge_fields(name, secret)}))
-            notes += _overridden_notes(name, secret)
+            notes += _overridden_notes(name, secret) + _writer_notes(name, secret)
         else:
             notes.append(f"{name} is skipped: {skip_reason}")
+    _check_field_counts(declarations)
     return declarations, notes
+
+
+def _check_field_counts(declarations: Iterable[tuple[str, Mapping[str, Any]]]) -> None:
+    """Raise ClientError for the Secrets with too many keys. After a successful import, users delete the originals."""
+    large = [name for name, spec in declarations if len(spec["fields"]) > names.MAX_FIELDS and names.is_secret(name)]
+    if large:
+        selector = ",".join(f"metadata.name!={name.partition('/')[2]}" for name in large)
+        raise files.too_large(
+            f"a Secret with more than {names.MAX_FIELDS} fields cannot be imported: {output.few(large, MAX_NAMED)}",
+            "nothing was sent; keep it in Kubernetes, or split it. To import the others, remove it from the file, "
+            f"or add --field-selector '{selector}' to `kubectl get secrets`",
+        )
+
+
+def _writer_notes(name: str, secret: Mapping[str, Any]) -> list[str]:
+    """Return a note if a controller or a deployment tool keeps writing the Secret."""
+    if (writer := writer_of(secret["metadata"])) is None:
+        return []
+    remedy = (
+        "leave its pods on the Secret if it is renewed, or import it again after each change"
+        if writer.is_controller
+        else "once its pods have moved, change it with `safe patch`"
+    )
+    return [f"{writer.name} writes the Secret {name}, and the store's copy will not follow; {remedy}"]
 
 
 def _unknown_key_notes(what: str, mapping: Mapping[str, Any], known: Collection[str]) -> list[str]:

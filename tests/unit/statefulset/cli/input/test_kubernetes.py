@@ -104,3 +104,25 @@ def test_invalid_objects_are_refused(document, namespace, cause):
     with pytest.raises(ClientError, match=cause) as caught:
         read(yaml.safe_dump(document), namespace)
     assert caught.value.hint and CANARY not in f"{caught.value.message}{caught.value.hint}"
+
+
+@pytest.mark.parametrize(
+    ("key", "writer"),
+    [("cert-manager.io/certificate-name", "cert-manager"), ("meta.helm.sh/release-name", "the Helm release web")],
+)
+def test_import_names_whoever_keeps_writing_a_secret(key, writer):
+    written = secret("db", **data(a=b"x"))
+    written["metadata"]["annotations"][key] = "web"
+    found, (note,) = read(yaml.safe_dump(written))
+    assert found == {"shop/db": {"a": b"x"}}
+    assert note.startswith(f"{writer} writes the Secret shop/db, and the store's copy will not follow")
+    assert CANARY not in note
+
+
+def test_one_error_says_how_to_import_without_the_secrets_that_cannot_move():
+    sizes = {"large": 65, "full": 64, "larger": 66}
+    items = [secret(name, stringData={f"k{n}": CANARY for n in range(size)}) for name, size in sizes.items()]
+    with pytest.raises(ClientError, match=r"more than 64 fields.*shop/large, shop/larger") as caught:
+        read(yaml.safe_dump_all(items))
+    assert caught.value.code == "too_large"
+    assert "--field-selector 'metadata.name!=large,metadata.name!=larger'" in caught.value.hint
