@@ -92,7 +92,7 @@ class Editor:
 
         The settled version is edited, unless the edit joins or continues a running canary. Raises Rejected.
         """
-        as_canary = action in (Action.PUT_CANARY, Action.APPLY_CANARY)
+        as_canary = action in (Action.PUT_CANARY, Action.PATCH_CANARY, Action.APPLY_CANARY)
         if record is None or record.deleted:
             return [self._put(edit(None), canary=as_canary)]
         state = state_of(record)

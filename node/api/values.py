@@ -31,7 +31,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from node.model.queries import ValueQuery
 from node.model.requests import Nothing, Patch
-from node.store import commands
+from node.store import canary_transitions, commands
 from node.store.commands import Origin
 from node.store.proposing import promotion
 from node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
@@ -191,6 +191,8 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         command = promotion(record, origin, body.if_version, api.services.store.level)
         audit_fields["untried"] = command.untried
         return command, {}
+    if body.canary:
+        _check_canary_can_be_joined(record, body, origin["t"])
     change = _attribute_change(record, body)
     _check_expiry_follows_schedule(record, change)
     # A value is generated for every pattern in advance. The edit uses it only for a field that has no value yet.
@@ -214,12 +216,26 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         return edited
 
     # During a canary, the editor can apply the edit to two versions.
-    patch_command = editor.command(record, Action.PATCH, recorded_edit, body.if_version)
+    action = Action.PATCH_CANARY if body.canary else Action.PATCH
+    patch_command = editor.command(record, action, recorded_edit, body.if_version)
     context.current().changes[name] = {
         "fields_set": sorted(field for field, value in body.fields.items() if value is not None),
         "fields_removed": sorted(field for field, value in body.fields.items() if value is None),
     }
     return patch_command, fields_by_version[max(fields_by_version)]
+
+
+def _check_canary_can_be_joined(record: Record, change: Attributes, now_ms: int) -> None:
+    """Raise Rejected if a patch cannot be tried in the running canary, whose pods would get it at once."""
+    name = record.name
+    if canary_transitions.in_last_wave(record):
+        problem = "has reached all pods, so they would get this change untried"
+    elif record.trying is not None and record.is_valid(now_ms) and (change.window[0] or 0) > now_ms:
+        problem = "is running, so its pods would lose the secret until the not-before time"
+    else:
+        return
+    hint = f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`"
+    raise Rejected(f"the canary of {name} {problem}", code="conflict", hint=hint)
 
 
 def _check_expiry_follows_schedule(record: Record, change: Attributes) -> None:

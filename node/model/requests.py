@@ -195,10 +195,13 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
     if_version: IfVersion = None
     promote: Annotated[bool, about("End the canary now: all pods get its version. Nothing else may change.")] = False
     blank_fields: _BlankFields = ()
+    canary: _Canary = False
 
     def check(self) -> None:
         blank.validate(self.blank_fields, self.fields)
         _check_size_and_attributes(self.fields, self)
+        if self.canary and not self.fields:
+            raise Rejected("a canary needs a field to set or remove", hint="change settings alone without a canary")
         changes = bool(self.fields or self.given())
         if changes and self.promote:
             raise Rejected("promote cannot be combined with other changes", hint="send two requests")

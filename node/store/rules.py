@@ -41,6 +41,7 @@ class Action(enum.Enum):
     PUT = "`put`"
     PUT_CANARY = "`put --canary`"
     PATCH = "`patch` of fields"
+    PATCH_CANARY = "`patch --canary`"
     APPLY = "`apply` of other values"
     APPLY_CANARY = "the same with `canary: true`"
     DEFECTIVE = "an unusable certificate in a canary"
@@ -99,6 +100,7 @@ TABLE: Final[Mapping[Action, Row]] = {
     Action.PUT:          Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CONTINUED),
     Action.PUT_CANARY:   Row(NONE,    PAUSED,    PAUSED,    CANCELLED, CANCELLED, CANCELLED, CONTINUED),
     Action.PATCH:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, JOINED,    REFUSED,   CONTINUED),
+    Action.PATCH_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    JOINED,    REFUSED,   CONTINUED),
     Action.APPLY:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CANCELLED, CANCELLED, CONTINUED),
     Action.APPLY_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    CANCELLED, CANCELLED, CONTINUED),
     Action.DEFECTIVE:    Row(NONE,    CONTINUED, CONTINUED, CANCELLED, CANCELLED, PAUSED,    CONTINUED),

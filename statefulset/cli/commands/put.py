@@ -266,6 +266,7 @@ def put(
 @click.option("--remove", multiple=True, metavar="FIELD", help="Remove this field. Repeatable.")
 @options.if_version_option
 @times.attribute_options
+@options.canary_option
 @options.name_json_and_timeout
 def patch(
     name: str,
@@ -274,12 +275,14 @@ def patch(
     change: Attributes,
     as_json: bool,
     timeout: float,
+    canary: bool = False,
     **sources: Any,
 ) -> None:
     """Change or remove single fields of a secret without sending the others, or change its validity window.
 
     \b
       safe patch payments/db --field password --generate
+      safe patch payments/db --field password --canary
       safe patch payments/db --field user < user.txt
       safe patch payments/db --remove old-password --expires never
 
@@ -300,11 +303,11 @@ def patch(
     values = _read_patch_values(name, stored, sources, in_store=in_store) if takes_values else None
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
-        change = attributes.with_patterns(change, kept_patterns | values.patterns, canary=False)
+        change = attributes.with_patterns(change, kept_patterns | values.patterns, canary)
     elif stored is not None:
         _require_generated_field(name, stored, change)
 
-    body = _build_patch(values, remove, if_version, change)
+    body = _build_patch(values, remove, if_version, change, canary=canary)
     pattern_level.check(client, name, body.patterns)
     answer = emptied_fields.send(client, routes.PATCH_SECRET, name, body, values.blank if values else ())
     cluster_notes.warn_of_reverts(client, [name], wrote_fields=bool(body.fields))
@@ -320,13 +323,14 @@ def patch(
     else:
         effects.warn(answer)
         answers.show(answer, as_json, text)
-    _note_joined_canary(client, name, body, answer)
+    _note_patch_on_trial(client, body, answer, with_plan=not as_json)
 
 
-def _note_joined_canary(client: Client, name: str, body: requests.Patch, answer: Written) -> None:
+def _note_patch_on_trial(client: Client, body: requests.Patch, answer: Written, *, with_plan: bool) -> None:
     """Warn as a put does, if the patched fields are now on trial."""
-    if body.fields and answer.in_progress and answer.in_progress.canary == "joined" and not answer.undone:
-        _note_canary(client, name, answer, None, with_plan=False)
+    has_joined = answer.in_progress and answer.in_progress.canary == "joined"
+    if body.fields and (body.canary or has_joined) and not answer.undone:
+        _note_canary(client, answer.name, answer, None, with_plan=with_plan and not has_joined)
 
 
 def _read_patch_values(name: str, stored: Secret | None, sources: dict[str, Any], *, in_store: bool) -> FieldValues:
@@ -348,7 +352,7 @@ def _require_generated_field(name: str, stored: Secret, change: Attributes) -> N
 
 
 def _build_patch(
-    values: FieldValues | None, remove: Sequence[str], if_version: int | None, change: Attributes
+    values: FieldValues | None, remove: Sequence[str], if_version: int | None, change: Attributes, *, canary: bool
 ) -> requests.Patch:
     """Build the request, in which a field with the value None is removed. Raises ClientError for a bad --remove."""
     written = {} if values is None else values.data
@@ -357,7 +361,7 @@ def _build_patch(
     if set(remove) & set(written):
         raise usage("a field is both set and removed", "choose one of the two")
     fields: dict[str, bytes | None] = {**written, **dict.fromkeys(remove)}
-    return requests.Patch(fields=fields, if_version=if_version, **change.given())
+    return requests.Patch(fields=fields, if_version=if_version, canary=canary, **change.given())
 
 
 def _describe_patch(values: FieldValues | None, remove: Sequence[str], change: Attributes) -> str:

@@ -156,6 +156,12 @@ async def patch_defective(world, intent):
     return undone_at_once(intent, fields, await send(world, routes.PATCH_SECRET, requests.Patch(fields=fields)))
 
 
+@command("patch --canary a truncated certificate")
+async def patch_defective_with_canary(world, intent):
+    body = requests.Patch(fields=truncated_certificate(world), canary=True)
+    return undone_at_once(intent, body.fields, await send(world, routes.PATCH_SECRET, body))
+
+
 def undone_at_once(intent: Intent, fields: dict[str, bytes], answer: dict) -> Done:
     """Pods keep what those outside a canary had, or nothing if the secret was absent or deleted."""
     intent = intent.but(trial=None, known=intent.known | {answer["version"]: Expected(fields, ALWAYS)})
@@ -177,6 +183,17 @@ async def patch_field(world, intent, field):
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change))
     intent = intent.edited(lambda old: old._replace(written=old.written | change), only_trial=is_on_trial(answer))
     return Done(intent, Action.PATCH, answer, may_end_change=field == "key")
+
+
+@command("patch --canary password", field="password")
+@command("patch --canary key", field="key")
+async def patch_with_canary(world, intent, field):
+    change = {field: world.new_value()}
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=True))
+    expected = intent.newest._replace(written=intent.newest.written | change)
+    action = Action.PATCH if skips_canary(intent, answer) else Action.PATCH_CANARY
+    intent = intent.on_trial(expected, answer.get("untried", False))
+    return Done(intent, action, answer, may_end_change=field == "key" and action is Action.PATCH)
 
 
 @command("patch --generate --rotate-every", settings=SCHEDULE)

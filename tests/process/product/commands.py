@@ -166,12 +166,14 @@ class Commands:
     def canary(self, name, **options):
         self.put(name, canary=True, **options)
 
-    def patch(self, name, remove, window, **content):
+    def patch(self, name, remove, window, canary=False, **content):
         changes = dict(self.fields(name, **content)[-1:])
         remove, window = None if remove in changes else remove, self.window(window)
         words = ["patch", name, "--from-json", "-", *self.window_options(window), *["--remove", remove] * bool(remove)]
         every = changes | ({remove: None} if remove else {})
-        self.change(name, words, lambda one: model.patch(one, every, window), changes)
+        words += ["--canary"] * canary
+        said = self.change(name, words, lambda one: model.patch(one, every, window, canary, checks.now()), changes)
+        self.seen["patch with a canary"] += bool(said and canary)
 
     def window_step(self, name, window):
         window = self.window(window)

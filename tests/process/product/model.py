@@ -149,9 +149,13 @@ def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False
     return secret if grants is None else replace(secret, grants=grants, undecided=False)
 
 
-def patch(secret, changes, window):
+def patch(secret, changes, window, canary=False, now=0):
     """`changes`: field -> value, None to remove it."""
     secret = existing(secret)
+    if canary and secret.trial:
+        withdraws_trial = is_open(secret.window, now) and window[0] not in (KEEP, None) and window[0] > now
+        if secret.trial.wave == 3 or withdraws_trial:
+            raise Refused("conflict")
     if not changes:
         own = merged_window(secret.window, window)
         trial = secret.trial and replace(secret.trial, window=merged_window(secret.trial.window, window))
@@ -162,7 +166,7 @@ def patch(secret, changes, window):
     fields = tuple(sorted((field, value) for field, value in (fields | changes).items() if value is not None))
     if not fields:
         raise Refused("invalid")
-    return put(secret, fields, window=window, canary=bool(secret.trial), joins=True)
+    return put(secret, fields, window=window, canary=canary or bool(secret.trial), joins=True)
 
 
 def apply(secret, fields, grants, window, canary, **new):

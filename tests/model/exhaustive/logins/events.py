@@ -165,9 +165,10 @@ def apply(world, canary=False, with_access=True, starts_in=0):
 @event("patch the same password", choose=lambda fields: fields["password"])
 @event("patch a refused password", choose=lambda fields: secrets.token_hex(4).encode())
 @event("patch the user name as the password", SETUP, choose=lambda fields: fields["user"])
-def patch_password(world, choose):
+@event("patch --canary", choose=lambda fields: secrets.token_hex(10).encode(), options="--canary")
+def patch_password(world, choose, options=""):
     only_if(world.member.record and world.ledger.has_applier)
-    write(world, f"patch {NAME} --field password", choose(newest(world)))
+    write(world, f"patch {NAME} --field password {options}", choose(newest(world)))
 
 
 @event("add or remove the applier")

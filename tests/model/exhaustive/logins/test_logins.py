@@ -17,6 +17,8 @@ from .world import World
 
 SEQUENCES = [
     "canary | put",
+    "two logins in use | patch --canary | the canary fails",
+    "canary | patch --canary | the canary passes",
     "canary at startup | rollback",
     "canary at startup | rollout undo",
     "set by hand | put --applier",

@@ -205,3 +205,14 @@ def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
     sidecars.add("api-0", {"payments/db": 2})
     assert "version 2 goes to all pods without a canary" in safe("rollout", "status", "payments/db").text
     assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried")
+
+
+def test_patch_tries_one_field_and_keeps_the_others(safe, server):
+    safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"user": "app", "password": "old"}')
+    server.node.sidecars.add("api-0", {"payments/db": 1})
+    result = safe("patch", "payments/db", "--field", "password", "--canary", stdin=b"new")
+    assert result.code == 0 and "its only pod gets it" in result.error
+    assert server.node.value("payments/db") == {"user": b"app", "password": b"new"}
+    assert "has joined the canary" in safe("patch", "payments/db", "--remove", "user", "--canary").error
+    assert safe("rollout", "undo", "payments/db").code == 0
+    assert server.node.value("payments/db") == {"user": b"app", "password": b"old"}
