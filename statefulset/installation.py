@@ -9,6 +9,7 @@ import re
 from typing import Final
 
 from sidecar.settings import duration
+from statefulset import VERSION
 
 NAMESPACE: Final = "raftsafe"
 """The default namespace of a store."""
@@ -98,6 +99,11 @@ def admin_url(namespace: str) -> str:
 def pod_admin_url(pod: str, namespace: str) -> str:
     """Return the URL of the admin API on one node, whether it is ready or not."""
     return f"https://{pod}.{service_host('safe-peers', namespace)}:{ADMIN_PORT}"
+
+
+def is_release_sidecar(image: str) -> bool:
+    """Return whether an image has the name of this release's sidecar, in any registry."""
+    return without_digest(image).endswith(f"/sidecar:{VERSION}")
 
 
 def without_digest(image: str) -> str:

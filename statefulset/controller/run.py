@@ -21,7 +21,6 @@ from typing import Final
 import uvloop
 
 from node import unhandled
-from statefulset import VERSION
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
 from statefulset.controller.bundle_creator import BundleCreator
@@ -39,7 +38,7 @@ from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import InjectorSettings
 from statefulset.injector.policies import PolicyReader
 from statefulset.injector.server import WebhookServer
-from statefulset.installation import IDENTITY, pod_admin_url, without_digest
+from statefulset.installation import IDENTITY, is_release_sidecar, pod_admin_url
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -67,7 +66,7 @@ def run(environ: Mapping[str, str] = os.environ) -> int:
 
 def is_custom_image(image: str) -> bool:
     """Return whether the name of a sidecar image differs from this release's, in any registry."""
-    return not without_digest(image).endswith(f"/sidecar:{VERSION}")
+    return not is_release_sidecar(image)
 
 
 async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:

@@ -22,12 +22,11 @@ from urllib.parse import urlsplit
 from node.model import queries, routes
 from node.model.answers import Canary, Secret, Sidecar
 from node.model.answers_cluster import Status
-from statefulset import VERSION, manifests, output
+from statefulset import VERSION, manifests
 from statefulset.client import (
     appliers,
     canaries,
     connection,
-    discovery,
     evidence,
     expiries,
     gather_crashes,
@@ -48,6 +47,7 @@ from statefulset.doctor.facts import Facts, Installed, Node, Unknown
 from statefulset.doctor.gather_machines import with_kubernetes_nodes
 from statefulset.doctor.gather_pods import list_objects
 from statefulset.doctor.gather_webhook import Handshakes
+from statefulset.doctor.target import Target, find_target
 from statefulset.installation import CONTROL_SELECTOR, IDENTITY, NODE_SELECTOR, STATEFULSET, webhook_name
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.transport.http import Link
@@ -88,36 +88,31 @@ def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: f
 
     Raises ClientError for a usage error, or if neither a store node nor the API server responds.
     """
-    target: Connection | None = None
-    discovery_error: ClientError | None = None
-    try:
-        target = discovery.find(env, uid, cluster=cluster)
-        if target.notice:
-            output.note(target.notice)
-    except ClientError as error:
-        if error.exit_code == USAGE:
-            raise
-        discovery_error = error  # the store was not found, but the installation can still be examined
-    user = _kubeconfig_user(env, cluster, target)
+    return gather_from(find_target(env, uid, cluster), timeout)
+
+
+def gather_from(target: Target, timeout: float) -> Facts:
+    """Like `gather`, for a target that is already found."""
+    cluster, found, user = target.cluster, target.store, target.user
     forward_timeout = max(MIN_FORWARD_TIMEOUT_SECONDS, timeout / 4)
     store_query = BackgroundCall(
         lambda: (
-            _query_store(target, timeout, forward_timeout) if target is not None else _unknown_store(discovery_error)
+            _unknown_store(found) if isinstance(found, ClientError) else _query_store(found, timeout, forward_timeout)
         )
     )
     installed = (
         _installation_or_unknown(user, cluster, store_query, forward_timeout)
         if user is not None
-        else Unknown(_why_no_api_access(target))
+        else Unknown(target.why_no_api_access())
     )
     store = store_query.result()
     any_responded = not isinstance(store["nodes"], Unknown) and any(node.status for node in store["nodes"])
     # Nothing could be examined, so there is no report.
     if not any_responded and isinstance(installed, Unknown):
-        raise discovery_error or store["unavailable"]
+        raise found if isinstance(found, ClientError) else store["unavailable"]
     store.pop("unavailable", None)
     return Facts(
-        where=_describe_target(target, user, cluster),
+        where=target.describe(),
         now_ms=int(time.time() * 1000),
         version=VERSION,
         namespace=cluster.namespace,
@@ -126,33 +121,6 @@ def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: f
         reviewed=any_responded and user is not None,
         **store,
     )
-
-
-def _kubeconfig_user(
-    env: Mapping[str, str], cluster: ClusterOptions, target: Connection | None
-) -> KubeconfigUser | None:
-    """Return the kubeconfig user for API server requests, or None if the store is reached without Kubernetes."""
-    if target is not None:
-        return target.tunnel.user if target.tunnel is not None else None
-    from statefulset.client.tunnel import open_kubeconfig
-
-    return open_kubeconfig(discovery.kubeconfig(env), cluster)
-
-
-def _describe_target(target: Connection | None, user: KubeconfigUser | None, cluster: ClusterOptions) -> str:
-    """Describe what is examined, for the report's header."""
-    if user is not None:
-        return f"context {user.context}, namespace {cluster.namespace}"
-    if target is not None and target.socket is not None:
-        return "the socket of this pod's node"
-    return ", ".join(target.servers) if target is not None else ""
-
-
-def _why_no_api_access(target: Connection | None) -> str:
-    """Explain why the installation cannot be examined without a kubeconfig user."""
-    if target is not None and target.socket is not None:
-        return "a pod cannot read the installation; run this command with a kubeconfig"
-    return "needs a kubeconfig; with SAFE_SERVER or a running `safe dev`, also pass --context"
 
 
 # -- the store ------------------------------------------------------------------------------------------------------

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from statefulset.doctor import applied, commands
+from statefulset.doctor import applied, commands, egress
 from statefulset.doctor.facts import Facts, Installed
 from statefulset.doctor.finding import Finding, Level, few, node_statuses
 from statefulset.installation import DELIVERY_PORT, PEER_PORT
@@ -68,57 +68,5 @@ def blocking_policy(policies: Sequence[Any], pod: Any, store_namespace: str) -> 
 
     `policies` are those of the pod's namespace. A rule that cannot be evaluated is assumed to allow the traffic.
     """
-    labels = pod["metadata"].get("labels") or {}
-    restricting = [policy for policy in policies if _restricts_egress(policy["spec"], labels)]
-    rules = [rule for policy in restricting for rule in policy["spec"].get("egress") or ()]
-    addresses = [address["ip"] for address in (pod.get("status") or {}).get("podIPs") or ()]
-    if not restricting or all(
-        any(_rule_allows(rule, *egress, store_namespace, addresses) for rule in rules) for egress in REQUIRED_EGRESS
-    ):
-        return ""
-    return str(restricting[0]["metadata"]["name"])
-
-
-def _restricts_egress(spec: Any, labels: Any) -> bool:
-    """Return whether a policy limits the egress of a pod with these labels. Match expressions count as no match."""
-    selector = spec.get("podSelector") or {}
-    match_labels = selector.get("matchLabels") or {}
-    policy_types = spec.get("policyTypes") or (["Egress"] if "egress" in spec else [])
-    return "Egress" in policy_types and not selector.get("matchExpressions") and match_labels.items() <= labels.items()
-
-
-def _rule_allows(rule: Any, protocol: str, port: int, store_namespace: str, pod_addresses: Sequence[str]) -> bool:
-    """Return whether an egress rule may allow this port. For DNS, over UDP, any destination is accepted."""
-    ports = rule.get("ports")
-    port_matches = not ports or any(
-        entry.get("protocol", "TCP") == protocol
-        # A named port cannot be resolved here, so it is assumed to match.
-        and (
-            not isinstance(first_port := entry.get("port", port), int)
-            or first_port <= port <= entry.get("endPort", first_port)
-        )
-        for entry in ports
-    )
-    peers = rule.get("to")
-    return port_matches and (
-        not peers
-        or protocol == "UDP"
-        or any(_peer_includes_store(peer, store_namespace, pod_addresses) for peer in peers)
-    )
-
-
-def _peer_includes_store(peer: Any, store_namespace: str, pod_addresses: Sequence[str]) -> bool:
-    """Return whether the destination of an egress rule may include the store nodes.
-
-    An IP block must be of the same family as one of the pod's addresses: 0.0.0.0/0 allows nothing on IPv6.
-    """
-    if "ipBlock" in peer:
-        return not pod_addresses or any(
-            (":" in address) == (":" in peer["ipBlock"]["cidr"]) for address in pod_addresses
-        )
-    # A peer without a namespaceSelector selects only the pod's own namespace. A selector that does not name a namespace
-    # is assumed to include the store's.
-    namespace = ((peer.get("namespaceSelector") or {}).get("matchLabels") or {}).get(
-        "kubernetes.io/metadata.name", store_namespace
-    )
-    return "namespaceSelector" in peer and namespace == store_namespace
+    found = egress.obstacle(policies, pod, egress.Destination(store_namespace))
+    return found.policy if found and found.is_certain else ""

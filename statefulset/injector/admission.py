@@ -15,11 +15,11 @@ import base64
 import dataclasses
 import json
 from collections.abc import Collection, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sidecar.wire import names
 from statefulset.injector import backups, merge, needs, pods, restored, vault, workloads
-from statefulset.injector.annotations import SKIPPED, STATUS, PodDenied, asks_for_injection
+from statefulset.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from statefulset.injector.replacement import rewrite
@@ -38,6 +38,15 @@ fits.
 
 Policies = tuple[Mapping[str, Any], ...] | None
 """The LimitRanges and ResourceQuotas of the pod's namespace, None if unknown."""
+
+
+class Injection(NamedTuple):
+    """The decision about a pod that is admitted."""
+
+    operations: list[Operation]
+    warnings: list[str]
+    options: Options | None = None
+    """None if the pod gets no sidecar."""
 
 
 def policy_namespace(body: Mapping[str, Any]) -> str:
@@ -139,24 +148,7 @@ def _injection_response(
     """Return the response fields with the pod's patch and warnings, or {} if it does not ask for injection. Raises
     PodDenied.
     """
-    metadata = pod.get("metadata") or {}
-    annotations = metadata.get("annotations") or {}
-    if not asks_for_injection(metadata.get("labels") or {}, annotations):
-        return {}
-    pod = {**pod, "metadata": metadata}
-    try:
-        operations, messages = _patch_and_warnings(pod, annotations, namespace, injector, policies)
-    except PodDenied as denied:
-        if not vault.has_nonstandard_inject(annotations):
-            raise
-        # Vault's `agent-inject` is true but not spelled "true". Release 0.1.0 ignores the Vault annotations of such a
-        # pod and admits it, so try again without them.
-        without_vault = {key: text for key, text in annotations.items() if not key.startswith(vault.VAULT)}
-        try:
-            operations, messages = _patch_and_warnings(pod, without_vault, namespace, injector, policies)
-        except PodDenied:
-            raise denied from None
-        messages.insert(0, f"Vault's annotations are ignored, and its files are not written: {denied}")
+    operations, messages, _ = inject(pod, namespace, injector, policies)
     fields: dict[str, Any] = {}
     if operations:
         fields = {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
@@ -165,9 +157,32 @@ def _injection_response(
     return fields
 
 
+def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
+    """Decide about a pod, for the webhook and for `safe doctor`. Raises PodDenied."""
+    metadata = pod.get("metadata") or {}
+    annotations = metadata.get("annotations") or {}
+    if not asks_for_injection(metadata.get("labels") or {}, annotations):
+        return Injection([], [])
+    pod = {**pod, "metadata": metadata}
+    try:
+        injection = _patch_and_warnings(pod, annotations, namespace, injector, policies)
+    except PodDenied as denied:
+        if not vault.has_nonstandard_inject(annotations):
+            raise
+        # Vault's `agent-inject` is true but not spelled "true". Release 0.1.0 ignores the Vault annotations of such a
+        # pod and admits it, so try again without them.
+        without_vault = {key: text for key, text in annotations.items() if not key.startswith(vault.VAULT)}
+        try:
+            injection = _patch_and_warnings(pod, without_vault, namespace, injector, policies)
+        except PodDenied:
+            raise denied from None
+        injection.warnings.insert(0, f"Vault's annotations are ignored, and its files are not written: {denied}")
+    return injection
+
+
 def _patch_and_warnings(
     pod: pods.Pod, annotations: Mapping[str, str], namespace: str, injector: InjectorSettings, policies: Policies
-) -> tuple[list[Operation], list[str]]:
+) -> Injection:
     """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
     translated, vault_warnings = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
     options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace)
@@ -182,7 +197,7 @@ def _patch_and_warnings(
     rewritten = restored.without_restored_files(rewritten)
     injection = patch(rewritten, options, injector)  # also validates the options
     if not needs.needs_sidecar(rewritten, options):
-        return set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings]
+        return Injection(set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings])
     rewritten = restored.in_this_namespace(rewritten, options, injector)
     operations = rewrite.operations(pod, rewritten) + injection + backups.operations(rewritten)
     if translated and vault.must_disable_injector(annotations):
@@ -190,7 +205,7 @@ def _patch_and_warnings(
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
     missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
     others = [*warnings(rewritten, options, original=pod), *backups.warnings(rewritten), *vault_warnings]
-    return operations, [*missing_files, *others]
+    return Injection(operations, [*missing_files, *others], options)
 
 
 def _fit_warnings(messages: list[str]) -> list[str]:

@@ -31,6 +31,7 @@ JSON: Final = "application/json"
 NAMES_ONLY: Final = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
 """Accept header for lists of metadata only: the whole pods of a large cluster are many megabytes."""
 _NAME_ONLY: Final = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io"
+_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 _PATCH: Final = {"merge": "application/merge-patch+json", "apply": "application/apply-patch+yaml"}
 
 
@@ -53,9 +54,19 @@ class Api:
 
     def items(self, path: str, accept: str = JSON, **query: str) -> Iterator[Document]:
         """Yield every object of a list, page by page. A list that expires meanwhile (410) raises UnavailableError."""
+        for page in self._pages(path, accept, query):
+            yield from page.get("items") or ()
+
+    def rows(self, path: str, **query: str) -> Iterator[Document]:
+        """Yield only the columns that `kubectl get` prints for each object of a list, by their names."""
+        for page in self._pages(path, _TABLE, {"includeObject": "None", **query}):
+            columns = [column["name"] for column in page.get("columnDefinitions") or ()]
+            yield from (dict(zip(columns, row["cells"], strict=False)) for row in page.get("rows") or ())
+
+    def _pages(self, path: str, accept: str, query: Mapping[str, str]) -> Iterator[Document]:
         query = {"limit": str(PAGE_SIZE), **query}
         while page := _document(*self._read("GET", path, query, accept=accept), absent=(404,)):
-            yield from page.get("items") or ()
+            yield page
             query["continue"] = page.get("metadata", {}).get("continue")
             if not query["continue"]:
                 return

@@ -64,7 +64,9 @@ class KubeconfigUser:
     def __init__(self, path: str, context: str) -> None:
         """Load `context` from the kubeconfig at `path`, and build its Endpoint."""
         # `self.context` and `self.user` are names; `cluster` and `user` are their settings.
-        self.context, self.user, cluster, user = load(path).chosen(context)
+        config = load(path)
+        self.context, self.user, cluster, user = config.chosen(context)
+        self.namespace = str(config.contexts[self.context].values.get("namespace") or "")
         cluster.warn_of_others(CLUSTER_FIELDS, f"the cluster of context {self.context}")
         user.warn_of_others(USER_FIELDS, f"user {self.user}")
         verify = not cluster.flag("insecure-skip-tls-verify")

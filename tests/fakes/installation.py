@@ -33,6 +33,7 @@ EVERYTHING = [
             for g in (
                 "",
                 "apps",
+                "batch",
                 "policy",
                 "scheduling.k8s.io",
                 "networking.k8s.io",

@@ -31,7 +31,7 @@ def read_secrets(paths: Sequence[Path], namespace: str) -> list[Declared]:
 
     If two -f options declare the same secret, the later one wins. Within one -f, a duplicate is an error.
     """
-    file_groups = [_list_files(path) for path in paths]
+    file_groups = [list_files(path) for path in paths]
     has_several_files = sum(map(len, file_groups)) > 1
     merged: dict[str, Declared] = {}
     total_bytes = 0
@@ -55,7 +55,7 @@ def read_secrets(paths: Sequence[Path], namespace: str) -> list[Declared]:
     return list(merged.values())
 
 
-def _list_files(path: Path) -> list[Path]:
+def list_files(path: Path) -> list[Path]:
     """Return the path itself, or the files of a directory sorted by name, without subdirectories. Raises
     ClientError.
     """

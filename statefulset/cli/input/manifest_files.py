@@ -1,0 +1,176 @@
+"""Reads the Kubernetes manifests of `safe doctor -f`. No error quotes them, and a Secret's values are dropped here."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import yaml
+
+from sidecar.wire import names
+from statefulset import reader, structure, yaml_diagnosis
+from statefulset.cli.input import apply_files, files, manifest_shapes
+from statefulset.cli.input.manifest_shapes import ShapeError
+from statefulset.cli.input.tree import MAX_NODES
+from statefulset.client.errors import ClientError, reading, usage
+from statefulset.doctor.moves.objects import FieldPath, Object
+
+_HINT: Final = "-f takes rendered manifests, as `helm template` or `kubectl kustomize` prints them"
+_SOURCE: Final = re.compile(r"# Source: ([\w./@+-]{1,200})\s*")
+_HELM_PREAMBLE: Final = {"Pulled", "Digest"}
+"""What Helm prints before a chart from an OCI registry."""
+_NOT_SPACE: Final = re.compile(r"\S")
+_TAG: Final = "tag:yaml.org,2002:"
+
+
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
+    """Reads scalars as Kubernetes does: dates, `=` and 12:30 are strings, and 0o440 is a number."""
+
+    def number(self, node: yaml.ScalarNode) -> Any:
+        return node.value if ":" in node.value else yaml.SafeLoader.yaml_constructors[node.tag](self, node)
+
+
+_Loader.add_implicit_resolver(_TAG + "int", re.compile(r"0o[0-7]+$"), ["0"])
+_Loader.add_constructor(_TAG + "int", _Loader.number)
+_Loader.add_constructor(_TAG + "float", _Loader.number)
+_Loader.add_constructor(_TAG + "timestamp", _Loader.construct_yaml_str)
+_Loader.add_constructor(_TAG + "value", _Loader.construct_yaml_str)
+
+
+class _Document(NamedTuple):
+    title: str
+    """Its file and its number."""
+    node: yaml.Node | None = None
+    template: str = ""
+    """The chart's file that it was rendered from."""
+
+    def locate(self, prefix: FieldPath, path: FieldPath) -> str:
+        """Describe where a field is, or else the nearest field that would contain it."""
+        if (node := self.node) is None:
+            return self.title
+        line = node.start_mark.line
+        for part in (*prefix, *path):
+            if isinstance(node, yaml.SequenceNode) and isinstance(part, int):
+                start = node = node.value[part]
+            elif isinstance(node, yaml.MappingNode) and (pairs := [p for p in node.value if p[0].value == part]):
+                start, node = pairs[-1]
+            else:
+                break
+            line = start.start_mark.line
+        return f"{self.title}, line {line + 1}" + (f", from {self.template}" if self.template else "")
+
+
+def read_objects(paths: Sequence[Path], namespace: str) -> list[Object]:
+    """Return the objects of files, directories and pipes. Raises ClientError, also if one of them has none."""
+    objects = []
+    for path in paths:
+        found = [each for file in apply_files.list_files(path) for each in _read_file(file, namespace)]
+        if not found:
+            raise usage(f"{_title(path)} has no manifests", "if a command should have printed them, see its error")
+        objects += found
+    return objects
+
+
+def _title(path: Path) -> str:
+    """A path that does not exist is never printed, because it may be a misplaced value."""
+    return "standard input" if str(path) == reader.STDIN else str(path) if os.path.exists(path) else "the file of -f"
+
+
+def _read_file(path: Path, namespace: str) -> list[Object]:
+    with reading("-f takes a file, a directory, or - for standard input"):
+        data = reader.read(path, apply_files.MAX_FILE_BYTES, _title(path))
+    return parse(files.decode_text(data, _title(path)), _title(path), namespace)
+
+
+def parse(text: str, file: str, namespace: str) -> list[Object]:
+    """Return the objects in YAML or JSON. Those without a namespace get `namespace`. Raises ClientError."""
+    try:
+        documents = _yaml_documents(text, file)
+    except ClientError:
+        if not (documents := _json_documents(text, file)):
+            raise
+    return [each for document, value in documents for each in _objects(document, value, (), namespace)]
+
+
+def _yaml_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
+    documents, number, hint = [], 1, ""
+    try:
+        for event in structure.yaml_events(text, MAX_NODES):
+            number += isinstance(event, yaml.DocumentEndEvent)
+        loader, lines, number = _Loader(text), text.splitlines(), 1
+        while loader.check_node():
+            node = loader.get_node()
+            document = _Document(f"{file}, document {number}", node, _template(lines, node.start_mark.line))
+            documents.append((document, loader.construct_document(node)))
+            number += 1
+        return documents
+    except structure.TooComplexError as error:
+        cause = str(error)
+    except (yaml.YAMLError, ValueError, LookupError, TypeError, RecursionError) as error:
+        cause, hint = yaml_diagnosis.explain(text, error)
+    raise usage(f"{file}, document {number}: {cause}", hint or _HINT)
+
+
+def _template(lines: Sequence[str], start: int) -> str:
+    """Return the file that Helm names in a comment above the document that starts in this line."""
+    for number in reversed(range(min(start, len(lines)))):
+        if source := _SOURCE.fullmatch(lines[number]):
+            return source[1]
+        if lines[number].startswith("---"):
+            break
+    return ""
+
+
+def _json_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
+    """Parse JSON that is not YAML, such as several objects in a row. Return none for anything else."""
+    documents: list[tuple[_Document, Any]] = []
+    try:
+        structure.check_json(text, MAX_NODES)
+        end = 0
+        while start := _NOT_SPACE.search(text, end):
+            value, end = json.JSONDecoder().raw_decode(text, start.start())
+            documents.append((_Document(f"{file}, document {len(documents) + 1}"), value))
+    except (ValueError, RecursionError, structure.TooComplexError):
+        return []
+    return documents
+
+
+def _objects(document: _Document, value: Any, path: FieldPath, namespace: str) -> list[Object]:
+    """Return a document's object, or the items of a List. Raises ClientError."""
+    fields = value if isinstance(value, dict) else {}
+    if value is None or (value is fields and fields.keys() <= _HELM_PREAMBLE):
+        return []
+    kind, items = fields.get("kind"), fields.get("items", "") or []
+    try:
+        if isinstance(kind, str) and kind.endswith("List") and "items" in fields and isinstance(items, list):
+            # The items of a DeploymentList, for example, have no kind of their own.
+            implied = {"apiVersion": fields.get("apiVersion"), "kind": kind.removesuffix("List") or None}
+            typed = enumerate(implied | item if isinstance(item, dict) else item for item in items)
+            return [each for n, item in typed for each in _objects(document, item, (*path, "items", n), namespace)]
+        return [_object(document, value, path, namespace)]
+    except ShapeError as error:
+        raise usage(f"{document.locate(path, error.path)}: {error}", _HINT) from None
+    except RecursionError:
+        raise usage(f"{document.title}: it is nested too deeply", _HINT) from None
+
+
+def _object(document: _Document, value: Any, path: FieldPath, namespace: str) -> Object:
+    """Raises ShapeError."""
+    body = manifest_shapes.normalize(value)
+    kind, metadata = body["kind"], body["metadata"]
+    name = metadata["name"] = metadata.get("name") or metadata.get("generateName")
+    if not name:
+        raise ShapeError(("metadata",), "`metadata` must have `name`")
+    namespace = name if kind == "Namespace" else metadata.get("namespace") or namespace
+    if not names.is_namespace(namespace):
+        raise ShapeError(("metadata", "namespace"), "the name of the namespace is not valid")
+    if kind != "Secret":
+        return Object(kind, namespace, name, body, functools.partial(document.locate, path))
+    keys = sorted(filter(names.is_field, {*body.get("data", ()), *body.get("stringData", ())}))
+    place = document.locate(path, ())
+    return Object(kind, namespace, name, {"metadata": {"name": name}, "keys": keys}, lambda _: place)

@@ -1,0 +1,138 @@
+"""Validates the fields of a manifest that `safe doctor -f` reads, and adds the API server's defaults. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from statefulset.doctor.moves.objects import FieldPath, dig
+from statefulset.injector.workloads import KINDS
+
+# A shape is a type, a tuple of types, [the shape of each item], or {field: shape}. The field "*" stands for all, and
+# one that ends in "!" is required. Other fields are not examined.
+_QUANTITY: Final = (str, int, float)
+_QUANTITIES: Final = {"*": _QUANTITY}
+_METADATA: Final = {"name": str, "generateName": str, "namespace": str, "labels": {"*": str}, "annotations": {"*": str}}
+_RESOURCES: Final = {"requests": _QUANTITIES, "limits": _QUANTITIES}
+_SECURITY: Final = {"runAsUser": int, "runAsGroup": int, "fsGroup": int}
+_REFERENCE: Final = {
+    **dict.fromkeys(("name", "secretName", "key"), str),
+    "optional": bool,
+    "defaultMode": int,
+    "items": [{"key!": str, "path!": str, "mode": int}],
+}
+_CONTAINER: Final = {
+    "name!": str,
+    "image": str,
+    "command": [str],
+    "args": [str],
+    "env": [{"name!": str, "value": str, "valueFrom": {"secretKeyRef": _REFERENCE}}],
+    "envFrom": [{"prefix": str, "secretRef": _REFERENCE}],
+    "volumeMounts": [{"name!": str, "mountPath!": str, "subPath": str}],
+    "resources": _RESOURCES,
+    "securityContext": _SECURITY,
+}
+_POD: Final = {
+    "metadata": _METADATA,
+    "spec!": {
+        "containers!": [_CONTAINER],
+        "initContainers": [_CONTAINER],
+        "volumes": [{"name!": str, "secret": _REFERENCE, "projected": {"sources": [{"secret": _REFERENCE}]}}],
+        "serviceAccountName": str,
+        "resources": _RESOURCES,
+        "securityContext": _SECURITY,
+    },
+}
+_WORKLOAD: Final = {"spec!": {"template!": _POD}}
+_SELECTOR: Final = {"matchLabels": {"*": str}, "matchExpressions": [{"key!": str, "operator!": str, "values": [str]}]}
+_EGRESS_RULE: Final = {
+    "ports": [{"port": (int, str), "endPort": int, "protocol": str}],
+    "to": [{"podSelector": _SELECTOR, "namespaceSelector": _SELECTOR, "ipBlock": {"cidr!": str, "except": [str]}}],
+}
+_LIMITS: Final = dict.fromkeys(("min", "max", "default", "defaultRequest", "maxLimitRequestRatio"), _QUANTITIES)
+_SHAPES: Final[dict[str, Any]] = {
+    **dict.fromkeys((*KINDS, "ReplicaSet", "ReplicationController"), _WORKLOAD),
+    "CronJob": {"spec!": {"jobTemplate!": _WORKLOAD}},
+    "Pod": _POD,
+    "NetworkPolicy": {"spec!": {"podSelector": _SELECTOR, "policyTypes": [str], "egress": [_EGRESS_RULE]}},
+    "LimitRange": {"spec": {"limits": [{"type!": str, **_LIMITS}]}},
+    "ResourceQuota": {"spec": {"hard": _QUANTITIES}},
+    "Role": {"rules": [{"resources": [str], "resourceNames": [str]}]},
+    "SafeSecret": {"spec!": {"sealed": {}, "generate": {}, "grants": [str]}},
+    "Secret": {"data": {}, "stringData": {}},
+}
+_GROUPS: Final = ("", "apps", "batch", "networking.k8s.io", "rbac.authorization.k8s.io", "raftsafe.io")
+_TYPE_NAMES: Final = {
+    str: "a quoted string",
+    int: "an integer",
+    bool: "true or false",
+    list: "a list",
+    dict: "a mapping",
+}
+
+
+class ShapeError(Exception):
+    """The message quotes nothing of the manifest."""
+
+    def __init__(self, path: FieldPath, message: str) -> None:
+        super().__init__(message)
+        self.path = path
+
+
+def normalize(document: Any) -> dict[str, Any]:
+    """Return a copy of an object as the API server would store it. Raises ShapeError.
+
+    A custom resource with the name of a built-in kind, such as Calico's NetworkPolicy, gets its group appended.
+    """
+    head = {"apiVersion!": str, "kind!": str, "metadata!": _METADATA}
+    body: dict[str, Any] = _conform(_without_nulls(document), head, (), "the document")
+    group = body["apiVersion"].rpartition("/")[0]
+    if body["kind"] in _SHAPES and group not in _GROUPS:
+        body["kind"] += f".{group}"
+    _conform(body, _SHAPES.get(body["kind"], {}), (), "the document")
+    if containers := dig(body, "spec", "template", "spec", "containers"):
+        _name_containers(containers)
+        _conform(body, _WORKLOAD, (), "the document")
+    body.pop("status", None)
+    if body["kind"] == "LimitRange":
+        for item in (each for each in dig(body, "spec", "limits") or () if each["type"] == "Container"):
+            item["default"] = item.get("max", {}) | item.get("default", {})
+            item["defaultRequest"] = item.get("min", {}) | item["default"] | item.get("defaultRequest", {})
+    return body
+
+
+def _name_containers(containers: Any) -> None:
+    """Name the containers of a custom resource whose controller does that, as Knative's does."""
+    for number, container in enumerate(containers if isinstance(containers, list) else ()):
+        if isinstance(container, dict):
+            container.setdefault("name", f"container-{number}")
+
+
+def _without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {str(key): _without_nulls(item) for key, item in value.items() if item is not None}
+    return [_without_nulls(item) for item in value] if isinstance(value, list) else value
+
+
+def _conform(value: Any, shape: Any, path: FieldPath, title: str) -> Any:
+    """Return the value, with its quantities as strings. Mappings are changed in place. Raises ShapeError."""
+    types = (type(shape),) if isinstance(shape, list | dict) else shape if isinstance(shape, tuple) else (shape,)
+    if value is None and path:  # an empty item of a list
+        value = types[0]()
+    if type(value) not in types:
+        raise ShapeError(path, f"{title} must be {_TYPE_NAMES[types[0]]}")
+    if isinstance(shape, list):
+        return [_conform(item, shape[0], (*path, number), f"each item of {title}") for number, item in enumerate(value)]
+    if isinstance(shape, dict):
+        _conform_fields(value, shape, path, title)
+    return str(value) if shape is _QUANTITY else value
+
+
+def _conform_fields(value: dict[str, Any], shape: dict[str, Any], path: FieldPath, title: str) -> None:
+    for field, inner in shape.items():
+        name = field.removesuffix("!")
+        if field == "*":
+            value.update({key: _conform(value[key], inner, (*path, key), f"each value of {title}") for key in value})
+        elif name in value:
+            value[name] = _conform(value[name], inner, (*path, name), f"`{name}`")
+        elif name != field:
+            raise ShapeError(path, f"{title} must have `{name}`")

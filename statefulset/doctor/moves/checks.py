@@ -1,0 +1,80 @@
+"""Runs the checks of workloads. Each ends with an `ok` finding, which counts only if nothing else was found."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.finding import Finding, Level, few
+from statefulset.doctor.moves import leftovers, startup, supply
+from statefulset.doctor.moves.prediction import Workload
+from statefulset.doctor.moves.scene import Scene
+from statefulset.injector.workloads import KINDS
+
+_KINDS_READ: Final = {
+    "admission": {"LimitRange", "ResourceQuota", "Namespace", "ServiceAccount"},
+    "secrets": {"Secret"},
+    "references": {*KINDS, "Pod", "Ingress", "ServiceAccount"},
+    "writers": {"Secret"},
+    "egress": {"NetworkPolicy"},
+    "entrypoints": {"Pod"},
+}
+"""The live objects without which each check is incomplete."""
+_MAX_FINDINGS: Final = 10
+"""The most findings of one check, when all namespaces are examined."""
+
+
+def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
+    """Check the manifests, or else the live workloads. `workloads` come from `prediction.predict`."""
+    # The check `sidecars` covers the running pods of workloads that never moved.
+    starting = [each for each in workloads if each.is_moved or not each.is_ready]
+    findings = [
+        *startup.admission(scene, workloads),
+        *supply.secrets(scene, starting),
+        *leftovers.still_needed(scene, workloads),
+        *leftovers.writers(scene, workloads),
+        *startup.network(scene, starting),
+        *startup.entrypoints(scene, workloads),
+        *_gaps(scene, workloads),
+    ]
+    if scene.manifests:  # otherwise the checks of the installation cover these
+        findings += [*startup.webhook(scene), *supply.readers(scene, workloads)]
+    not_ok = {each.check for each in findings if each.level != "ok"}
+    findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
+    return findings if scene.manifests else list(_for_live_workloads(scene, findings))
+
+
+def skipped(why: str) -> list[Finding]:
+    """Return the findings for workloads that cannot be listed."""
+    return [Finding(check, "skipped", why) for check in _KINDS_READ]
+
+
+def _gaps(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Say what could not be checked."""
+    for check, kinds in _KINDS_READ.items():
+        if reasons := sorted({why for (kind, _), why in scene.unread.items() if kind in kinds}):
+            yield Finding(check, "skipped", f"incomplete: {few(reasons)}")
+    for listed in scene.stored.values():
+        if isinstance(listed, Unknown) and not listed.refused:
+            yield Finding("references", "skipped", f"incomplete: {listed.why}")
+    undecided = (each for each in workloads if each.denial or (each.unserved and scene.manifests) or each.unchecked)
+    if titles := [each.source.title for each in undecided]:
+        for check in ("secrets", "egress", "entrypoints", *(["readers"] if scene.manifests else [])):
+            yield Finding(check, "skipped", f"incomplete for {few(titles)}; see the check admission")
+
+
+def _for_live_workloads(scene: Scene, findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Limit the findings, and make them warnings: one team's workload does not fail the installation."""
+    counts: Counter[tuple[str, Level]] = Counter()
+    for finding in sorted(findings, key=lambda each: each.level != "FAIL"):
+        level: Level = "warn" if finding.level == "FAIL" else finding.level
+        counts[finding.check, level] += 1
+        if scene.only_namespace or counts[finding.check, level] <= _MAX_FINDINGS:
+            yield replace(finding, level=level)
+    for (check, level), count in counts.items():
+        if count > _MAX_FINDINGS and not scene.only_namespace:
+            remedy = "`safe doctor -n NAMESPACE` shows all findings of one namespace"
+            yield Finding(check, level, f"and {count - _MAX_FINDINGS} more", remedy)

@@ -1,0 +1,276 @@
+"""Reads the workloads, what surrounds them, and the metadata of their secrets. Each list may be refused separately."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from node.model import queries
+from node.model.answers import Secret
+from statefulset import manifests
+from statefulset.client.errors import ClientError
+from statefulset.client.http import Client
+from statefulset.doctor import commands
+from statefulset.doctor.egress import Destination
+from statefulset.doctor.facts import Facts, Unknown
+from statefulset.doctor.moves import leftovers, prediction, references, supply
+from statefulset.doctor.moves.objects import Object, dig
+from statefulset.doctor.moves.prediction import Workload
+from statefulset.doctor.moves.scene import LiveSecret, Scene
+from statefulset.doctor.moves.startup import ENTRYPOINT
+from statefulset.doctor.target import Target
+from statefulset.injector import restart
+from statefulset.injector.patch import INJECTED, InjectorSettings
+from statefulset.installation import (
+    APPLIED,
+    CONTROL_SELECTOR,
+    MUTATING,
+    NODE_SELECTOR,
+    WEBHOOK,
+    delivery_address,
+    is_release_sidecar,
+)
+from statefulset.kube.errors import CredentialsError, ForbiddenError, UnavailableError
+from statefulset.kube.secret_writers import writer_of
+
+if TYPE_CHECKING:
+    from statefulset.kube.api import Api
+
+_Item = TypeVar("_Item")
+_Stored = Mapping[str, Mapping[str, Secret] | Unknown]
+
+_WORKLOADS: Final = {
+    "Deployment": ("/apis/apps/v1", "deployments"),
+    "StatefulSet": ("/apis/apps/v1", "statefulsets"),
+    "DaemonSet": ("/apis/apps/v1", "daemonsets"),
+    "CronJob": ("/apis/batch/v1", "cronjobs"),
+    "Job": ("/apis/batch/v1", "jobs"),
+}
+_SURROUNDINGS: Final = {
+    "ServiceAccount": ("/api/v1", "serviceaccounts"),
+    "LimitRange": ("/api/v1", "limitranges"),
+    "ResourceQuota": ("/api/v1", "resourcequotas"),
+    "NetworkPolicy": ("/apis/networking.k8s.io/v1", "networkpolicies"),
+    "Ingress": ("/apis/networking.k8s.io/v1", "ingresses"),
+    "SafeSecret": ("/apis/raftsafe.io/v1alpha1", "safesecrets"),
+}
+_RESOURCES: Final = {
+    **_WORKLOADS,
+    **_SURROUNDINGS,
+    "Pod": ("/api/v1", "pods"),
+    "Secret": ("/api/v1", "secrets"),
+    "Namespace": ("/api/v1", "namespaces"),
+    MUTATING: ("/apis/admissionregistration.k8s.io/v1", "mutatingwebhookconfigurations"),
+}
+_RETRY_SECONDS: Final = 3.0
+"""The timeout for one namespace's secrets, after the list of all has failed: the store may be down."""
+_ALL: Final = ""
+"""In place of a namespace."""
+
+
+class Examined(NamedTuple):
+    scene: Scene
+    workloads: Sequence[Workload]
+
+
+class _Cluster:
+    """Reads from the API server, and records what it cannot read."""
+
+    def __init__(self, target: Target) -> None:
+        self._user = target.user
+        self.outage = "" if target.user else target.why_no_api_access()
+        """Why no further request is made."""
+        self.unread: dict[tuple[str, str], str] = {}
+
+    def _read(self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[_Item]]) -> list[_Item]:
+        """Return the results of a request, which gets the path of the list. Return none if it fails."""
+        root, plural = _RESOURCES[kind]
+        scope = f"/namespaces/{namespace}" if namespace and kind != "Namespace" else ""
+        try:
+            if self._user and not self.outage:
+                return list(request(self._user.api, f"{root}{scope}/{plural}"))
+        except (UnavailableError, CredentialsError) as error:
+            self.outage = str(error)
+        except ForbiddenError:
+            pass
+        what = f"the namespace {namespace}" if kind == "Namespace" and namespace else plural
+        self.unread[kind, namespace] = self.outage or f"you may not read {what}{f' in {namespace}' if scope else ''}"
+        return []
+
+    def objects(self, kinds: Iterable[str], namespaces: Collection[str], **query: str) -> list[Object]:
+        return [
+            each for kind in kinds for namespace in sorted(namespaces) for each in self._list(kind, namespace, query)
+        ]
+
+    def _list(self, kind: str, namespace: str, query: Mapping[str, str]) -> list[Object]:
+        return self._read(kind, namespace, lambda api, path: _live_objects(kind, api.items(path, **query)))
+
+    def namespace_labels(self, namespace: str) -> dict[str, Mapping[str, str]]:
+        found = self._read(
+            "Namespace", namespace, lambda api, path: [api.get(f"{path}/{namespace}")] if namespace else api.items(path)
+        )
+        return {each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in found if each}
+
+    def first_store(self) -> str:
+        found = self._read(MUTATING, _ALL, lambda api, path: (api.get(f"{path}/{WEBHOOK}") or {}).get("webhooks", ()))
+        return next((dig(hook, "clientConfig", "service", "namespace") or "" for hook in found), "")
+
+    def secrets(self, namespace: str, replaced: Collection[str]) -> dict[str, LiveSecret]:
+        """List Secrets as a table, which has no annotations: `kubectl apply` copies the values into one.
+
+        Metadata is requested only for replaced Secrets, and only its writer is kept.
+        """
+
+        def request(api: Api, path: str) -> Iterator[tuple[str, LiveSecret]]:
+            from statefulset.kube.api import NAMES_ONLY
+
+            for row in api.rows(path, fieldSelector="type!=helm.sh/release.v1"):
+                name, selector = f"{namespace}/{row['Name']}", f"metadata.name={row['Name']}"
+                found = api.items(path, NAMES_ONLY, fieldSelector=selector) if name in replaced else ()
+                yield name, LiveSecret(row["Data"], next((writer_of(each["metadata"]) for each in found), None))
+
+        return dict(self._read("Secret", namespace, request))
+
+
+def _live_objects(kind: str, bodies: Iterable[dict[str, Any]]) -> Iterator[Object]:
+    for body in bodies:
+        metadata = body["metadata"]
+        metadata.pop("managedFields", None)
+        (metadata.get("annotations") or {}).pop(APPLIED, None)
+        if kind != "Job" or _is_active_job(body):
+            yield Object(kind, metadata["namespace"], metadata["name"], {**body, "kind": kind})
+
+
+def _is_active_job(job: Mapping[str, Any]) -> bool:
+    """Return whether a Job may still create pods, and has no CronJob that stands for it."""
+    reached = {each["type"] for each in dig(job, "status", "conditions") or () if each["status"] == "True"}
+    return reached.isdisjoint({"Complete", "Failed"}) and restart.owner(job["metadata"])[0] != "CronJob"
+
+
+def for_manifests(target: Target, objects: Sequence[Object], timeout: float) -> Examined:
+    """Read the namespaces of the manifests' workloads. Raises ClientError if the API server or the store is down."""
+    cluster = _Cluster(target)
+    namespaces = {each.namespace for each in objects if each.template_path is not None}
+    scene = replace(_installation(cluster, target), manifests=objects, live=cluster.objects(_WORKLOADS, namespaces))
+    examined = _complete(cluster, scene, namespaces, lambda wanted: _list_stored(target, wanted, timeout))
+    if target.user and cluster.outage:
+        raise ClientError(cluster.outage, code="unavailable", exit_code=3, hint="nothing was checked; try again")
+    return examined
+
+
+def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) -> Examined | Unknown:
+    """Read the live workloads of one namespace, or of all. A user who may not list all gets their context's."""
+
+    def stored(wanted: Collection[str]) -> _Stored:
+        if not isinstance(facts.secrets, Unknown):
+            return _by_namespace(facts.secrets)
+        try:
+            return _list_stored(target, wanted, min(timeout, _RETRY_SECONDS))
+        except ClientError as error:
+            return dict.fromkeys(wanted, Unknown(error.message))
+
+    if isinstance(facts.installed, Unknown):
+        return facts.installed
+    cluster = _Cluster(target)
+    for scope in [namespace] if namespace else [_ALL, target.default_namespace]:
+        cluster.unread.clear()
+        live = cluster.objects(_WORKLOADS, [scope])
+        if len(cluster.unread) < len(_WORKLOADS):
+            scene = replace(_installation(cluster, target), live=live, only_namespace=scope)
+            return _complete(cluster, scene, [scope], stored)
+    return Unknown(cluster.outage or f"you may not list workloads in {scope}; name your namespace with -n")
+
+
+def _complete(
+    cluster: _Cluster, scene: Scene, scopes: Collection[str], stored: Callable[[Collection[str]], _Stored]
+) -> Examined:
+    """Add what the webhook's decisions depend on, and then what those decisions make relevant."""
+    labels = {name: found for scope in scopes for name, found in cluster.namespace_labels(scope).items()}
+    scene = replace(scene, live=[*scene.live, *cluster.objects(_SURROUNDINGS, scopes)], namespace_labels=labels)
+    workloads = prediction.predict(scene)
+    replaced = leftovers.replaced_secrets(workloads)
+    referenced = {each.secret for workload in workloads for each in references.find(workload.source)}
+    needed = {name for workload in workloads for name in supply.needs(workload)}
+    scene = replace(scene, stored=stored(_namespaces(replaced | referenced | needed) | (set(scopes) - {_ALL})))
+    moving = _namespaces(replaced | {name for name in referenced if leftovers.is_stored(scene, name)})
+    secrets = {name: each for namespace in moving for name, each in cluster.secrets(namespace, replaced).items()}
+    pods = _pods(cluster, scene, moving)
+    return Examined(replace(scene, live=[*scene.live, *pods], live_secrets=secrets, unread=cluster.unread), workloads)
+
+
+def _pods(cluster: _Cluster, scene: Scene, moving: set[str]) -> list[Object]:
+    """List the pods that may differ from a template or fail to start. Injected pods are many, and rarely do."""
+    live = (Workload(each) for each in scene.live if each.template_path)
+    unsettled = {
+        each.source.namespace
+        for each in live
+        if (each.is_moved or ENTRYPOINT in each.annotations) and not each.is_ready
+    }
+    if scene.manifests or scene.only_namespace:
+        unsettled |= moving
+    return cluster.objects(["Pod"], unsettled) + cluster.objects(
+        ["Pod"], moving - unsettled, labelSelector=f"!{INJECTED}"
+    )
+
+
+def _namespaces(names: Iterable[str]) -> set[str]:
+    return {name.partition("/")[0] for name in names}
+
+
+def _installation(cluster: _Cluster, target: Target) -> Scene:
+    """Describe the store and its webhook from their pods, which every user of `safe` may list."""
+    namespace = target.cluster.namespace
+    nodes, control = (
+        [each.body for each in cluster.objects(["Pod"], [namespace], labelSelector=selector)]
+        for selector in (NODE_SELECTOR, CONTROL_SELECTOR)
+    )
+    store = Destination(namespace, cluster.namespace_labels(namespace).get(namespace))
+    if nodes:
+        addresses = [each["ip"] for pod in nodes for each in dig(pod, "status", "podIPs") or ()]
+        store = store._replace(labels=nodes[0]["metadata"]["labels"], addresses=addresses)
+    cluster.unread.pop(("Namespace", namespace), "")  # reported only if a policy depends on its labels
+    why_unread = cluster.unread.pop(("Pod", namespace), "")
+    return Scene(
+        store,
+        _injector_settings(control, namespace),
+        int(time.time() * 1000),
+        first_store=cluster.first_store(),
+        control=Unknown(why_unread) if why_unread else control,
+    )
+
+
+def _injector_settings(control: Sequence[Mapping[str, Any]], namespace: str) -> InjectorSettings:
+    newest = max(control, key=lambda pod: pod["metadata"].get("creationTimestamp", ""), default=None)
+    image, vault_json = (
+        commands.env_value({"template": newest}, name) if newest else ""
+        for name in (manifests.SIDECAR, "SAFE_VAULT_JSON")
+    )
+    return InjectorSettings(
+        image, delivery_address(namespace), vault_json=vault_json == "true", custom_image=not is_release_sidecar(image)
+    )
+
+
+def _by_namespace(secrets: Iterable[Secret]) -> dict[str, dict[str, Secret]]:
+    grouped: dict[str, dict[str, Secret]] = {}
+    for secret in secrets:
+        grouped.setdefault(secret.name.partition("/")[0], {})[secret.name] = secret
+    return grouped
+
+
+def _list_stored(target: Target, namespaces: Collection[str], timeout: float) -> _Stored:
+    """List the store's secrets of these namespaces. Raises ClientError, unless a list is only forbidden."""
+    stored: dict[str, Mapping[str, Secret] | Unknown] = {}
+    if isinstance(target.store, ClientError):
+        raise target.store
+    with Client(target.store, timeout) as client:
+        for namespace in sorted(namespaces):
+            try:
+                pages = client.pages(queries.ListQuery(namespace=namespace, limit=500))
+                stored[namespace] = {secret.name: secret for page in pages for secret in page.data.secrets}
+            except ClientError as error:
+                if error.code != "forbidden":
+                    raise
+                stored[namespace] = Unknown(error.message, error.hint, refused=True)
+    return stored

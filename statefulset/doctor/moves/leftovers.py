@@ -1,0 +1,156 @@
+"""Reports what still reads or writes a Kubernetes Secret that the store is meant to replace."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from node.model import grants
+from node.model.answers import Secret
+from statefulset.doctor.finding import Finding, Level, few
+from statefulset.doctor.moves import references
+from statefulset.doctor.moves.objects import Object, dig
+from statefulset.doctor.moves.prediction import REPLACE, Workload, why_unserved
+from statefulset.doctor.moves.references import Reference
+from statefulset.doctor.moves.scene import Scene
+from statefulset.injector.annotations import INJECT
+from statefulset.kube import ownership, pod_health, pod_status
+from statefulset.kube.secret_writers import Writer, writer_of
+
+
+def replaced_secrets(workloads: Sequence[Workload]) -> set[str]:
+    return {name for each in workloads if not each.unserved for name in each.replaced}
+
+
+def remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
+    """Yield each object's first reference to each Secret that it still needs. Pods count once for each workload."""
+    reported = set()
+    for source in sorted(scene.objects.values(), key=lambda each: each.kind == "Pod"):
+        owner = source.key
+        replaced = Workload(source).replaced
+        if source.is_live and source.kind == "Pod":
+            kind, _, name = pod_health.workload_name(source.body["metadata"]).partition(" ")
+            owner, replaced = (kind, source.namespace, name), frozenset()  # the webhook has had its turn
+            if pod_status.ended(source.body) or _will_be_replaced(source, scene.objects.get(owner)):
+                continue
+        for reference in references.find(source):
+            is_replaced = reference.use == "replaceable" and reference.secret in replaced
+            if not is_replaced and (owner, reference.secret) not in reported:
+                reported.add((owner, reference.secret))
+                yield source, reference
+
+
+def _will_be_replaced(pod: Object, owner: Object | None) -> bool:
+    if pod.body["metadata"].get("deletionTimestamp"):
+        return True
+    if owner is None or owner.is_live:
+        return False
+    return bool(dig(owner.body, "spec", "updateStrategy", "type") != "OnDelete")
+
+
+def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Report references to Secrets that are replaced elsewhere, or that have a copy in the store."""
+    replaced, kept = replaced_secrets(workloads), set()
+    for source, reference in remaining(scene):
+        if reference.secret in replaced or _was_meant_to_move(scene, source, reference):
+            yield _reference_finding(scene, source, reference, is_replaced=reference.secret in replaced)
+        elif reference.use == "replaceable" and (not source.is_live or is_stored(scene, reference.secret)):
+            kept.add(reference.secret)
+    if scene.manifests:
+        yield from _nothing_moved(scene, workloads)
+    what = f"no workload needs the replaced Secrets: {few(sorted(replaced))}" if replaced else "no Secret is replaced"
+    note = f" (still read from Kubernetes: {few(sorted(kept))})" if kept else ""
+    yield Finding("references", "ok", what + note)
+
+
+def is_stored(scene: Scene, name: str) -> bool:
+    secret = scene.secret(name)
+    return not secret.deleted if isinstance(secret, Secret) else bool(scene.secret_object("SafeSecret", name))
+
+
+def _was_meant_to_move(scene: Scene, source: Object, reference: Reference) -> bool:
+    """For a live workload, a secret of the same name is too little evidence: it must be granted, or the Secret gone."""
+    if reference.use != "replaceable" or not is_stored(scene, reference.secret):
+        return False
+    if scene.manifests:
+        return not source.is_live
+    if why_unserved(scene, source.namespace):
+        return False
+    secret = scene.secret(reference.secret)
+    is_granted = isinstance(secret, Secret) and grants.cover(secret.grants, Workload(source).account)
+    return is_granted or _is_broken(scene, reference)
+
+
+def _is_broken(scene: Scene, reference: Reference) -> bool:
+    return not reference.optional and scene.has_kubernetes_secret(reference.secret) is False
+
+
+def _reference_finding(scene: Scene, source: Object, reference: Reference, *, is_replaced: bool) -> Finding:
+    name, is_broken = reference.secret.partition("/")[2], _is_broken(scene, reference)
+    verb = "may still need" if reference.use == "possible" else "still needs"
+    what = f"{source.at(*reference.path)} {verb} the Kubernetes Secret {name}"
+    what += f"{', which does not exist,' if is_broken else ''} in {reference.field}"
+    is_test = bool(source.hooks) and all(event.startswith("test") for event in source.hooks)
+    # A workload that replaces other Secrets may keep this one on purpose.
+    is_kept = bool(Workload(source).replaced) and not is_replaced and not is_broken
+    level: Level = "warn" if source.is_live or is_test or is_kept or reference.use == "possible" else "FAIL"
+    return Finding("references", level, what, _reference_remedy(source, reference, name))
+
+
+def _reference_remedy(source: Object, reference: Reference, name: str) -> str:
+    if reference.use != "replaceable":
+        return f"only variables and volumes are replaced: use another Secret here, or keep {name} out of {REPLACE}"
+    if source.is_live and source.kind == "Pod":
+        return f"keep the Secret until this pod is replaced by one with `{REPLACE}: {name}`"
+    if Workload(source).replaced:
+        return f"add {name} to {REPLACE}, or keep the Secret"
+    place = ".".join(map(str, (*(source.template_path or ()), "metadata", "annotations")))
+    return (
+        f'keep the Secret until {place} has `{INJECT}: "true"` and `{REPLACE}: {name}`; a chart may take this '
+        "workload's pod annotations from another key of its values"
+    )
+
+
+def _nothing_moved(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Fail manifests that would pass only because they do not use the store, and report mistyped names."""
+    if not any(each.asks for each in workloads):
+        what = f'nothing would use the store: no pod template in the input has `{INJECT}: "true"`'
+        yield Finding("references", "FAIL", what, "find the key for pod annotations in `helm show values CHART`")
+    used = {each.secret for workload in workloads for each in references.find(workload.source)}
+    listed = {name: workload for workload in reversed(workloads) for name in workload.replaced}
+    is_idle = used.isdisjoint(listed)
+    for name in sorted(listed.keys() - used):
+        if is_idle or not is_stored(scene, name):  # listing another release's secret hides it from these pods
+            what = f"{listed[name].at_annotation(REPLACE)} replaces {name}, to which no pod template refers"
+            remedy = f"correct the name in {REPLACE}" + (f"; the pods refer to {few(sorted(used))}" if used else "")
+            remedy += "; a Secret that is read through the Kubernetes API must stay"
+            yield Finding("references", "FAIL" if is_idle else "warn", what, remedy)
+
+
+def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Warn about each replaced Secret that something keeps writing, because such changes do not reach the pods."""
+    declared = {references.written_by(each): each for each in scene.manifests}
+    upgraded = (scene.live_objects.get(each.key) for each in scene.manifests)
+    own_releases = [
+        writer_of(each.body["metadata"]) for each in upgraded if each and ownership.RELEASE in each.annotations
+    ]
+    unwritten = []
+    for name in sorted(replaced_secrets(workloads)):
+        live = scene.live_secrets.get(name)
+        if source := declared.get(name):
+            is_controller = source.kind != "Secret"
+            writer = source.at() if is_controller else f"the chart or manifest with {source.at()}"
+            yield _writer_finding(name, Writer(writer, is_controller))
+        elif live and live.writer and live.writer not in own_releases:  # its own release no longer has the Secret
+            yield _writer_finding(name, live.writer)
+        elif live:
+            unwritten.append(name)
+    note = f" (not deleted yet: {few(unwritten)})" if unwritten else ""
+    yield Finding("writers", "ok", f"no chart or controller is known to write a replaced Secret{note}")
+
+
+def _writer_finding(name: str, writer: Writer) -> Finding:
+    what = f"{name}: {writer.name} keeps writing this replaced Secret, and its changes do not reach the pods"
+    if writer.is_controller:
+        return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
+    remedy = f"change values with `safe patch {name}`; after the move, set the chart's option for an existing Secret"
+    return Finding("writers", "warn", what, remedy)

@@ -1,0 +1,85 @@
+"""Declares what the checks of workloads examine: the cluster as it will be once the manifests are applied."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from node.model.answers import Secret
+from statefulset.doctor.egress import Destination
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.moves.objects import Key, Object
+from statefulset.injector.patch import InjectorSettings
+from statefulset.kube.secret_writers import Writer
+
+
+class LiveSecret(NamedTuple):
+    """All that is kept of a Kubernetes Secret."""
+
+    key_count: int
+    writer: Writer | None = None
+
+
+@dataclass(frozen=True)
+class Scene:
+    store: Destination
+    injector: InjectorSettings
+    now_ms: int
+    manifests: Sequence[Object] = ()
+    """Empty if the live workloads are checked."""
+    live: Sequence[Object] = ()
+    unread: Mapping[tuple[str, str], str] = field(default_factory=dict)
+    """Why the objects of a (kind, namespace) could not be listed. The namespace "" stands for all."""
+    namespace_labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """The labels of the namespaces that could be read."""
+    first_store: str = ""
+    """The store for namespaces whose label names none, if that is known."""
+    control: Sequence[Mapping[str, Any]] | Unknown = ()
+    stored: Mapping[str, Mapping[str, Secret] | Unknown] = field(default_factory=dict)
+    """The metadata of the store's secrets, by namespace and full name."""
+    live_secrets: Mapping[str, LiveSecret] = field(default_factory=dict)
+    """The Kubernetes Secrets, by "namespace/name"."""
+    only_namespace: str = ""
+    """The namespace to which the check of live workloads is limited, if any."""
+
+    @functools.cached_property
+    def objects(self) -> Mapping[Key, Object]:
+        """All objects. A manifest overrides the live object of its name."""
+        return {each.key: each for each in (*self.live, *self.manifests)}
+
+    @functools.cached_property
+    def live_objects(self) -> Mapping[Key, Object]:
+        return {each.key: each for each in self.live}
+
+    @functools.cached_property
+    def _by_kind(self) -> Mapping[tuple[str, str], list[Object]]:
+        groups: dict[tuple[str, str], list[Object]] = {}
+        for each in (*self.live, *self.manifests):
+            groups.setdefault((each.kind, each.namespace), []).append(each)
+        return groups
+
+    def seen_by(self, workload: Object, kind: str, namespace: str = "") -> dict[str, Object]:
+        """Return, by name, the objects of a kind that exist when the workload's pods start."""
+        candidates = self._by_kind.get((kind, namespace or workload.namespace), ())
+        return {each.name: each for each in candidates if each.exists_for(workload)}
+
+    def why_unread(self, kind: str, namespace: str) -> str:
+        return self.unread.get((kind, namespace)) or self.unread.get((kind, ""), "")
+
+    def secret(self, name: str) -> Secret | Unknown | None:
+        """Return the store's secret of this full name."""
+        listed = self.stored.get(name.partition("/")[0], {})
+        return listed if isinstance(listed, Unknown) else listed.get(name)
+
+    def secret_object(self, kind: str, name: str) -> Object | None:
+        """Return the Secret or SafeSecret of this full name."""
+        namespace, _, short_name = name.partition("/")
+        return self.objects.get((kind, namespace, short_name))
+
+    def has_kubernetes_secret(self, name: str) -> bool | None:
+        """Return whether the cluster or the manifests have this Secret, or None if that is unknown."""
+        if name in self.live_secrets or self.secret_object("Secret", name):
+            return True
+        return None if self.why_unread("Secret", name.partition("/")[0]) else False

@@ -1,0 +1,155 @@
+"""Checks that a workload's pods are admitted, reach the store, and run their entrypoint."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from sidecar.settings import render_rules
+from statefulset import VERSION, output
+from statefulset.doctor import egress
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.finding import Finding, few
+from statefulset.doctor.moves.objects import Object, dig
+from statefulset.doctor.moves.prediction import Workload
+from statefulset.doctor.moves.scene import Scene
+from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX
+from statefulset.injector.patch import INJECTED
+from statefulset.installation import DELIVERY_PORT, without_digest
+from statefulset.kube import pod_health, pod_status
+
+ENTRYPOINT: Final = PREFIX + "entrypoint"
+_LAUNCH_FAILURES: Final = {126: "cannot be run", 127: "is not found"}
+"""The exit codes of the launcher, and of shells."""
+_INSPECT: Final = "`docker inspect -f '{{json .Config.Entrypoint}} {{json .Config.Cmd}}' IMAGE`"
+_RELEASE_TAG: Final = re.compile(r":v?([0-9]+\.[0-9]+\.[0-9]+)$")
+
+
+def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Report the webhook's denials and warnings."""
+    for each in workloads:
+        if each.unserved and scene.manifests:
+            remedy = "name the release's namespace with -n after `doctor`, and its store with --store-namespace"
+            yield Finding("admission", "FAIL", f"{each.source.at()} gets no sidecar: {each.unserved}", remedy)
+        if each.denial:
+            cause, _, remedy = each.denial.partition("; ")
+            what = f"{each.at_annotation(each.denial)}: new pods are denied: {cause}"
+            yield Finding("admission", "FAIL", what, remedy or "correct the pod template")
+        if each.unchecked:
+            yield Finding("admission", "skipped", f"{each.source.title}: {each.unchecked}")
+        for warning in each.warnings if scene.manifests or each.is_moved else ():
+            cause, _, remedy = warning.partition("; ")
+            yield Finding("admission", "warn", f"{each.at_annotation(warning)}: {cause}", remedy)
+    count = output.counted(sum(bool(each.options) for each in workloads), "workload")
+    scope = f" in the namespace {scene.only_namespace}" if scene.only_namespace else ""
+    yield Finding("admission", "ok", f"the webhook injects the pods of {count}{scope}")
+
+
+def webhook(scene: Scene) -> Iterator[Finding]:
+    """Report a webhook that is down, or that may decide differently than this command."""
+    if isinstance(scene.control, Unknown):
+        yield Finding("webhook", "skipped", scene.control.why)
+        return
+    if not any(map(pod_status.ready, scene.control)):
+        yield Finding("webhook", "FAIL", "safe-control is not ready, so new pods are denied", "run `safe doctor`")
+    for pod in scene.control:
+        tag = _RELEASE_TAG.search(without_digest(pod["spec"]["containers"][0]["image"]))
+        if tag and tag[1] != VERSION:
+            what = f"safe-control is {tag[1]}, and may deny what this check of version {VERSION} accepts"
+            yield Finding("webhook", "warn", what, "use the same version for both")
+    yield Finding("webhook", "ok", "safe-control is ready")
+
+
+def network(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Report egress policies that keep a sidecar from the store."""
+    remedy = (
+        f"allow these pods TCP port {DELIVERY_PORT} to the namespace with the label `{egress.NAME_LABEL}: "
+        f"{scene.store.namespace}`, and UDP port 53 for DNS"
+    )
+    for workload in (each for each in workloads if each.options):
+        source = workload.source
+        policies = scene.seen_by(source, "NetworkPolicy")
+        pod = {"metadata": {"labels": _pod_labels(workload)}, "spec": source.template["spec"]}
+        obstacle = egress.obstacle([each.body for each in policies.values()], pod, scene.store)
+        if obstacle is None:
+            continue
+        policy = policies[obstacle.policy].at("spec", "egress")
+        if obstacle.is_certain:
+            note = "; this hook runs before the release's policies are applied" if source.is_early_hook else ""
+            yield Finding("egress", "FAIL", f"{policy} blocks {source.title} from {obstacle.target}", remedy + note)
+        else:
+            what = f"{policy} lets {source.title} reach {obstacle.target} only by a rule that cannot be verified"
+            yield Finding("egress", "skipped", what, f"to be certain, {remedy}")
+    yield Finding("egress", "ok", "no NetworkPolicy blocks these pods from the store")
+
+
+def _pod_labels(workload: Workload) -> dict[str, str]:
+    """Return the labels of a workload's first pod. "?" stands for a value that no selector can know."""
+    kind, name = workload.source.kind, workload.source.name
+    job_labels = ("job-name", "batch.kubernetes.io/job-name")
+    added = {
+        "Deployment": {"pod-template-hash": "?"},
+        "StatefulSet": {"statefulset.kubernetes.io/pod-name": f"{name}-0", "apps.kubernetes.io/pod-index": "0"},
+        "Job": dict.fromkeys(job_labels, name),
+        "CronJob": dict.fromkeys(job_labels, "?"),
+    }
+    return {**added.get(kind, {}), **workload.labels, INJECTED: "true"}
+
+
+def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Report an annotated entrypoint that fails in a pod, or that was written for another image."""
+    failures = [(each, *failure) for each in scene.live if each.kind == "Pod" for failure in _launch_failures(each)]
+    remedy, unverified = f"{ENTRYPOINT} must be the output of {_INSPECT}", set()
+    for workload in workloads:
+        for container, image in _annotated_images(workload).items():
+            subject = f"{workload.at_annotation(ENTRYPOINT)}: the entrypoint of container {container}"
+            codes = [code for pod, name, code in failures if name == container and _runs_like(pod, workload, name)]
+            earlier = scene.live_objects.get(workload.source.key)
+            if codes:
+                what = f"{subject} exits with code {codes[0]}: a command {_LAUNCH_FAILURES[codes[0]]} in {image}"
+                yield Finding("entrypoints", "FAIL", what, remedy)
+            elif earlier is None or Workload(earlier).annotations.get(ENTRYPOINT) != workload.annotations[ENTRYPOINT]:
+                unverified.add(image)
+            elif _images(earlier).get(container) != image:
+                yield Finding("entrypoints", "warn", f"{subject} stays, but its image changes to {image}", remedy)
+    if unverified:
+        what = f"images are not read, so the entrypoint is not verified for {few(sorted(unverified))}"
+        yield Finding("entrypoints", "skipped", what, remedy)
+    yield Finding("entrypoints", "ok", "no pod fails to find its annotated entrypoint")
+
+
+def _images(source: Object) -> dict[str, str]:
+    return {each["name"]: each.get("image", "") for each in pods.containers(source.template)}
+
+
+def _annotated_images(workload: Workload) -> dict[str, str]:
+    """Return the image of each container that is started with the annotation's command."""
+    if workload.options is None or ENTRYPOINT not in workload.annotations:
+        return {}
+    launched = set(render_rules.parse_env(workload.options.environment.get("SAFE_ENV", "")))
+    launched.update(workload.plan.containers if workload.plan else ())
+    return {
+        each["name"]: each.get("image", "")
+        for each in pods.containers(workload.source.template)
+        if not each.get("command") and launched & {each["name"], render_rules.ALL_CONTAINERS}
+    }
+
+
+def _launch_failures(pod: Object) -> Iterator[tuple[str, int]]:
+    status: Mapping[str, Any] = pod.body.get("status") or {}
+    for container in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())):
+        ended = dig(container, "state", "terminated") or dig(container, "lastState", "terminated") or {}
+        if not container.get("ready") and ended.get("exitCode") in _LAUNCH_FAILURES:
+            yield container["name"], ended["exitCode"]
+
+
+def _runs_like(pod: Object, workload: Workload, container: str) -> bool:
+    """Return whether a pod starts this container with the workload's image and annotation."""
+    return (
+        pod.namespace == workload.source.namespace
+        and pod_health.workload_name(pod.body["metadata"]).partition(" ")[2].startswith(workload.source.name)
+        and pod.annotations.get(ENTRYPOINT) == workload.annotations[ENTRYPOINT]
+        and _images(pod).get(container) == _images(workload.source)[container]
+    )

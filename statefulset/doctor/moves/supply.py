@@ -1,0 +1,270 @@
+"""Checks that the store has each secret and key that a workload needs, and grants it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from node.model import grants
+from node.model.answers import Secret
+from sidecar.settings import render_rules
+from sidecar.settings.replacement import Replacement, Volume
+from statefulset import output
+from statefulset.client import unrequested
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.finding import Finding, few
+from statefulset.doctor.moves import references
+from statefulset.doctor.moves.objects import Object
+from statefulset.doctor.moves.prediction import Workload
+from statefulset.doctor.moves.scene import Scene
+from statefulset.injector import pods
+from statefulset.injector.annotations import qualified_name
+
+
+@dataclass
+class _Need:
+    """What a workload takes from one secret."""
+
+    is_required: bool = False
+    takes_all_keys: bool = False
+    keys: set[str] = field(default_factory=set)
+    optional_keys: set[str] = field(default_factory=set)
+
+    def add(self, keys: Sequence[str], *, optional: bool = False) -> None:
+        self.is_required |= not optional
+        self.takes_all_keys |= not keys
+        (self.optional_keys if optional else self.keys).update(keys)
+
+
+class _Offer(NamedTuple):
+    """A secret as it will be when the workload starts."""
+
+    keys: frozenset[str]
+    grants: Sequence[str]
+    declared_by: Object | None
+
+
+def needs(workload: Workload) -> dict[str, _Need]:
+    """Return what the workload's sidecar would request by name."""
+    options, namespace = workload.options, workload.source.namespace
+    if options is None:
+        return {}
+    found = _replacement_needs(workload.plan) if workload.plan else {}
+    variable_rules = render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values()
+    rules = [*variable_rules, *(rule for rule in options.rules if rule.path not in options.optional_files)]
+    # The webhook adds even the optional replaced secrets to `options.secrets`.
+    private = workload.plan.private if workload.plan else ()
+    listed = (name for name in options.secrets if name not in private)
+    for name in (*listed, *options.shared_secrets, *(name for rule in rules for name in rule.secrets)):
+        found.setdefault(qualified_name(name, namespace), _Need()).is_required = True
+    for variable in (variable for rule in variable_rules for variable in rule.variables):
+        if variable.field not in ("", render_rules.ALL_FIELDS):
+            found[qualified_name(variable.secret, namespace)].add([variable.field])
+    return found
+
+
+def _replacement_needs(plan: Replacement) -> dict[str, _Need]:
+    found = {name: _Need() for name in plan.referenced()}
+    for variable in (each for variables in plan.containers.values() for each in variables if each.secret):
+        found[variable.secret].add([variable.key] if variable.key else [], optional=variable.optional)
+    for source in (each for volume in plan.volumes.values() for each in volume.sources):
+        found[source.secret].add([item.key for item in source.items], optional=source.optional)
+    return found
+
+
+def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Report each missing secret, key, grant and service account."""
+    checked = set()
+    for workload in (each for each in workloads if each.options):
+        needed = needs(workload)
+        checked |= needed.keys()
+        yield from _missing_account(scene, workload)
+        for name, need in sorted(needed.items()):
+            yield from _check_secret(scene, workload, name, need)
+        for volume in workload.plan.volumes.values() if workload.plan else ():
+            yield from _missing_sub_paths(scene, workload, volume)
+    what = f"in the store and granted, with the needed keys: {few(sorted(checked))} (values are not compared)"
+    yield Finding("secrets", "ok", what if checked else "no secret is requested by name")
+    if unused := _grants_without_account(scene):
+        yield Finding("accounts", "ok", f"granted, but no such service account yet: {few(unused)}")
+
+
+def _grants_without_account(scene: Scene) -> list[str]:
+    """Return the grants that may be mistyped. It is also usual to grant before the account is created."""
+    listed = {each.namespace for each in scene.live if each.kind == "ServiceAccount"}
+    accounts = {grant.partition("/")[::2] for secret in _all_secrets(scene) for grant in secret.grants}
+    return sorted(
+        f"{namespace}/{name}"
+        for namespace, name in accounts
+        if namespace in listed and name != "*" and ("ServiceAccount", namespace, name) not in scene.objects
+    )
+
+
+def _all_secrets(scene: Scene) -> Iterator[Secret]:
+    for listed in scene.stored.values():
+        yield from () if isinstance(listed, Unknown) else (each for each in listed.values() if not each.deleted)
+
+
+def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    source, name = workload.source, workload.account_name
+    if name == "default" or scene.why_unread("ServiceAccount", source.namespace):
+        return
+    key = "ServiceAccount", source.namespace, name
+    if key not in scene.live_objects and not (key in scene.objects and scene.objects[key].exists_for(source)):
+        what = f"{workload.at('spec', 'serviceAccountName')}: its service account {name} does not exist when it starts"
+        yield Finding("secrets", "warn", what, "create the service account first, or correct the name")
+
+
+def _offer(scene: Scene, workload: Workload, name: str) -> _Offer | None:
+    """Return the store's secret, as a SafeSecret among the manifests would change it."""
+    secret, declared = scene.secret(name), scene.secret_object("SafeSecret", name)
+    offer = None
+    if isinstance(secret, Secret) and not secret.deleted:
+        offer = _Offer(frozenset(each.name for each in secret.fields), secret.grants, declared)
+    if declared is None or declared.is_live or not declared.exists_for(workload.source):
+        return offer
+    spec, current = declared.body["spec"], offer or _Offer(frozenset(), (), None)
+    suffixes = ("", ".next", ".previous") if spec.get("overlap") else ("",)
+    keys = {*spec.get("sealed", ()), *(key + suffix for key in spec.get("generate", ()) for suffix in suffixes)}
+    if not keys and offer is None:
+        return None
+    return _Offer(frozenset(keys) or current.keys, spec.get("grants", current.grants), declared)
+
+
+def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> Iterator[Finding]:
+    secret = scene.secret(name)
+    if isinstance(secret, Unknown):
+        # A team may not see another namespace's secrets. Without its own, passing would mean nothing.
+        is_essential = bool(scene.manifests) and name.startswith(f"{workload.source.namespace}/")
+        what = f"the secrets of the namespace {name.partition('/')[0]} cannot be checked: {secret.why}"
+        yield Finding("secrets", "FAIL" if is_essential else "skipped", what, secret.remedy)
+        return
+    offer = _offer(scene, workload, name)
+    if offer is None:
+        yield from _missing_secret(scene, workload, name, need)
+        return
+    if not grants.cover(offer.grants, workload.account):
+        what = f"{workload.at('spec', 'serviceAccountName')}: {name} is not granted to {workload.account}"
+        what += f", only to {few(offer.grants)}" if offer.grants else ""
+        remedy = _command("safe", "grant", name, workload.account)
+        if offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
+            remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
+        yield Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
+    if secret and (obstacle := _why_withheld(secret, workload, scene.now_ms)):
+        what = f"{_at_reference(workload, name)} needs {name}, which {obstacle}"
+        yield Finding("secrets", "FAIL", what, f"{_command('safe', 'explain', workload.account, name)} says what to do")
+    yield from _missing_keys(scene, workload, name, need, offer)
+
+
+def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> Iterator[Finding]:
+    has_original = scene.has_kubernetes_secret(name)
+    if not need.is_required and has_original is False:
+        return
+    namespace, _, short_name = name.partition("/")
+    grant = _command("safe", "grant", name, workload.account)
+    if scene.secret(name):
+        remedy = _command("safe", "undelete", name)
+    elif name in workload.replaced and (name in scene.live_secrets or scene.why_unread("Secret", namespace)):
+        remedy = f"`kubectl -n {namespace} get secret {short_name} -o yaml | safe apply -f -`, then {grant}"
+    else:
+        remedy = _command("safe", "put", name, *_field_options(need.keys), "--for", workload.account)
+    verb = "needs" if need.is_required else "would start without"
+    what = f"{_at_reference(workload, name)} {verb} {name}, which is not in the store"
+    remedy += _hook_note(scene, workload, name)
+    yield Finding("secrets", "FAIL" if need.is_required or has_original else "warn", what, remedy)
+
+
+def _why_withheld(secret: Secret, workload: Workload, now_ms: int) -> str:
+    not_before_ms, expires_ms = secret.window
+    if not_before_ms is not None and now_ms < not_before_ms:
+        return f"is not valid before {output.when(not_before_ms)}"
+    if expires_ms is not None and now_ms >= expires_ms:
+        return "has expired"
+    if secret.applying and not secret.applying.released and secret.applier != workload.account:
+        return "waits for its applier"
+    return ""
+
+
+def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offer: _Offer) -> Iterator[Finding]:
+    """Report the keys that the workload requires, or that it would get from the Kubernetes Secret."""
+    original, live = scene.secret_object("Secret", name), scene.live_secrets.get(name)
+    original_keys = set(original.body["keys"]) if original else set()
+    wanted = need.keys | (original_keys if need.takes_all_keys else original_keys & need.optional_keys)
+    if missing := wanted - offer.keys:
+        yield _key_finding(scene, workload, name, missing, offer)
+    elif live and live.key_count > len(offer.keys) and (need.takes_all_keys or need.optional_keys - offer.keys):
+        namespace, _, short_name = name.partition("/")
+        what = (
+            f"{_at_reference(workload, name)} may lose keys: the Kubernetes Secret has {live.key_count}, and {name} "
+            f"has {len(offer.keys)}"
+        )
+        remedy = (
+            f"`kubectl -n {namespace} describe secret {short_name}` lists them; add each missing one with "
+            f"`safe patch {name} --field KEY`"
+        )
+        yield Finding("secrets", "FAIL" if need.takes_all_keys and not original else "warn", what, remedy)
+
+
+def _missing_sub_paths(scene: Scene, workload: Workload, volume: Volume) -> Iterator[Finding]:
+    """Report the subPaths that no source of a volume provides, for which the sidecar would wait."""
+    missing = set(volume.required_paths)
+    for source in volume.sources:
+        if not missing or (offer := _offer(scene, workload, source.secret)) is None:
+            return
+        files = [item.path for item in source.items] or offer.keys
+        missing = {path for path in missing if not any(pods.is_within(file, path) for file in files)}
+    if missing and offer:
+        yield _key_finding(scene, workload, source.secret, missing, offer)
+
+
+def _key_finding(scene: Scene, workload: Workload, name: str, missing: set[str], offer: _Offer) -> Finding:
+    keys = f"{'keys' if len(missing) > 1 else 'key'} {few(sorted(missing))}"
+    what = (
+        f"{_at_reference(workload, name, min(missing))} needs the {keys}, but {name} has only {few(sorted(offer.keys))}"
+    )
+    remedy = _command("safe", "patch", name, *_field_options(missing))
+    if offer.declared_by and offer.declared_by.body.get("spec", {}).keys() & {"sealed", "generate"}:
+        remedy = f"add the {keys} to {offer.declared_by.at('spec')}"
+    return Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
+
+
+def _hook_note(scene: Scene, workload: Workload, name: str) -> str:
+    declared = scene.secret_object("SafeSecret", name)
+    if declared and not declared.exists_for(workload.source):
+        return f"; this hook runs before {declared.at()} is applied, so apply that first"
+    return ""
+
+
+def _at_reference(workload: Workload, name: str, key: str = "") -> str:
+    """Name the workload, and the line in which it asks for a secret or key."""
+    if found := [each for each in references.find(workload.source) if each.secret == name]:
+        return workload.source.at(*min(found, key=lambda each: each.key != key).path)
+    return workload.at("metadata", "annotations")
+
+
+def _field_options(keys: set[str]) -> list[str]:
+    return [word for key in sorted(keys) for word in ("--field", key)]
+
+
+def _command(*words: str) -> str:
+    return f"`{shlex.join(words)}`"
+
+
+def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    """Warn about each moved workload that would get a secret that it does not ask for."""
+    known = {secret.name for secret in _all_secrets(scene)}
+    known |= {f"{each.namespace}/{each.name}" for each in scene.manifests if each.kind == "SafeSecret"}
+    for workload in workloads:
+        if workload.plan and workload.options and not workload.options.limits_secrets:
+            granted = {name: offer.grants for name in known if (offer := _offer(scene, workload, name))}
+            matching = {
+                each for listed in granted.values() for each in listed if grants.cover([each], workload.account)
+            }
+            named = workload.replaced.union(needs(workload))
+            reader = unrequested.Reader(workload.at("metadata", "annotations"), frozenset(matching), named)
+            for line in unrequested.describe([reader], granted):
+                yield Finding("readers", "warn", line, unrequested.REMEDY)
+    if not any(isinstance(listed, Unknown) for listed in scene.stored.values()):
+        yield Finding("readers", "ok", "of their namespace's secrets, moved pods get only those that they ask for")

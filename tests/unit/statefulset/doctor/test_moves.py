@@ -1,0 +1,205 @@
+"""The checks of workloads, from the text of manifests to the findings."""
+
+from __future__ import annotations
+
+import dataclasses
+import subprocess
+import sys
+
+import pytest
+
+from node.model.answers import Secret
+from statefulset.cli.input.manifest_files import parse
+from statefulset.doctor.egress import Destination
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.moves import checks, prediction
+from statefulset.doctor.moves.scene import LiveSecret, Scene
+from statefulset.injector.patch import InjectorSettings
+from statefulset.kube.secret_writers import Writer
+from tests.fakes.answers import made
+
+WEB = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  template:
+    metadata:
+      labels: {app: web}
+      annotations:
+        raftsafe.io/inject: "true"
+        raftsafe.io/replace-secrets: db
+    spec:
+      containers:
+        - name: app
+          image: web:1
+          command: [/serve]
+          resources: {limits: {cpu: 1}, requests: null}
+          env: [{name: P, valueFrom: {secretKeyRef: {name: db, key: password}}}]
+"""
+OPTIONAL = WEB.replace("key: password", "key: password, optional: true")
+ALL_KEYS = WEB + "          envFrom: [{secretRef: {name: db}}]\n"
+NO_COMMAND = WEB.replace("command: [/serve]", "args: []")
+HOOK = WEB.replace("Deployment", "Job").replace("{name: web}", "{name: web, annotations: {helm.sh/hook: pre-upgrade}}")
+PLAIN_POD = "{containers: [{name: job, envFrom: [{secretRef: {name: db}}]}]}"
+
+
+def manifest(kind, name, rest="", api="v1"):
+    return f"---\n{{apiVersion: {api}, kind: {kind}, metadata: {{name: {name}}}, {rest}}}\n"
+
+
+def annotated(text, annotation):
+    return text.replace("secrets: db\n", f"secrets: db\n        raftsafe.io/{annotation}\n")
+
+
+NIGHTLY = manifest("CronJob", "nightly", "spec: {jobTemplate: {spec: {template: {spec: " + PLAIN_POD + "}}}}")
+DENY = manifest("NetworkPolicy", "egress", "spec: {policyTypes: [Egress]}")
+ALLOW = manifest("NetworkPolicy", "egress", "spec: {egress: [{}]}")
+DECLARED = manifest("SafeSecret", "db", "spec: {generate: {password: x}, grants: [shop/default]}")
+ENTRYPOINT = annotated(NO_COMMAND, "entrypoint: /serve")
+
+
+def secret(name="shop/db", keys=("password",), grants=("shop/default",), **more):
+    return made(Secret, name=name, fields=[{"name": key} for key in keys], grants=grants, **more)
+
+
+def live_objects(text):
+    return [dataclasses.replace(each, locate=None) for each in parse(text, "live", "shop")]
+
+
+def examine(text="", live="", secrets=None, **more):
+    more.setdefault("stored", {"shop": {each.name: each for each in ([secret()] if secrets is None else secrets)}})
+    more.setdefault("control", Unknown("not listed"))
+    objects = parse(text, "in.yaml", "shop"), live_objects(live) if isinstance(live, str) else live
+    scene = Scene(Destination("raftsafe"), InjectorSettings("sidecar", "store:8400"), 5000, *objects, **more)
+    return checks.examine(scene, prediction.predict(scene))
+
+
+def problems(*args, **more):
+    found = (each for each in examine(*args, **more) if each.level in ("FAIL", "warn"))
+    return "\n".join(f"{each.level} {each.check}: {each.what} -> {each.remedy}" for each in found)
+
+
+CORRECT = {
+    "plain": (WEB, {}),
+    "wildcard grant": (WEB, {"secrets": [secret(grants=["shop/*"])]}),
+    "optional and absent from both": (OPTIONAL, {"secrets": []}),
+    "declared with the release": (WEB + DECLARED, {"secrets": []}),
+    "policy overridden": (WEB + ALLOW, {"live": DENY}),
+    "hook before the policy": (HOOK + DENY, {}),
+    "another group's policy": (WEB + DENY.replace("v1", "projectcalico.org/v3"), {}),
+    "another Secret stays": (WEB + NIGHTLY.replace("name: db", "name: other"), {}),
+    "live self is not moved yet": (WEB, {"live": WEB.replace("raftsafe.io", "example.com")}),
+}
+
+
+@pytest.mark.parametrize(("text", "more"), CORRECT.values(), ids=CORRECT)
+def test_correct_move_has_no_finding(text, more):
+    assert problems(text, **more) == ""
+
+
+SUB_PATH = """\
+          volumeMounts: [{name: v, mountPath: /ca, subPath: ca.crt}]
+      volumes: [{name: v, secret: {secretName: db}}]
+"""
+ORIGINAL = {"live_secrets": {"shop/db": LiveSecret(2)}}
+MISTAKES = [
+    (NO_COMMAND, {}, "FAIL admission", "raftsafe.io/entrypoint"),
+    (annotated(WEB, "notfy: restart"), {}, "FAIL admission", "line 11)"),
+    (WEB.replace("name: web", "name: web, namespace: kube-system"), {}, "FAIL admission", "never injected"),
+    (WEB, {"namespace_labels": {"shop": {"raftsafe.io/store": "second"}}}, "FAIL admission", "store in second"),
+    (WEB, {"control": []}, "FAIL webhook", "not ready"),
+    (WEB, {"secrets": [], **ORIGINAL}, "FAIL secrets", "get secret db -o yaml | safe apply -f -"),
+    (WEB, {"secrets": []}, "FAIL secrets", "`safe put shop/db --field password --for shop/default`"),
+    (OPTIONAL, {"secrets": [], **ORIGINAL}, "FAIL secrets", "would start without shop/db"),
+    (OPTIONAL, {"secrets": [secret(grants=["shop/web"])]}, "FAIL secrets", "`safe grant shop/db shop/default`"),
+    (WEB, {"secrets": [secret(deleted=True)]}, "FAIL secrets", "`safe undelete shop/db`"),
+    (WEB, {"secrets": [secret(expires_ms=4000)]}, "FAIL secrets", "has expired"),
+    (WEB, {"secrets": [secret(keys=["pass"])]}, "FAIL secrets", "line 17) needs the key password"),
+    (WEB + SUB_PATH, {}, "FAIL secrets", "`safe patch shop/db --field ca.crt`"),
+    (ALL_KEYS, ORIGINAL, "FAIL secrets", "may lose keys"),
+    (ALL_KEYS + manifest("Secret", "db", "data: {new: eA==}"), {}, "FAIL secrets", "needs the key new"),
+    (annotated(WEB, "secrets: api"), {}, "FAIL secrets", "needs shop/api"),
+    (WEB + DECLARED.replace("shop/default", ""), {}, "FAIL secrets", "to the grants of SafeSecret shop/db"),
+    (HOOK + DECLARED, {"secrets": []}, "FAIL secrets", "this hook runs before SafeSecret"),
+    (WEB, {"stored": {"shop": Unknown("forbidden", refused=True)}}, "FAIL secrets", "cannot be checked"),
+    (WEB + "      serviceAccountName: wbe\n", {}, "warn secrets", "wbe does not exist"),
+    (WEB + NIGHTLY, {}, "FAIL references", "CronJob shop/nightly (in.yaml, document 2, line 19) still needs"),
+    (WEB, {"live": NIGHTLY}, "warn references", "CronJob shop/nightly still needs"),
+    (NIGHTLY, {"secrets": []}, "FAIL references", "nothing would use the store"),
+    (WEB.replace("secrets: db", "secrets: bd"), {}, "FAIL references", "the pods refer to shop/db"),
+    (WEB + "      imagePullSecrets: [{name: db}]\n", {}, "FAIL references", "imagePullSecrets[0]"),
+    (WEB + manifest("Ingress", "a", "spec: {tls: [{secretName: db}]}"), {}, "FAIL references", "tls[0].secretName"),
+    (WEB + manifest("Monitor", "a", "spec: {password: {name: db, key: k}}"), {}, "warn references", "may still"),
+    (WEB + manifest("Role", "a", "rules: [{resources: [secrets], resourceNames: [db]}]"), {}, "warn ref", "Role"),
+    (WEB + manifest("Secret", "db"), {}, "warn writers", "keeps writing"),
+    (WEB + manifest("Certificate", "a", "spec: {secretName: db}"), {}, "warn writers", "Certificate shop/a"),
+    (WEB, {"live": DENY}, "FAIL egress", "shop/egress blocks Deployment shop/web from the store"),
+    (HOOK + ALLOW, {"live": DENY}, "FAIL egress", "this hook runs before"),
+    (ENTRYPOINT.replace("web:1", "web:2"), {"live": ENTRYPOINT}, "warn entrypoints", "changes to web:2"),
+    (WEB, {"secrets": [secret(), secret("shop/other")]}, "warn readers", "can read shop/other"),
+]
+
+
+@pytest.mark.parametrize(("text", "more", "head", "detail"), MISTAKES, ids=[each[-1] for each in MISTAKES])
+def test_mistake_is_named(text, more, head, detail):
+    said = problems(text, **more)
+    assert any(line.startswith(head) and detail in line for line in said.splitlines()), said
+
+
+def test_limit_range_in_the_input_overrides_the_live_one():
+    tight = manifest(
+        "LimitRange", "limits", "spec: {limits: [{type: Container, max: {memory: 8Mi}, defaultRequest: {memory: 1Mi}}]}"
+    )
+    assert "admission" in problems(WEB, tight)
+    assert problems(WEB + tight.replace("8Mi", "1Gi"), tight) == ""
+
+
+def test_what_was_not_read_is_never_ok():
+    findings = examine(WEB, unread={("NetworkPolicy", "shop"): "forbidden", ("CronJob", "shop"): "forbidden"})
+    assert [each.level for each in findings if each.check in ("egress", "references")] == ["skipped", "skipped"]
+
+
+def test_live_workloads_only_warn():
+    written = {"shop/db": LiveSecret(1, Writer("the Helm release web", is_controller=False))}
+    said = problems(live=NO_COMMAND + NIGHTLY, live_secrets=written)
+    heads = [line.partition(":")[0] for line in said.splitlines()]
+    assert heads == ["warn admission", "warn references", "warn writers"]
+
+
+def test_live_workload_that_never_moved_is_named_only_if_its_secret_is_granted():
+    assert problems(live=NIGHTLY + DENY, secrets=[]) == ""
+    assert problems(live=NIGHTLY, secrets=[secret(grants=["shop/other"])], **ORIGINAL) == ""
+    assert "nightly still needs" in problems(live=NIGHTLY, **ORIGINAL)
+
+
+def pod_of_web(spec, annotations="{}"):
+    owner = "ownerReferences: [{kind: ReplicaSet, name: web-a, controller: true}], labels: {pod-template-hash: a}"
+    return manifest("Pod", f"web-a-1, annotations: {annotations}, {owner}", f"spec: {spec}")
+
+
+def test_old_pod_needs_the_secret_until_it_is_replaced():
+    assert "Pod shop/web-a-1 still needs" in problems(live=WEB + pod_of_web(PLAIN_POD))
+    assert problems(WEB, live=pod_of_web(PLAIN_POD)) == ""
+
+
+def test_outdated_entrypoint_is_named_until_it_is_corrected():
+    pod = pod_of_web("{containers: [{name: app, image: 'web:1'}]}", "{raftsafe.io/entrypoint: /serve}")
+    live = live_objects(ENTRYPOINT + pod)
+    live[1].body["status"] = {"containerStatuses": [{"name": "app", "lastState": {"terminated": {"exitCode": 127}}}]}
+    assert "shop/web: the entrypoint of container app exits with code 127" in problems(live=live)
+    assert problems(ENTRYPOINT.replace("/serve", "/new"), live) == ""
+
+
+def test_only_templates_are_skipped_without_the_servers_packages():
+    text = annotated(WEB, """render: '[{"path": "a", "format": "template", "template": "x"}]'""")
+    script = f"""
+import sys
+sys.modules.update(dict.fromkeys(["jinja2", "aiohttp", "jwt", "pysyncobj", "jsonpatch"]))
+import statefulset.doctor.moves.gather
+from tests.unit.statefulset.doctor.test_moves import examine
+print(examine({text!r}, secrets=[]))
+"""
+    said = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=True).stdout
+    assert "only with Jinja2" in said
+    assert "not in the store" in said
