@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -21,7 +22,11 @@ MIN_SECONDS: Final = 20.0
 
 def first_finding(store: Store) -> str:
     """Return the first problem that doctor reports, or its error. Return "" if it only misses a backup."""
-    answer = store.ask("doctor")
+    done = store.safe("doctor", "--json")
+    try:
+        answer = json.loads(done.stdout or done.stderr)
+    except ValueError:
+        raise LabError(f"safe doctor: exit code {done.returncode}: {done.stderr}") from None
     if "error" in answer:
         return answer["error"]["message"]
     problems = (each for each in answer["checks"] if each["level"] in ("FAIL", "warn") and each["check"] != "backups")
