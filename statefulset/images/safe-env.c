@@ -21,6 +21,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -37,6 +38,24 @@ struct text {
     char *bytes;
     size_t size, capacity;
 };
+
+/* A record or a marker of one name. */
+struct definition {
+    long position;
+    char *variable; /* NAME=value, or NAME */
+    struct definition *previous;
+};
+
+/* What is known about a name. A pod can have thousands, and putenv(3) would search them all for each one. */
+struct name {
+    const char *text; /* ends with = or a NUL */
+    struct definition *records, *markers;
+    char **slot; /* in `environment`, or NULL */
+};
+
+static void *names;        /* a tree, for tsearch(3) */
+static char **environment; /* that of the command */
+static size_t environment_size;
 
 #define FOR_EACH_RECORD(record, file) \
     for (char *record = (file).bytes; record < (file).bytes + (file).size; record += strlen(record) + 1)
@@ -56,12 +75,18 @@ static _Noreturn void fail(int code, const char *what, const char *why)
     _exit(code);
 }
 
+static void *allocated(void *memory)
+{
+    if (!memory)
+        fail(125, "memory", strerror(ENOMEM));
+    return memory;
+}
+
 static void append(struct text *text, const char *bytes, size_t size)
 {
     if (text->size + size >= text->capacity) {
         text->capacity = 2 * (text->size + size) + 1;
-        if (!(text->bytes = realloc(text->bytes, text->capacity)))
-            fail(125, "memory", strerror(errno));
+        text->bytes = allocated(realloc(text->bytes, text->capacity));
     }
     memcpy(text->bytes + text->size, bytes, size);
     text->size += size;
@@ -90,7 +115,7 @@ static struct text read_records(const char *path)
     ssize_t size;
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0)
-        fail(125, path, join(strerror(errno), errno == ENOENT ? "; `safe doctor` names a secret that is missing" : ""));
+        fail(125, path, join(strerror(errno), errno == ENOENT ? "; `safe doctor` names the missing secret or key" : ""));
     while ((size = read(file, block, sizeof block)) > 0)
         append(&records, block, size);
     if (size < 0)
@@ -100,12 +125,58 @@ static struct text read_records(const char *path)
     return records;
 }
 
+static int compare_names(const void *first, const void *second)
+{
+    const char *a = ((const struct name *)first)->text, *b = ((const struct name *)second)->text;
+    while (*a && *a != '=' && *a == *b)
+        a++, b++;
+    return (*a == '=' ? 0 : *a) - (*b == '=' ? 0 : *b);
+}
+
+/* Returns the entry for the name that the text starts with, which is empty at first. */
+static struct name *name_of(const char *text)
+{
+    static struct name *unused;
+    if (!unused)
+        unused = allocated(calloc(1, sizeof *unused));
+    unused->text = text;
+    struct name *name = *(struct name **)allocated(tsearch(unused, &names, compare_names));
+    if (name == unused)
+        unused = NULL;
+    return name;
+}
+
+/* Makes room for the launcher's own variables, one for each record, and the final NULL. */
+static void reserve_environment(struct text records)
+{
+    size_t count = 1;
+    for (char **each = environ; *each; each++)
+        count++;
+    FOR_EACH_RECORD(record, records)
+        count++;
+    environment = allocated(calloc(count, sizeof *environment));
+}
+
+/* Gives the command this NAME=value, instead of any earlier one of that name. */
+static void set_variable(char *variable)
+{
+    struct name *name = name_of(variable);
+    if (!name->slot)
+        name->slot = environment + environment_size++;
+    *name->slot = variable;
+}
+
 static void set_from_file(const char *path)
 {
     struct text variables = read_records(path);
-    FOR_EACH_RECORD(variable, variables)
-        if (*variable == '=' || !strchr(variable, '=') || putenv(variable))
+    reserve_environment(variables);
+    for (char **each = environ; *each; each++)
+        set_variable(*each);
+    FOR_EACH_RECORD(variable, variables) {
+        if (*variable == '=' || !strchr(variable, '='))
             fail(125, path, "it does not hold variables");
+        set_variable(variable);
+    }
 }
 
 /* Splits a position and one separator from the name that follows. Returns the name, or NULL if there is no position. */
@@ -118,33 +189,48 @@ static char *split_position(char *text, long *position)
     return *text ? text + 1 : NULL;
 }
 
-/* Compares two names, each of which ends with = or a NUL. */
-static int is_same_name(const char *first, const char *second)
+static void define(struct definition **last, long position, char *variable)
 {
-    size_t size = strcspn(first, "=");
-    return size == strcspn(second, "=") && !strncmp(first, second, size);
+    struct definition *added = allocated(malloc(sizeof *added));
+    *added = (struct definition){position, variable, *last};
+    *last = added;
+}
+
+/* Files the records from `path`, and the markers, under their names. */
+static void index_definitions(const char *path, struct text records)
+{
+    long position;
+    char *variable;
+    FOR_EACH_RECORD(record, records) {
+        if (!(variable = split_position(record, &position)))
+            fail(125, path, "it does not hold variables");
+        define(&name_of(variable)->records, position, variable);
+    }
+    for (char **each = environ; *each; each++)
+        if ((variable = split_position(after(*each, MARKER), &position)))
+            define(&name_of(variable)->markers, position, variable);
 }
 
 /* Returns the NAME=value that a secret gives a variable before `limit`, or NULL if the kubelet's value applies. */
-static char *look_up(struct text records, const char *name, long limit)
+static char *look_up(const char *text, long limit)
 {
-    char *found = NULL, *variable;
-    long found_at = 0, position;
-    FOR_EACH_RECORD(record, records)
-        if ((variable = split_position(record, &position)) && position < limit && is_same_name(variable, name)) {
-            found = strchr(variable, '=') ? variable : NULL;
-            found_at = position;
-        }
-    for (char **each = environ; found && *each; each++)
-        if ((variable = split_position(after(*each, MARKER), &position)) && is_same_name(variable, name)
-            && found_at < position && position < limit)
-            found = NULL;
-    return found;
+    struct name *name = name_of(text);
+    struct definition *record = name->records;
+    while (record && record->position >= limit)
+        record = record->previous;
+    if (!record || !strchr(record->variable, '='))
+        return NULL;
+    for (struct definition *marker = name->markers; marker; marker = marker->previous)
+        if (record->position < marker->position && marker->position < limit)
+            return NULL;
+    return record->variable;
 }
 
 /* Replaces each placeholder with a secret's value, or else with its fallback, which may hold further placeholders. */
-static char *expand(struct text records, char *text)
+static char *expand(char *text)
 {
+    if (!strstr(text, PLACEHOLDER_START))
+        return text;
     struct text result = {0};
     int depth = 0, replaced_depth = 0; /* the latter is 0 unless a fallback is being skipped */
     long position;
@@ -152,7 +238,7 @@ static char *expand(struct text records, char *text)
     while (*text) {
         char *name = split_position(after(text, PLACEHOLDER_START), &position);
         if (name && strchr(name, '=')) {
-            char *variable = replaced_depth ? NULL : look_up(records, name, position);
+            char *variable = replaced_depth ? NULL : look_up(name, position);
             depth++;
             if (variable) {
                 char *value = strchr(variable, '=') + 1;
@@ -210,28 +296,20 @@ static void replace_secrets(const char *directory, int is_start, char **command)
     if (is_start)
         save(saved, records);
 
+    index_definitions(current, records);
     for (char **argument = command; *argument; argument++)
-        *argument = expand(records, *argument);
+        *argument = expand(*argument);
 
-    /* The markers must stay in `environ` until the last look_up. */
-    struct text variables = {0};
+    reserve_environment(records);
     for (char **each = environ; *each; each++)
-        if (!after(*each, MARKER) && !look_up(records, *each, LONG_MAX)) {
-            char *expanded = expand(records, *each);
-            append(&variables, expanded, strlen(expanded) + 1);
-        }
+        if (!after(*each, MARKER))
+            set_variable(expand(*each));
     FOR_EACH_RECORD(record, records) {
         long position;
-        char *variable = split_position(record, &position);
-        if (!variable)
-            fail(125, current, "it does not hold variables");
-        if (look_up(records, variable, LONG_MAX) == variable)
-            append(&variables, variable, strlen(variable) + 1);
+        char *variable = look_up(split_position(record, &position), LONG_MAX);
+        if (variable)
+            set_variable(variable);
     }
-    clearenv();
-    FOR_EACH_RECORD(variable, variables)
-        if (putenv(variable))
-            fail(125, current, strerror(errno));
 }
 
 int main(int argc, char **argv)
@@ -246,6 +324,7 @@ int main(int argc, char **argv)
     else
         set_from_file(argv[1]);
 
+    environ = environment;
     execvp(*command, command);
     fail(errno == ENOENT ? 127 : 126, *command, strerror(errno));
 }

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import json
+import resource
 import subprocess
 
 import pytest
@@ -132,3 +133,17 @@ def test_a_probe_gets_the_values_that_its_container_started_with(programs, tmp_p
     assert shown("--exec") == {b"A": b"second"}
     restarted = subprocess.run([programs[0], "--start", tmp_path, programs[1]], capture_output=True, check=False)
     assert (restarted.returncode, restarted.stdout) == (125, b"")
+
+
+@pytest.mark.parametrize("form", ["env", "replace-secrets"])
+def test_many_variables_cost_about_as_much_at_once_as_in_parts(programs, tmp_path, form):
+    def cpu_seconds(count):
+        position = "" if form == "env" else "0 "
+        write_values(tmp_path, "".join(f"{position}KEY_{number}=x\0" for number in range(count)).encode())
+        source = [tmp_path / "variables" / "values"] if form == "env" else ["--exec", tmp_path]
+        services = {f"WEB_{number}_PORT": "80" for number in range(count)}
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        subprocess.run([programs[0], *source, "/bin/true"], env=services, check=True)
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+
+    assert min(cpu_seconds(10_000) for _ in range(2)) < 4 * sum(cpu_seconds(250) for _ in range(40))
