@@ -161,7 +161,7 @@ class FileWriter:
             self._rendering = None
         try:
             changes = self.files.effective_changes(update.changes)
-            plan = self._renderer.plan(changes, own_namespace, update.floors, update.partial)
+            plan = self._renderer.plan(changes, own_namespace, update.floors, update.partial, update.withdrawn)
         except WriteError as error:
             self._report_failure(update, error)
             return

@@ -22,6 +22,7 @@ from typing import Final, NoReturn, final
 from msgspec.structs import replace
 
 from node.model.attributes import NONE
+from node.store import records
 from node.store.canary import admission_index
 from node.store.records import Record
 from sidecar.wire import names, reasons
@@ -114,6 +115,25 @@ def withdraws_kept_value(record: Record, namespace: str, serviceaccount: str, wa
     if awaits_restore:
         return not is_valid(record, wall_ms)
     return not is_allowed(record, namespace, serviceaccount, wall_ms)
+
+
+def missed_withdrawal(newest: Record, due: Record, held: int) -> Denied | None:
+    """Return why the version `held` was withdrawn before the secret was written again, or None if nothing shows that.
+
+    `due` is the version that is meant for the pod. After a purge, the numbers continue with a new history.
+    """
+    if held >= (due.version or newest.version):
+        return None
+    for old in reversed(newest.history):
+        if old.version >= held and old.mark == records.DELETED:
+            return DELETED
+        if old.version <= held:
+            break
+    else:
+        oldest_ms = newest.history[0].created_ms if newest.history else newest.written_ms
+        if oldest_ms == newest.created_ms:  # the history is complete, and begins after the pod's version
+            return NOT_FOUND
+    return None if due.version else NOT_FOUND  # no version is released to applications
 
 
 def version_for(

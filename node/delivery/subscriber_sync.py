@@ -285,12 +285,21 @@ class SubscriberSync:
             return self._withhold(subscriber, name, access.code)
         assert due is not None and newest is not None  # a missing secret is never allowed
         held_version = subscriber.held.get(name, 0)
+        # The removal is sent even if the new version follows in this batch, because the pod may fail to write that.
+        if held_version and (missed := policy.missed_withdrawal(newest, due, held_version)) is not None:
+            self._withhold(subscriber, name, missed.code)
+        return self._offer_allowed(subscriber, due, newest)
+
+    def _offer_allowed(self, subscriber: Subscriber, due: Record, newest: Record) -> int | None:
+        """Continue `_offer` for a secret that the subscriber may have: send the version `due`, or why it must wait."""
+        name = due.name
+        held_version = subscriber.held.get(name, 0)
         if not held_version and not due.version:
             return self._deny(subscriber, name, reasons.APPLIER)  # the applier has not confirmed any version yet
         if held_version >= due.version:
             # The pod has a version that this node does not know.
             if held_version > newest.version:
-                context.counters["ahead"] += 1
+                self._context.counters["ahead"] += 1
             return CHECK_COST
         if not held_version and name in subscriber.kept and _awaits_restore(due, newest):
             return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST

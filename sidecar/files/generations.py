@@ -210,17 +210,15 @@ class Generations:
 
     def has_rendered_files(self, rendered: Mapping[str, RenderedFile]) -> bool:
         """Return whether the current generation has exactly these rendered files, byte for byte."""
-        if rendered.keys() != self.manifest.rendered.keys():
-            return False
-        try:
-            for path, rendered_file in rendered.items():
-                if rendered_file.data is not None:
-                    with open(f"{self._path(self._current)}/{path}", "rb") as file:
-                        if file.read() != rendered_file.data:
-                            return False
-        except OSError:
-            return False
-        return True
+        return rendered.keys() == self.manifest.rendered.keys() and all(
+            file.data is None or self.has_content(path, file.data) for path, file in rendered.items()
+        )
+
+    def has_content(self, path: str, data: bytes) -> bool:
+        """Return whether a file of the current generation holds exactly these bytes."""
+        with contextlib.suppress(OSError), open(f"{self._path(self._current)}/{path}", "rb") as file:
+            return file.read() == data
+        return False
 
     def clear_pending_notification(self) -> None:
         """Record that the application has been notified of every change."""

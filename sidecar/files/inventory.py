@@ -52,6 +52,8 @@ class FilesUpdate:
     """The secrets that keep their value from a former store."""
     unused: frozenset[str] = frozenset()
     """The secrets whose change leaves everything that the application uses as it is."""
+    withdrawn: frozenset[str] = frozenset()
+    """The secrets whose new value replaces a withdrawn one, which no file may keep."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +109,10 @@ class Inventory:
         """Changes since the last SYNC, with None for a removal. They are discarded when the stream ends."""
         self._committed: dict[str, m.Secret | None] = {}
         """Committed changes that are not in the files yet. They outlive the stream."""
+        self._staged_removals: dict[str, int] = {}
+        """The version that each GONE since the last SYNC removes, even if a new version has followed it."""
+        self._committed_removals: dict[str, int] = {}
+        """The same for committed changes."""
 
     @property
     def pending(self) -> bool:
@@ -164,7 +170,7 @@ class Inventory:
 
     def start_stream(self, have: Iterable[str]) -> None:
         """Start a new stream whose HELLO reported the secrets in `have`."""
-        self._staged.clear()
+        self._clear_staged()
         self._named_on_stream = set(have)
 
     def record_welcome(self, store: str, heir: bool = False) -> None:
@@ -181,8 +187,12 @@ class Inventory:
 
     def end_stream(self) -> None:
         """Discard the staged changes of a stream that has ended. Files and committed changes stay."""
-        self._staged.clear()
+        self._clear_staged()
         self.awaited_store = ""
+
+    def _clear_staged(self) -> None:
+        self._staged.clear()
+        self._staged_removals.clear()
 
     def stage_secret(self, secret: m.Secret) -> bool:
         """Stage a secret for the next SYNC, unless it is unwanted or not newer.
@@ -249,6 +259,8 @@ class Inventory:
         if self._upcoming_version(gone.name) or (
             not self.awaited_store and gone.name in self.held.keys() - self.former
         ):
+            if version := self._upcoming_version(gone.name):
+                self._staged_removals[gone.name] = version
             self._staged[gone.name] = None
 
     def record_denial(self, denied: m.Denied) -> bool:
@@ -287,11 +299,33 @@ class Inventory:
             if change is None
         ]
         self._committed.update(self._staged)
-        self._staged.clear()
+        self._commit_removals()
+        self._clear_staged()
         self._floors = self._raised_floors()
         self.index = sync.index
         self.full = self.full or sync.full
         return log_lines + removed
+
+    def _commit_removals(self) -> None:
+        """Remember the removed versions, but not those that are written, or that the node has sent again."""
+        self._committed_removals = {
+            name: version
+            for name, version in (self._committed_removals | self._staged_removals).items()
+            if name in self._committed and self._upcoming_version(name) != version
+        }
+
+    def _replaced_withdrawals(self) -> frozenset[str]:
+        """Return the secrets whose files hold a removed version, and for which a new one is committed."""
+        return frozenset(
+            name
+            for name, version in self._committed_removals.items()
+            if self._committed.get(name) and 0 < self.held.get(name, 0) <= version
+        )
+
+    def _pending_removals(self) -> dict[str, m.Secret | None]:
+        """Return the changes that must be written even if no new value can be."""
+        replaced = self._replaced_withdrawals()
+        return {name: None for name, change in self._committed.items() if change is None or name in replaced}
 
     def _adopt_store(self) -> list[str]:
         """Switch to the awaited store on its first SYNC, and reset the floors. Return lines for the log.
@@ -304,7 +338,7 @@ class Inventory:
         delayed = {name for name, code in self.denied.items() if code in (reasons.SEALED, reasons.APPLIER)}
         self.former = {name for name in self.held if not self._is_restored or name in delayed}
         self.written_index, self._floors = 0, {}
-        self._committed = {name: None for name, change in self._committed.items() if change is None}
+        self._committed, self._committed_removals = self._pending_removals(), {}
         kept = sorted(self.former - self._staged.keys() - self._committed.keys())
         how = "restored" if self._is_restored else "recreated"
         log_lines = [
@@ -326,6 +360,7 @@ class Inventory:
             self._floors,
             store=self.store,
             former=former,
+            withdrawn=self._replaced_withdrawals(),
         )
 
     def removals(self) -> FilesUpdate | None:
@@ -333,9 +368,7 @@ class Inventory:
 
         It is used when the rest cannot be written. It does not complete a SYNC, so it keeps the written index.
         """
-        removals: dict[str, m.Secret | None] = {
-            name: None for name, change in self._committed.items() if change is None
-        }
+        removals = self._pending_removals()
         if not removals:
             return None
         former = frozenset(self.former - removals.keys())

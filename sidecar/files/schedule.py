@@ -136,5 +136,6 @@ class WriteSchedule:
             self._removal_at = None
         else:
             self._is_queued = False  # a full update includes every committed change
-            self._removal_at = now + REMOVAL_DELAY_SECONDS if None in update.changes.values() else None
+            has_removals = update.withdrawn or None in update.changes.values()
+            self._removal_at = now + REMOVAL_DELAY_SECONDS if has_removals else None
         return [update]

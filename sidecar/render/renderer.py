@@ -5,8 +5,9 @@ ones are read from the current files. Built-in formats are rendered at once, and
 (template.py).
 
 A file that fails keeps its content and is retried on each change, while other files are still updated. If it may
-contain a removed secret, it is dropped instead, until it can be rendered. An optional file that does not exist yet only
-causes a warning. A foreign secret (see foreign.py) never makes a file fail.
+contain a removed secret or field, it is dropped instead, until it can be rendered. So is a file with variables, because
+a container must not start with outdated ones. An optional file that does not exist yet only causes a warning. A foreign
+secret (see foreign.py) never makes a file fail.
 
 A *generation* is one complete directory of the pod's files, and its *manifest* lists them. A *rule* describes one
 rendered file, and uses all of the pod's secrets if it lists none. A *foreign* secret is from another namespace, and the
@@ -32,7 +33,8 @@ from sidecar.files.room import VolumeCapacity
 from sidecar.log import first_few
 from sidecar.render import foreign, formats
 from sidecar.render.formats import RemovedSecretError, RenderError
-from sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, TEMPLATE, RenderRule
+from sidecar.settings.render_rules import ENVIRON, MAX_TEMPLATE_CHARACTERS, REPLACED, TEMPLATE, RenderRule
+from sidecar.settings.replacement import Volume
 from sidecar.wire.messages import Secret
 from sidecar.wire.names import MAX_SECRETS
 
@@ -74,6 +76,10 @@ class RenderPlan:
     """For each file, the secrets that it lacks or has outdated values for if rendering fails."""
     foreign: dict[str, set[str]] = field(default_factory=dict)
     """For each template's path, the foreign secrets that the template can see."""
+    withdrawn: frozenset[str] = frozenset()
+    """The secrets of which this update withdraws a value: that of one field, or all."""
+    variables: frozenset[str] = frozenset()
+    """The paths of the files that hold containers' variables."""
 
     def record_omitted(self, path: str, names: Iterable[str]) -> None:
         """Record that a file was rendered without these foreign secrets, and add a warning."""
@@ -92,7 +98,9 @@ class RenderPlan:
             self.warnings += (f"{error}; the pod runs without {path}",)
             return
         self.failures[path] = error
-        if path in self.may_hold_removed:
+        if path in self.variables:
+            self.dropped[path] = error
+        elif path in self.may_hold_removed:
             self.dropped[path] = (
                 f"{error}; {path} was removed, because it may contain a secret that is no longer delivered"
             )
@@ -130,19 +138,26 @@ class Renderer:
         """For each file that failed, the secrets whose current value it lacks."""
 
     def plan(
-        self, changes: Changes, own_namespace: str, known: Iterable[str] = (), partial: bool = False
+        self,
+        changes: Changes,
+        own_namespace: str,
+        known: Iterable[str] = (),
+        partial: bool = False,
+        withdrawn: Iterable[str] = (),
     ) -> RenderPlan:
         """Plan the rendered files that follow from `changes`, and render those in built-in formats.
 
         `known` are the secrets that the pod has ever had; one that is absent now counts as removed. With `partial`,
-        files that the changes do not affect are kept, even if their rule has changed. Raises WriteError if a current
-        value cannot be read.
+        files that the changes do not affect are kept, even if their rule has changed. The changes of the secrets
+        in `withdrawn` replace a withdrawn value. Raises WriteError if a current value cannot be read.
         """
         present = {*self._files.manifest.secrets, *changes} - {
             name for name, secret in changes.items() if secret is None
         }
         removed = frozenset({*known, *changes} - present)
         plan = RenderPlan(frozenset(self._files.manifest.rendered), removed, self._optional)
+        plan.withdrawn = frozenset((*withdrawn, *(name for name in changes if self._removes_field(name, changes))))
+        plan.variables = frozenset(rule.path for rule in self._rules if _holds_variables(rule))
         for rule in self._rules:
             try:
                 self._add_file(plan, rule, changes, own_namespace, present, partial)
@@ -172,7 +187,7 @@ class Renderer:
         listed = {formats.qualified(name, own_namespace) for name in rule.secrets}
         changed = changes.keys() & listed if listed else changes.keys() - self._private
         present = present if listed else present - self._private
-        if any(changes[name] is None for name in changed):
+        if any(name in listed if listed else name not in self._private for name in plan.withdrawn):
             plan.may_hold_removed.add(rule.path)
         plan.outdated_if_failed[rule.path] = self._outdated_secrets(rule.path, listed or present, changed)
         # An update that only removes secrets leaves the files that do not use them as they are.
@@ -201,11 +216,28 @@ class Renderer:
             plan.foreign[rule.path] = foreign_names
             plan.rendered[rule.path] = RenderedFile(checksum, None, rule.mode)
         elif rule.replaces:
-            from sidecar.render import replaced  # imported here, because many pods do not need it
-
-            plan.rendered[rule.path] = RenderedFile(checksum, replaced.render(rule, secrets), rule.mode)
+            self._render_replaced(plan, rule, checksum, secrets)
         else:
             self._render_built_in(plan, rule, checksum, secrets, foreign_names, own_namespace)
+
+    def _removes_field(self, name: str, changes: Changes) -> bool:
+        """Return whether a change removes the secret, or one of the fields that it has in the files."""
+        change, entry = changes[name], self._files.manifest.secrets.get(name)
+        return change is None or (entry is not None and any(key not in change.fields for key, _ in entry.files()))
+
+    def _render_replaced(self, plan: RenderPlan, rule: RenderRule, checksum: int, secrets: formats.Secrets) -> None:
+        """Render a bundle into the plan. A running pod's volume gets the keys that exist. Raises RenderError."""
+        from sidecar.render import replaced  # imported here, because many pods do not need it
+
+        try:
+            plan.rendered[rule.path] = RenderedFile(checksum, replaced.render(rule, secrets), rule.mode)
+        except RenderError as error:
+            if not isinstance(rule.replaces, Volume) or not self._files.manifest.complete:
+                raise
+            data = replaced.render(rule._replace(replaces=replaced.as_optional(rule.replaces)), secrets)
+            is_written = self._files.has_content(rule.path, data)  # a retry must not notify the application
+            plan.rendered[rule.path] = RenderedFile(OUTDATED_CHECKSUM, None if is_written else data, rule.mode)
+            plan.failures[rule.path] = str(error)
 
     def _outdated_secrets(self, path: str, inputs: set[str], changed: set[str]) -> set[str]:
         """Return the inputs of a file whose latest value it will lack if rendering fails now."""
@@ -292,6 +324,10 @@ class Renderer:
         """Return a secret's fields: from `changes` if it has changed, and otherwise from the current files."""
         change = changes.get(name)
         return self._files.read(name) if change is None else change.fields
+
+
+def _holds_variables(rule: RenderRule) -> bool:
+    return rule.format in (ENVIRON, REPLACED) and not isinstance(rule.replaces, Volume)
 
 
 def _uses_secret(rule: RenderRule, name: str, own_namespace: str) -> bool:

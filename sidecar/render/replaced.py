@@ -1,8 +1,8 @@
 """Renders what the kubelet would have made of a Kubernetes Secret: a volume's files, or a container's variables.
 
 The result is a *bundle*: one rendered file that holds all files of a directory, which files/mounted.py unpacks. The
-directory therefore follows the rules of any rendered file. It keeps its content while a required key is missing, and
-loses it when a required secret is withdrawn.
+directory loses its content when a required secret is withdrawn. While a required key is missing, a volume has the other
+files, and a container has no variables to start with.
 
 The kubelet's rules are in MakePayload (pkg/volume/secret) and makeEnvironmentVariables (pkg/kubelet).
 """
@@ -25,6 +25,11 @@ def render(rule: RenderRule, secrets: Secrets) -> bytes:
         return pack({VALUES_FILE: File(b"".join(_variable_records(rule.replaces, secrets)), 0o444)})
     except RenderError as error:
         raise RenderError(f"{rule.title}: {error}") from None
+
+
+def as_optional(volume: Volume) -> Volume:
+    """Return the volume with no required key or path."""
+    return Volume(tuple(source._replace(optional=True) for source in volume.sources))
 
 
 def _has_key(source: VariableSource | VolumeSource, fields: Fields, key: str) -> bool:

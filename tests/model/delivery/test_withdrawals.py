@@ -1,0 +1,144 @@
+"""A purged, deleted or revoked value leaves a pod, whatever it has missed and whatever holds the next version up.
+
+The store, the hub, and the sidecar's inventory, schedule, renderer and files are real. The test searches the volume.
+"""
+
+from __future__ import annotations
+
+import random
+
+import msgpack
+import pytest
+
+from node.delivery.hub import Hub
+from node.store import commands as c
+from sidecar.file_writer import FileWriter
+from sidecar.files.inventory import Inventory
+from sidecar.files.schedule import WriteSchedule
+from sidecar.settings import render_rules
+from sidecar.settings.environment import Settings
+from sidecar.wire import messages as m
+
+from ...unit.node.delivery.conftest import World
+from ...unit.node.store.conftest import Log
+
+GRANTS = ("shop/web",)
+OBSTACLES = ("", "applier", "no key", "old sidecar", "not renderable", "not writable")
+
+
+class Pod:
+    """A pod with one secret, and a file that is rendered from it."""
+
+    def __init__(self, world, root, name, is_named):
+        self.world, self.root, self.number = world, root, 0
+        rules = (render_rules.RenderRule("all.json", "json", (name,) if is_named else ()),)
+        self.settings = Settings("run", str(root), secrets=(name,) if is_named else (), render=rules)
+        self.unwritable = set()
+
+    def start(self):
+        self.writer = FileWriter(self, self.settings, lambda: 0.5)
+        self.inventory = Inventory(self.settings.secrets, self.writer.recover())
+        self.schedule = WriteSchedule(self.inventory)
+        have = self.inventory.start_stream_with_hello()
+        self.number = self.world.join(pod="web", instance="1", want=self.settings.secrets, have=have, protocol=2)
+
+    def stop(self):
+        self.world.hub.unsubscribe(self.number, self.world.wall_ms)
+        self.number = 0
+
+    def catch_up(self):
+        """Return everything in the volume."""
+        if not self.number:
+            self.start()
+        self.world.later(6000)
+        for message in self.world.take(self.number):
+            if isinstance(message, m.Secret):
+                self.inventory.stage_secret(message)
+            elif isinstance(message, m.Gone):
+                self.inventory.stage_removal(message)
+            elif isinstance(message, m.Sync):
+                self.inventory.commit(message)
+                self.write(self.schedule.on_committed(0))
+        self.writer.files.sweep()
+        return b" ".join(path.read_bytes() for path in self.root.rglob("*") if path.is_file())
+
+    def write(self, updates):
+        for update in updates:
+            if any(secret and secret.version in self.unwritable for secret in update.changes.values()):
+                self.write(self.schedule.on_failed(0, update, "no_space"))
+            else:
+                self.writer.write(update, "shop")
+
+    def on_written(self, update, dropped, swapped, failed, *_):
+        self.write(self.schedule.on_written(0, update, dropped, failed))
+
+
+class History:
+    def __init__(self, root, name, is_named):
+        self.log, self.world, self.name = Log(), World(), name
+        self.world.hub = Hub(self.log.store, self.world.opener, "safe-0")
+        self.pod = Pod(self.world, root, name, is_named)
+        self.values, self.withdrawn = [], []
+
+    def put(self, obstacle=""):
+        self.values.append(value := b"<value %d>" % len(self.values))
+        others = {"old sidecar": {".hidden": b""}, "not renderable": {"keystore": b"\xff"}}
+        fields = others.get(obstacle, {}) | {"password": value}
+        content = {
+            "fields": tuple((field, len(data)) for field, data in fields.items()),
+            "sealed": b"\xc1" if obstacle == "no key" else msgpack.packb(fields),
+            "write_id": value,
+        }
+        applier = {"applier": "shop/applier"} if obstacle == "applier" else {"removes_applier": True}
+        version = self.log.version(self.log.put(self.name, len(self.values), grants=GRANTS, **content, **applier))
+        if obstacle == "not writable":
+            self.pod.unwritable.add(version)
+        return value
+
+    def withdraw(self, command):
+        self.log.version(self.log.make(command, self.name))
+        self.withdrawn = [*self.values]
+
+    def check(self):
+        volume = self.pod.catch_up()
+        assert not [value for value in self.withdrawn if value in volume]
+        return volume
+
+
+@pytest.fixture(params=[("shop/db", True), ("shop/db", False), ("other/db", False)], ids=["named", "own", "foreign"])
+def history(request, tmp_path):
+    return History(tmp_path, *request.param)
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES[1:])
+async def test_a_value_stays_until_it_is_withdrawn(history, obstacle):
+    for command in (c.Purge, c.Delete):
+        value = history.put()
+        assert value in history.check()
+        history.pod.stop()
+        history.withdraw(command)
+        history.put(obstacle)
+        history.check()
+    value = history.put()
+    history.check()
+    for _ in range(12):  # more than the history keeps
+        history.put(obstacle)
+    is_omitted = (history.name, obstacle) == ("other/db", "not renderable")
+    assert is_omitted or value in history.check()
+    history.log.version(history.log.make(c.Revoke, history.name, grants=GRANTS))
+    assert b"<value" not in history.check()
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_random_histories(history, seed):
+    chance = random.Random(seed)
+    history.put()
+    history.check()
+    for _ in range(30):
+        if chance.random() < 0.5:
+            history.pod.stop()
+        for _ in range(chance.randint(1, 3)):
+            if chance.random() < 0.4:
+                history.withdraw(chance.choice([c.Purge, c.Delete]))
+            value = history.put(obstacle := chance.choice(["", *OBSTACLES]))
+        assert value in history.check() or obstacle
