@@ -78,7 +78,9 @@ def _create_view(settings: Settings) -> View | None:
     if settings.replaced:
         from sidecar.files.mounted import MountedDirectories
 
-        return MountedDirectories(settings.target, settings.replaced, settings.file_group)
+        return MountedDirectories(
+            settings.target, settings.replaced, settings.file_group, settings.file_mode, settings.restricted_containers
+        )
     if settings.plain_view:
         from sidecar.files.plain_view import PlainView
 

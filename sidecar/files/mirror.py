@@ -72,8 +72,11 @@ class Mirror:
         for directory in (self.path, *(f"{self.path}/{point}" for point in self._mount_points)):
             tree.make_directories(directory, self._group)
 
-    def prepare(self, generation: str, files: Files) -> str:
-        """Write a copy that is not current yet, and return its name. Return "" if the current one has these files."""
+    def prepare(self, generation: str, files: Files, rewrite: bool = False) -> str:
+        """Write a copy that is not current yet, and return its name. Return "" if the current one has these files.
+
+        Unchanged files are shared with the current copy, unless `rewrite` is set.
+        """
         current = self._current()
         unchanged = {path for path, file in files.items() if current and self._has(f"{current}/{path}", file)}
         if current and unchanged == files.keys() == self._paths(current):
@@ -84,7 +87,7 @@ class Mirror:
             tree.make_directory(base, self._group)
             for path, file in files.items():
                 tree.make_directories(os.path.dirname(f"{base}/{path}"), self._group)
-                if path in unchanged:
+                if path in unchanged and not rewrite:
                     tree.link_or_copy(f"{self.path}/{current}/{path}", f"{base}/{path}", self._group)
                 else:
                     tree.write(f"{base}/{path}", file.data, file.mode, self._group)
@@ -98,7 +101,7 @@ class Mirror:
         previous = self._current()
         present = _top_level_names(self._paths(copy or previous))
         links = (present | self._permanent_links) - _top_level_names(self._mount_points)
-        self._move_aside(links)
+        links = {name for name in links if not self._is_kubelets_directory(name)}
         tree.run_steps(tree.make_links(self.path, links, []))
         if copy:
             tree.discard(temporary := f"{self.path}/{DATA}_tmp")
@@ -106,6 +109,11 @@ class Mirror:
             os.rename(temporary, f"{self.path}/{DATA}")
         tree.run_steps(tree.remove_other_links(self.path, links))
         return previous if copy else ""
+
+    def touch(self, copy: str) -> None:
+        """Give all files of a copy the current time."""
+        for path in self._paths(copy):
+            os.utime(f"{self.path}/{copy}/{path}")
 
     def remove(self, copy: str) -> None:
         """Remove one copy. This never raises."""
@@ -134,16 +142,13 @@ class Mirror:
         base = f"{self.path}/{copy}"
         return {f"{parent}/{name}".removeprefix(f"{base}/") for parent, _, names in os.walk(base) for name in names}
 
-    def _move_aside(self, links: Iterable[str]) -> None:
-        """Free these names of the directories that the kubelet has created for a missing optional subPath.
+    def _is_kubelets_directory(self, name: str) -> bool:
+        """Return whether the kubelet has created a directory of this name, for a missing optional subPath.
 
-        They belong to root, so the sidecar can rename them, but may be unable to empty them.
+        It stays, as in a Secret volume: the kubelet could not start the container again with a file in its place.
         """
-        for name in links:
-            path = f"{self.path}/{name}"
-            if os.path.isdir(path) and not os.path.islink(path):
-                os.rename(path, aside := f"{self.path}/..unused-{os.urandom(4).hex()}")
-                tree.remove(aside)
+        path = f"{self.path}/{name}"
+        return os.path.isdir(path) and not os.path.islink(path)
 
 
 def _top_level_names(paths: Iterable[str]) -> set[str]:

@@ -8,20 +8,26 @@ directory shows a part of the current one: a volume or a container's variables f
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from sidecar.files import mirror
 from sidecar.files.manifest import RAW, Manifest
 from sidecar.files.mirror import Files, Mirror
-from sidecar.files.tree import WriteError
+from sidecar.files.tree import NO_SPACE_ERRNOS, WriteError
 from sidecar.settings import render_rules, replacement
 from sidecar.settings.replacement import Replacement
 
 
 class MountedDirectories:
-    """Mirrors the generations in `root`. Call reset() first. `group` applies only to the ordinary files."""
+    """Mirrors the generations in `root`. Call reset() first.
 
-    def __init__(self, root: str, replaced: Replacement, group: int | None) -> None:
+    `group` applies to the ordinary files. The variables of the `restricted` containers get it too, and `mode`.
+    """
+
+    def __init__(
+        self, root: str, replaced: Replacement, group: int | None, mode: int = 0o444, restricted: Collection[str] = ()
+    ) -> None:
+        self._modes = {render_rules.variables_path(name): mode for name in restricted}
         self._root = root
         self._private = frozenset(replaced.private)
         self._ordinary = Mirror(replaced.files, group)
@@ -32,7 +38,9 @@ class MountedDirectories:
                 replacement.volume_directory(root, name), None, volume.required_paths, volume.mount_points
             )
         for name in replaced.containers:
-            self._bundles[render_rules.variables_path(name)] = Mirror(replacement.variables_directory(root, name))
+            self._bundles[render_rules.variables_path(name)] = Mirror(
+                replacement.variables_directory(root, name), group if name in restricted else None
+            )
         self._generation = ""
         """The generation that is shown."""
         self._superseded: dict[str, list[tuple[Mirror, str]]] = {}
@@ -40,16 +48,38 @@ class MountedDirectories:
 
     def show(self, generation: str, manifest: Manifest) -> None:
         """Show a generation. Raises OSError and WriteError; for lack of space, before any directory has changed."""
-        directories = self._directories()
-        prepared = [
-            directory.prepare(generation, self._files(bundle, generation, manifest))
-            for bundle, directory in directories.items()
-        ]
+        try:
+            prepared = self._prepare(generation, manifest, rewrite=True)
+        except OSError as error:
+            if error.errno not in NO_SPACE_ERRNOS:
+                raise
+            prepared = self._prepare(generation, manifest, rewrite=False)
+            for directory in self._bundles.values():
+                if prepared[directory]:
+                    directory.touch(prepared[directory])
         superseded = self._superseded.setdefault(self._generation, [])
-        for directory, copy in zip(directories.values(), prepared, strict=True):
+        for directory, copy in prepared.items():
             if previous := directory.switch(copy):
                 superseded.append((directory, previous))
         self._generation = generation
+
+    def _prepare(self, generation: str, manifest: Manifest, *, rewrite: bool) -> dict[Mirror, str]:
+        """Prepare the copies of all directories, or of none. Raises OSError.
+
+        With `rewrite`, all files of a changed volume are new, as the kubelet makes them. Some programs reload a key and
+        its certificate only if both are.
+        """
+        prepared: dict[Mirror, str] = {}
+        try:
+            for bundle, directory in self._directories().items():
+                files = self._files(bundle, generation, manifest)
+                prepared[directory] = directory.prepare(generation, files, rewrite and bool(bundle))
+        except OSError:
+            for directory, copy in prepared.items():
+                if copy:
+                    directory.remove(copy)
+            raise
+        return prepared
 
     def reset(self, generation: str, manifest: Manifest) -> None:
         """Show a generation ("" for none) and remove all others, after a crash, a failure or a removal in place.
@@ -88,7 +118,8 @@ class MountedDirectories:
         """Read the files of one directory from a generation. Raises OSError."""
         base = f"{self._root}/{generation}"
         if bundle:
-            return mirror.unpack(mirror.read(f"{base}/{bundle}").data) if bundle in manifest.rendered else {}
+            files = mirror.unpack(mirror.read(f"{base}/{bundle}").data) if bundle in manifest.rendered else {}
+            return {path: file._replace(mode=self._modes.get(bundle, file.mode)) for path, file in files.items()}
         entries = (entry for name, entry in manifest.secrets.items() if name not in self._private and entry.top != RAW)
         paths = {path for entry in entries for _, path in entry.files()} | (manifest.rendered.keys() - self._bundles)
         return {path: mirror.read(f"{base}/{path}") for path in paths}

@@ -77,6 +77,8 @@ class Settings:
     """Whether a sidecar container runs after this init container."""
     replaced: Replacement | None = None
     """What replaces the pod's Kubernetes Secrets, or None. `render` includes its rules."""
+    restricted_containers: tuple[str, ...] = ()
+    """The containers whose replaced variables get `file_mode` and `file_group`."""
 
     @property
     def visible_directory(self) -> str:
@@ -269,4 +271,5 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         plain_view=_read_flag(env, "SAFE_PLAIN_VIEW"),
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
         replaced=replaced,
+        restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),
     )

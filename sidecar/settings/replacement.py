@@ -17,6 +17,8 @@ from typing import Any, Final, NamedTuple
 from sidecar.wire import names
 
 VARIABLE: Final = "SAFE_REPLACE"
+RESTRICTED_VARIABLE: Final = "SAFE_REPLACE_RESTRICTED"
+"""Lists the containers whose variables get SAFE_FILE_MODE. An older sidecar would reject that as a part of VARIABLE."""
 ARGUMENT: Final = "--replace-secrets"
 """Follows the mode on the sidecar's command line. A sidecar that would ignore VARIABLE rejects it, so that its pod does
 not start with empty directories.

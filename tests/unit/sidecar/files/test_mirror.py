@@ -48,8 +48,8 @@ def test_a_required_sub_path_stays_a_dangling_link_so_that_the_kubelet_creates_n
     assert (tmp_path / "key").is_symlink() and not (tmp_path / "key").exists() and (tmp_path / "inner").is_dir()
 
 
-def test_a_directory_that_the_kubelet_created_for_an_optional_sub_path_gives_way(tmp_path):
+def test_a_directory_that_the_kubelet_created_for_an_optional_sub_path_stays(tmp_path):
     (tmp_path / "key").mkdir()
     directory = Mirror(str(tmp_path))
     directory.switch(directory.prepare("..g1", {"key": File(b"value", 0o644)}))
-    assert (tmp_path / "key").read_bytes() == b"value"
+    assert (tmp_path / "key").is_dir() and (tmp_path / "..data" / "key").read_bytes() == b"value"

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import random
 from types import SimpleNamespace
 
 import pytest
 
 from sidecar.file_writer import FileWriter
+from sidecar.files import tree
 from sidecar.files.inventory import FilesUpdate
 from sidecar.settings import replacement
 from sidecar.settings.environment import load
@@ -77,3 +80,26 @@ async def test_a_file_that_cannot_be_rendered_does_not_keep_a_removed_key(tmp_pa
     assert b"<shop/db c 0>" in pod.read("files/all.json")
     pod.write({DB: {"a": b"", "b": b"\xff"}})
     assert b"<shop/db c 0>" not in pod.everything()
+
+
+@pytest.mark.parametrize("has_space_for_a_copy", [True, False])
+async def test_an_unchanged_key_gets_a_new_time_when_its_volume_changes(tmp_path, monkeypatch, has_space_for_a_copy):
+    def write(path, *arguments, original=tree.write):
+        if not has_space_for_a_copy and "/whole/" in path and path.endswith("/a"):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        original(path, *arguments)
+
+    pod, unchanged = Pod(tmp_path), tmp_path / "volumes" / "whole" / "a"
+    monkeypatch.setattr(tree, "write", write)
+    os.utime(unchanged, (1, 1))
+    pod.write({OTHER: {"b": b"new"}})
+    assert unchanged.stat().st_mtime == 1
+    pod.write({DB: pod.secrets[DB] | {"b": b"new"}})
+    assert unchanged.stat().st_mtime > 1 and pod.read("volumes/whole/b") == b"new"
+    assert len(list(tmp_path.glob("volumes/*/..g*"))) == len(VOLUMES)
+
+
+async def test_file_mode_applies_to_the_variables_of_the_listed_containers(tmp_path):
+    Pod(tmp_path, SAFE_FILE_MODE="0400", SAFE_REPLACE_RESTRICTED="web")
+    modes = [(tmp_path / "variables" / name / "values").stat().st_mode & 0o777 for name in ("web", "worker")]
+    assert modes == [0o400, 0o444]
