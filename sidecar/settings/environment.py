@@ -78,7 +78,7 @@ class Settings:
     replaced: Replacement | None = None
     """What replaces the pod's Kubernetes Secrets, or None. `render` includes its rules."""
     restricted_containers: tuple[str, ...] = ()
-    """The containers whose replaced variables get `file_mode` and `file_group`."""
+    """From SAFE_REPLACE_RESTRICTED: the containers whose replaced variables get `file_mode` and `file_group`."""
 
     @property
     def visible_directory(self) -> str:

@@ -135,7 +135,7 @@ WRITE_FAILED: Final = _reason(
     note="the sidecar cannot write to its volume, and the last good files are kept; see its log")
 RENDER_FAILED: Final = _reason(
     "render_failed", rollout="rendering failed", event="RenderFailed",
-    note="a file could not be rendered, and the last good files are kept: {detail}")
+    note="a file could not be rendered, and is outdated or absent: {detail}")
 APPLIER: Final = _reason(
     "waiting_for_applier",
     denied="its applier has not confirmed a version yet: `safe doctor` says why",

@@ -18,6 +18,7 @@ from sidecar.settings.render_rules import RenderRule
 from statefulset.injector import commands, pods, tools
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import Container, Pod
+from statefulset.injector.replacement import environment
 
 _NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
 """Matches the variable names that a field can get. A reference such as `$(date)` is meant for a shell."""
@@ -81,7 +82,8 @@ def _check_readable(pod: Pod, options: Options, container: Container) -> None:
 
 
 def warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yield a warning for each place in a container that seems to expect a secret's variable, and does not get it."""
+    """Yield a warning wherever a container seems to expect a variable or a capability that it does not get."""
+    yield from _capability_warnings(pod, options)
     rules = _rules(options)
     for container in pods.targets(pod, options.containers):
         if (rule := _rule_for(rules, pod, container)) is None or commands.command_of(container, options) is None:
@@ -173,3 +175,26 @@ def _rule_for(rules: Mapping[str, RenderRule], pod: Pod, container: Container) -
     """Return the container's own rule, or else the rule for every container, which excludes those of a service mesh."""
     shared = rules.get(render_rules.ALL_CONTAINERS) if container in pods.applications(pod) else None
     return rules.get(container["name"], shared)
+
+
+def _capability_warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """Warn about each container whose program cannot get its file capabilities behind the launcher.
+
+    Starting the launcher empties the permitted set of a user other than root, and with no_new_privs, no later program
+    gains any (capabilities(7)). Such a container adds a capability only for a file that has it.
+    """
+    for container in pods.containers(pod):
+        context = container.get("securityContext") or {}
+        added = (context.get("capabilities") or {}).get("add")
+        is_lost = added and context.get("allowPrivilegeEscalation") is False and pods.user(pod, container) != 0
+        if is_lost and _has_launcher(pod, container, options):
+            yield (
+                f"container {container['name']} gets secrets as variables, so unless it runs as root, its program "
+                f"loses file capabilities such as {str(added[0])[:30]}; if it needs them, mount the secrets as files "
+                "or set allowPrivilegeEscalation: true"
+            )
+
+
+def _has_launcher(pod: Pod, container: Container, options: Options) -> bool:
+    has_rule = container in pods.targets(pod, options.containers) and _rule_for(_rules(options), pod, container)
+    return bool(has_rule) or environment.needs_launcher(container, {name: name for name in options.replace_secrets})

@@ -105,7 +105,7 @@ def _may_be_root(pod: Pod, container: Container) -> bool:
     return user == 0 or (user is None and not pods.security_setting(pod, container, "runAsNonRoot"))
 
 
-def _overrides_permissions(container: Container) -> bool:
+def overrides_permissions(container: Container) -> bool:
     """Return whether root keeps a capability in this container with which it can read any file."""
     context = container.get("securityContext") or {}
     added, dropped = (
@@ -117,13 +117,13 @@ def _overrides_permissions(container: Container) -> bool:
 
 
 def _reads_only_as_owner(pod: Pod, container: Container, mode: int) -> bool:
-    is_plain_root = _may_be_root(pod, container) and not _overrides_permissions(container)
+    is_plain_root = _may_be_root(pod, container) and not overrides_permissions(container)
     return is_plain_root and bool(mode & _OWNER_READS) and not _reads_as_group_0(pod, container, mode)
 
 
 def _reads_as_group_0(pod: Pod, container: Container, mode: int) -> bool:
     """Return whether the container may depend on group 0, which a user gets if the image does not list it."""
-    if pods.user(pod, container) == 0 and _overrides_permissions(container):
+    if pods.user(pod, container) == 0 and overrides_permissions(container):
         return False
     groups = (
         pods.security_setting(pod, container, "runAsGroup") or 0,

@@ -17,7 +17,7 @@ from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.entrypoint import ANY_CONTAINER
 from statefulset.injector.pods import REPLACED_VOLUME, Pod
-from statefulset.injector.replacement import differences, environment, owner, stand_ins, volumes
+from statefulset.injector.replacement import differences, environment, file_mode, owner, stand_ins, volumes
 
 ANNOTATION: Final = PREFIX + REPLACE_SECRETS
 _OLD_IMAGE: Final = re.compile(r"/sidecar:v?0\.[1-4]\.[0-9]+(@|$)")
@@ -66,7 +66,8 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
     private = tuple(secret for secret in replaced.values() if secret not in shared)
     plan = Replacement(pods.FILES_PATH, private, found, containers)
     warnings += differences.warnings(pod, plan, options, namespace)
-    settings = _sidecar_settings(plan, earlier, options)
+    warnings += file_mode.warnings(draft, containers, options)
+    settings = _sidecar_settings(plan, earlier, options) | file_mode.settings(draft, containers, options)
     _update_sidecar(draft, settings)
     return Rewritten(draft, dataclasses.replace(options, environment={**options.environment, **settings}), warnings)
 
