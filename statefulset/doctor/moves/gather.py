@@ -15,11 +15,11 @@ from statefulset.client.http import Client
 from statefulset.doctor import commands
 from statefulset.doctor.egress import Destination
 from statefulset.doctor.facts import Facts, Unknown
-from statefulset.doctor.moves import leftovers, prediction, references, supply
+from statefulset.doctor.moves import leftovers, prediction, supply
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import LiveSecret, Scene
-from statefulset.doctor.moves.startup import ENTRYPOINT
+from statefulset.doctor.moves.startup import ENTRYPOINT, launch_failures
 from statefulset.doctor.target import Target
 from statefulset.injector import restart
 from statefulset.injector.patch import INJECTED, InjectorSettings
@@ -32,6 +32,7 @@ from statefulset.installation import (
     delivery_address,
     is_release_sidecar,
 )
+from statefulset.kube import pod_status
 from statefulset.kube.errors import CredentialsError, ForbiddenError, UnavailableError
 from statefulset.kube.secret_writers import writer_of
 
@@ -105,7 +106,9 @@ class _Cluster:
         ]
 
     def _list(self, kind: str, namespace: str, query: Mapping[str, str]) -> list[Object]:
-        return self._read(kind, namespace, lambda api, path: _live_objects(kind, api.items(path, **query)))
+        return self._read(
+            kind, namespace, lambda api, path: filter(_matters, _live_objects(kind, api.items(path, **query)))
+        )
 
     def namespace_labels(self, namespace: str) -> dict[str, Mapping[str, str]]:
         found = self._read(
@@ -120,7 +123,7 @@ class _Cluster:
     def secrets(self, namespace: str, replaced: Collection[str]) -> dict[str, LiveSecret]:
         """List Secrets as a table, which has no annotations: `kubectl apply` copies the values into one.
 
-        Metadata is requested only for replaced Secrets, and only its writer is kept.
+        Metadata is requested only for replaced Secrets, and only who wrote it and when is kept.
         """
 
         def request(api: Api, path: str) -> Iterator[tuple[str, LiveSecret]]:
@@ -129,9 +132,16 @@ class _Cluster:
             for row in api.rows(path, fieldSelector="type!=helm.sh/release.v1"):
                 name, selector = f"{namespace}/{row['Name']}", f"metadata.name={row['Name']}"
                 found = api.items(path, NAMES_ONLY, fieldSelector=selector) if name in replaced else ()
-                yield name, LiveSecret(row["Data"], next((writer_of(each["metadata"]) for each in found), None))
+                metadata: Mapping[str, Any] = next((each["metadata"] for each in found), {})
+                yield name, LiveSecret(row["Data"], writer_of(metadata), _written_ms(metadata))
 
         return dict(self._read("Secret", namespace, request))
+
+
+def _written_ms(metadata: Mapping[str, Any]) -> int:
+    """Return when a client that has set values last wrote the Secret, or 0."""
+    entries = (each for each in metadata.get("managedFields") or () if "f:data" in (each.get("fieldsV1") or ()))
+    return max((pod_status.ms(each.get("time")) for each in entries), default=0)
 
 
 def _live_objects(kind: str, bodies: Iterable[dict[str, Any]]) -> Iterator[Object]:
@@ -139,8 +149,14 @@ def _live_objects(kind: str, bodies: Iterable[dict[str, Any]]) -> Iterator[Objec
         metadata = body["metadata"]
         metadata.pop("managedFields", None)
         (metadata.get("annotations") or {}).pop(APPLIED, None)
-        if kind != "Job" or _is_active_job(body):
-            yield Object(kind, metadata["namespace"], metadata["name"], {**body, "kind": kind})
+        yield Object(kind, metadata["namespace"], metadata["name"], {**body, "kind": kind})
+
+
+def _matters(source: Object) -> bool:
+    """Return whether a live object can cause a finding. A large cluster's other pods would fill the memory."""
+    if source.kind == "Pod" and INJECTED in (source.body["metadata"].get("labels") or ()):
+        return bool(Workload(source).referenced or any(launch_failures(source)))
+    return source.kind != "Job" or _is_active_job(source.body)
 
 
 def _is_active_job(job: Mapping[str, Any]) -> bool:
@@ -191,7 +207,7 @@ def _complete(
     scene = replace(scene, live=[*scene.live, *cluster.objects(_SURROUNDINGS, scopes)], namespace_labels=labels)
     workloads = prediction.predict(scene)
     replaced = leftovers.replaced_secrets(workloads)
-    referenced = {each.secret for workload in workloads for each in references.find(workload.source)}
+    referenced = {name for workload in workloads for name in workload.referenced}
     needed = {name for workload in workloads for name in supply.needs(workload)}
     scene = replace(scene, stored=stored(_namespaces(replaced | referenced | needed) | (set(scopes) - {_ALL})))
     moving = _namespaces(replaced | {name for name in referenced if leftovers.is_stored(scene, name)})
@@ -243,12 +259,16 @@ def _installation(cluster: _Cluster, target: Target) -> Scene:
 
 def _injector_settings(control: Sequence[Mapping[str, Any]], namespace: str) -> InjectorSettings:
     newest = max(control, key=lambda pod: pod["metadata"].get("creationTimestamp", ""), default=None)
-    image, vault_json = (
+    image, vault_json, pull_secrets = (
         commands.env_value({"template": newest}, name) if newest else ""
-        for name in (manifests.SIDECAR, "SAFE_VAULT_JSON")
+        for name in (manifests.SIDECAR, "SAFE_VAULT_JSON", "SAFE_SIDECAR_PULL_SECRETS")
     )
     return InjectorSettings(
-        image, delivery_address(namespace), vault_json=vault_json == "true", custom_image=not is_release_sidecar(image)
+        image,
+        delivery_address(namespace),
+        vault_json=vault_json == "true",
+        custom_image=not is_release_sidecar(image),
+        pull_secrets=tuple(pull_secrets.replace(",", " ").split()),
     )
 
 

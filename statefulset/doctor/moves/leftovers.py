@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from node.model import grants
 from node.model.answers import Secret
 from statefulset.doctor.finding import Finding, Level, few
-from statefulset.doctor.moves import references
+from statefulset.doctor.moves import references, supply
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import REPLACE, Workload, why_unserved
 from statefulset.doctor.moves.references import Reference
-from statefulset.doctor.moves.scene import Scene
+from statefulset.doctor.moves.scene import LiveSecret, Scene
 from statefulset.injector.annotations import INJECT
 from statefulset.kube import ownership, pod_health, pod_status
 from statefulset.kube.secret_writers import Writer, writer_of
@@ -21,10 +21,10 @@ def replaced_secrets(workloads: Sequence[Workload]) -> set[str]:
     return {name for each in workloads if not each.unserved for name in each.replaced}
 
 
-def remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
+def _remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
     """Yield each object's first reference to each Secret that it still needs. Pods count once for each workload."""
     reported = set()
-    for source in sorted(scene.objects.values(), key=lambda each: each.kind == "Pod"):
+    for source in sorted(scene.effective, key=lambda each: each.kind == "Pod"):
         owner = source.key
         replaced = Workload(source).replaced
         if source.is_live and source.kind == "Pod":
@@ -50,15 +50,17 @@ def _will_be_replaced(pod: Object, owner: Object | None) -> bool:
 def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report references to Secrets that are replaced elsewhere, or that have a copy in the store."""
     replaced, kept = replaced_secrets(workloads), set()
-    for source, reference in remaining(scene):
+    for source, reference in _remaining(scene):
         if reference.secret in replaced or _was_meant_to_move(scene, source, reference):
             yield _reference_finding(scene, source, reference, is_replaced=reference.secret in replaced)
         elif reference.use == "replaceable" and (not source.is_live or is_stored(scene, reference.secret)):
             kept.add(reference.secret)
     if scene.manifests:
-        yield from _nothing_moved(scene, workloads)
+        yield from _nothing_moved(scene, workloads, kept)
+        yield from _mistyped_names(scene, workloads)
     what = f"no workload needs the replaced Secrets: {few(sorted(replaced))}" if replaced else "no Secret is replaced"
     note = f" (still read from Kubernetes: {few(sorted(kept))})" if kept else ""
+    note += "; live custom resources and clients of the Kubernetes API are not examined" if replaced else ""
     yield Finding("references", "ok", what + note)
 
 
@@ -110,12 +112,24 @@ def _reference_remedy(source: Object, reference: Reference, name: str) -> str:
     )
 
 
-def _nothing_moved(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
-    """Fail manifests that would pass only because they do not use the store, and report mistyped names."""
+def _nothing_moved(scene: Scene, workloads: Sequence[Workload], kept: set[str]) -> Iterator[Finding]:
+    """Fail manifests that would pass only because they do not use the store."""
     if not any(each.asks for each in workloads):
         what = f'nothing would use the store: no pod template in the input has `{INJECT}: "true"`'
         yield Finding("references", "FAIL", what, "find the key for pod annotations in `helm show values CHART`")
-    used = {each.secret for workload in workloads for each in references.find(workload.source)}
+    elif kept and not any(_uses_store(scene, each) for each in workloads if each.asks):
+        what = f"nothing would use the store: the pods still read {few(sorted(kept))} from Kubernetes"
+        yield Finding("references", "FAIL", what, f"list the Secrets in the pod annotation {REPLACE}")
+
+
+def _uses_store(scene: Scene, workload: Workload) -> bool:
+    is_granted = any(grants.cover(each.grants, workload.account) for each in scene.all_secrets())
+    is_declared = any(each.kind == "SafeSecret" for each in scene.manifests)
+    return bool(workload.replaced or workload.denial or supply.needs(workload) or is_granted or is_declared)
+
+
+def _mistyped_names(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
+    used = {name for workload in workloads for name in workload.referenced}
     listed = {name: workload for workload in reversed(workloads) for name in workload.replaced}
     is_idle = used.isdisjoint(listed)
     for name in sorted(listed.keys() - used):
@@ -129,10 +143,7 @@ def _nothing_moved(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Find
 def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Warn about each replaced Secret that something keeps writing, because such changes do not reach the pods."""
     declared = {references.written_by(each): each for each in scene.manifests}
-    upgraded = (scene.live_objects.get(each.key) for each in scene.manifests)
-    own_releases = [
-        writer_of(each.body["metadata"]) for each in upgraded if each and ownership.RELEASE in each.annotations
-    ]
+    own_releases = _upgraded_releases(scene)
     unwritten = []
     for name in sorted(replaced_secrets(workloads)):
         live = scene.live_secrets.get(name)
@@ -142,10 +153,23 @@ def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield _writer_finding(name, Writer(writer, is_controller))
         elif live and live.writer and live.writer not in own_releases:  # its own release no longer has the Secret
             yield _writer_finding(name, live.writer)
+        elif live and _is_newer(live, scene.secret(name)):
+            what = f"{name}: the Kubernetes Secret was written after its copy in the store, so their values may differ"
+            yield Finding("writers", "warn", what, "import it again if its values are the right ones")
         elif live:
             unwritten.append(name)
     note = f" (not deleted yet: {few(unwritten)})" if unwritten else ""
     yield Finding("writers", "ok", f"no chart or controller is known to write a replaced Secret{note}")
+
+
+def _upgraded_releases(scene: Scene) -> list[Writer | None]:
+    """Return the Helm releases that own the live forms of the manifests."""
+    live = filter(None, (scene.live_objects.get(each.key) for each in scene.manifests))
+    return [writer_of(each.body["metadata"]) for each in live if ownership.RELEASE in each.annotations]
+
+
+def _is_newer(original: LiveSecret, copy: object) -> bool:
+    return isinstance(copy, Secret) and original.written_ms > copy.updated_ms
 
 
 def _writer_finding(name: str, writer: Writer) -> Finding:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from sidecar.settings import replacement
+from statefulset.doctor.moves import references
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector import admission, pods, workloads
@@ -84,6 +85,11 @@ class Workload:
             listed = ()
         return frozenset(qualified_name(name, self.source.namespace) for name in listed)
 
+    @property
+    def referenced(self) -> set[str]:
+        """The full names of the Secrets from which it takes variables or files."""
+        return {each.secret for each in references.find(self.source) if each.use == "replaceable"}
+
     @functools.cached_property
     def plan(self) -> replacement.Replacement | None:
         """What the sidecar would put in place of its references."""
@@ -102,7 +108,7 @@ class Workload:
 
 def predict(scene: Scene) -> list[Workload]:
     """Return the workloads to check: those of the manifests, or else the live ones."""
-    sources = (each for each in scene.objects.values() if each.template_path is not None)
+    sources = (each for each in scene.effective if each.template_path is not None)
     if scene.manifests:
         return [_decide(scene, Workload(each)) for each in sources if not each.is_live]
     return [_decide(scene, Workload(each)) for each in sources if each.kind != "Pod"]

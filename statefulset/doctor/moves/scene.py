@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -20,6 +20,7 @@ class LiveSecret(NamedTuple):
 
     key_count: int
     writer: Writer | None = None
+    written_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -49,6 +50,12 @@ class Scene:
         """All objects. A manifest overrides the live object of its name."""
         return {each.key: each for each in (*self.live, *self.manifests)}
 
+    @property
+    def effective(self) -> list[Object]:
+        """Like `objects`, but with each of the hooks that share a name, because they run one after the other."""
+        hooks = (each for each in self.manifests if each.hooks and self.objects[each.key] is not each)
+        return [*self.objects.values(), *hooks]
+
     @functools.cached_property
     def live_objects(self) -> Mapping[Key, Object]:
         return {each.key: each for each in self.live}
@@ -72,6 +79,11 @@ class Scene:
         """Return the store's secret of this full name."""
         listed = self.stored.get(name.partition("/")[0], {})
         return listed if isinstance(listed, Unknown) else listed.get(name)
+
+    def all_secrets(self) -> Iterator[Secret]:
+        """Yield the store's secrets that were listed and are not deleted."""
+        for listed in self.stored.values():
+            yield from () if isinstance(listed, Unknown) else (each for each in listed.values() if not each.deleted)
 
     def secret_object(self, kind: str, name: str) -> Object | None:
         """Return the Secret or SafeSecret of this full name."""

@@ -37,6 +37,8 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             cause, _, remedy = each.denial.partition("; ")
             what = f"{each.at_annotation(each.denial)}: new pods are denied: {cause}"
             yield Finding("admission", "FAIL", what, remedy or "correct the pod template")
+        elif each.replaced:
+            yield from _other_obstacles(scene, each)
         if each.unchecked:
             yield Finding("admission", "skipped", f"{each.source.title}: {each.unchecked}")
         for warning in each.warnings if scene.manifests or each.is_moved else ():
@@ -45,6 +47,21 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     count = output.counted(sum(bool(each.options) for each in workloads), "workload")
     scope = f" in the namespace {scene.only_namespace}" if scene.only_namespace else ""
     yield Finding("admission", "ok", f"the webhook injects the pods of {count}{scope}")
+
+
+def _other_obstacles(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    """Report what stops the pods of a moved workload, although the webhook admits them."""
+    source = workload.source
+    for condition in dig(source.body, "status", "conditions") or ():
+        if (condition["type"], condition["status"]) == ("ReplicaFailure", "True"):
+            what = (
+                f"{source.title}: new pods are denied: {condition.get('message', '')[: pod_status.MAX_PROBLEM_LENGTH]}"
+            )
+            yield Finding("admission", "FAIL", what, f"`kubectl -n {source.namespace} events` shows the attempts")
+    for name in scene.injector.pull_secrets if workload.options and not workload.is_ready else ():
+        if scene.has_kubernetes_secret(f"{source.namespace}/{name}") is False:
+            what = f"the Secret {source.namespace}/{name}, with which the sidecar's image is pulled, does not exist"
+            yield Finding("admission", "warn", what, "create it in this namespace")
 
 
 def webhook(scene: Scene) -> Iterator[Finding]:
@@ -100,7 +117,7 @@ def _pod_labels(workload: Workload) -> dict[str, str]:
 
 def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report an annotated entrypoint that fails in a pod, or that was written for another image."""
-    failures = [(each, *failure) for each in scene.live if each.kind == "Pod" for failure in _launch_failures(each)]
+    failures = [(each, *failure) for each in scene.live if each.kind == "Pod" for failure in launch_failures(each)]
     remedy, unverified = f"{ENTRYPOINT} must be the output of {_INSPECT}", set()
     for workload in workloads:
         for container, image in _annotated_images(workload).items():
@@ -137,7 +154,7 @@ def _annotated_images(workload: Workload) -> dict[str, str]:
     }
 
 
-def _launch_failures(pod: Object) -> Iterator[tuple[str, int]]:
+def launch_failures(pod: Object) -> Iterator[tuple[str, int]]:
     status: Mapping[str, Any] = pod.body.get("status") or {}
     for container in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())):
         ended = dig(container, "state", "terminated") or dig(container, "lastState", "terminated") or {}

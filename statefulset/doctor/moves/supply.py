@@ -94,17 +94,12 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
 def _grants_without_account(scene: Scene) -> list[str]:
     """Return the grants that may be mistyped. It is also usual to grant before the account is created."""
     listed = {each.namespace for each in scene.live if each.kind == "ServiceAccount"}
-    accounts = {grant.partition("/")[::2] for secret in _all_secrets(scene) for grant in secret.grants}
+    accounts = {grant.partition("/")[::2] for secret in scene.all_secrets() for grant in secret.grants}
     return sorted(
         f"{namespace}/{name}"
         for namespace, name in accounts
         if namespace in listed and name != "*" and ("ServiceAccount", namespace, name) not in scene.objects
     )
-
-
-def _all_secrets(scene: Scene) -> Iterator[Secret]:
-    for listed in scene.stored.values():
-        yield from () if isinstance(listed, Unknown) else (each for each in listed.values() if not each.deleted)
 
 
 def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
@@ -254,7 +249,7 @@ def _command(*words: str) -> str:
 
 def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Warn about each moved workload that would get a secret that it does not ask for."""
-    known = {secret.name for secret in _all_secrets(scene)}
+    known = {secret.name for secret in scene.all_secrets()}
     known |= {f"{each.namespace}/{each.name}" for each in scene.manifests if each.kind == "SafeSecret"}
     for workload in workloads:
         if workload.plan and workload.options and not workload.options.limits_secrets:

@@ -70,8 +70,9 @@ def live_objects(text):
 def examine(text="", live="", secrets=None, **more):
     more.setdefault("stored", {"shop": {each.name: each for each in ([secret()] if secrets is None else secrets)}})
     more.setdefault("control", Unknown("not listed"))
+    injector = InjectorSettings("sidecar", "store:8400", pull_secrets=more.pop("pull_secrets", ()))
     objects = parse(text, "in.yaml", "shop"), live_objects(live) if isinstance(live, str) else live
-    scene = Scene(Destination("raftsafe"), InjectorSettings("sidecar", "store:8400"), 5000, *objects, **more)
+    scene = Scene(Destination("raftsafe"), injector, 5000, *objects, **more)
     return checks.examine(scene, prediction.predict(scene))
 
 
@@ -108,6 +109,7 @@ MISTAKES = [
     (annotated(WEB, "notfy: restart"), {}, "FAIL admission", "line 11)"),
     (WEB.replace("name: web", "name: web, namespace: kube-system"), {}, "FAIL admission", "never injected"),
     (WEB, {"namespace_labels": {"shop": {"raftsafe.io/store": "second"}}}, "FAIL admission", "store in second"),
+    (WEB, {"pull_secrets": ("registry",)}, "warn admission", "shop/registry"),
     (WEB, {"control": []}, "FAIL webhook", "not ready"),
     (WEB, {"secrets": [], **ORIGINAL}, "FAIL secrets", "get secret db -o yaml | safe apply -f -"),
     (WEB, {"secrets": []}, "FAIL secrets", "`safe put shop/db --field password --for shop/default`"),
@@ -134,6 +136,10 @@ MISTAKES = [
     (WEB + manifest("Role", "a", "rules: [{resources: [secrets], resourceNames: [db]}]"), {}, "warn ref", "Role"),
     (WEB + manifest("Secret", "db"), {}, "warn writers", "keeps writing"),
     (WEB + manifest("Certificate", "a", "spec: {secretName: db}"), {}, "warn writers", "Certificate shop/a"),
+    (WEB, {"live_secrets": {"shop/db": LiveSecret(1, None, 4000)}}, "warn writers", "values may differ"),
+    (WEB.replace("raftsafe.io/replace", "replace"), {"secrets": []}, "FAIL references", "still read shop/db"),
+    (HOOK.replace("key: password", "key: old") + "---\n" + HOOK, {}, "FAIL secrets", "needs the key old"),
+    (annotated(WEB, "mode: native\n        k8up.io/backupcommand: pg_dump"), {}, "warn admission", "backupcommand"),
     (WEB, {"live": DENY}, "FAIL egress", "shop/egress blocks Deployment shop/web from the store"),
     (HOOK + ALLOW, {"live": DENY}, "FAIL egress", "this hook runs before"),
     (ENTRYPOINT.replace("web:1", "web:2"), {"live": ENTRYPOINT}, "warn entrypoints", "changes to web:2"),
@@ -171,6 +177,12 @@ def test_live_workload_that_never_moved_is_named_only_if_its_secret_is_granted()
     assert problems(live=NIGHTLY + DENY, secrets=[]) == ""
     assert problems(live=NIGHTLY, secrets=[secret(grants=["shop/other"])], **ORIGINAL) == ""
     assert "nightly still needs" in problems(live=NIGHTLY, **ORIGINAL)
+
+
+def test_denial_by_another_admission_plugin_is_named():
+    [web] = live_objects(WEB)
+    web.body["status"] = {"conditions": [{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota"}]}
+    assert "shop/web: new pods are denied: exceeded quota" in problems(live=[web])
 
 
 def pod_of_web(spec, annotations="{}"):
