@@ -1,10 +1,11 @@
 """Measures `safe-control` and `safe doctor` with thousands of injected pods on a real API server.
 
-    python -m tests.bench.many_pods [--quick] [--json FILE] [--sizes N,N,...]
+    python -m tests.bench.many_pods [--quick] [--json FILE] [--sizes N,N,...] [--workloads N]
 
 It needs root, and the programs of `tests/process/integrations/install`. Everything runs on loopback. No kubelet runs, so every
 pod stays Pending, which is the most work for doctor. Nine in ten pods have a simulated sidecar at a store of one node.
-A namespace has 100 pods. Exit code 0 whatever the figures are, 1 if they could not be measured.
+A namespace has 100 pods. Finally, doctor runs again with Deployments that replace a Secret, 20 in each namespace.
+Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ from .write import sizes
 
 PODS_PER_WORKLOAD = 20
 PODS_PER_NAMESPACE = 100
+WORKLOADS_PER_NAMESPACE = 20
 PODS_PER_MACHINE = 50
 CONNECTED_SHARE = 0.9
 SECRET = "shared/key"
@@ -68,6 +70,7 @@ LEASE = f"/apis/coordination.k8s.io/v1/namespaces/{installation.NAMESPACE}/lease
 class Plan:
     sizes: tuple[int, ...] = (1_000, 10_000)
     """The numbers of pods, in ascending order."""
+    workloads: int = 1_000
 
 
 class Cost(NamedTuple):
@@ -156,6 +159,29 @@ def _create_pods(plane: ControlPlane, numbers: range) -> None:
         list(pool.map(create, numbers))
 
 
+def _create_workloads(store: Store, count: int) -> None:
+    """Create moved Deployments, each with its own secret. They are paused, so that the number of pods stays."""
+    declared = {}
+    for number in range(count):
+        namespace, name = f"moved-{number // WORKLOADS_PER_NAMESPACE}", f"app-{number}"
+        if number % WORKLOADS_PER_NAMESPACE == 0:
+            store.plane.create("/api/v1/namespaces", metadata={"name": namespace})
+        container = _pod(number)["spec"]["containers"][0] | {
+            "command": ["app"],
+            "envFrom": [{"secretRef": {"name": name}}],
+        }
+        annotations = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": name}
+        template = {
+            "metadata": {"labels": {"app": name}, "annotations": annotations},
+            "spec": {"containers": [container]},
+        }
+        spec = {"paused": True, "selector": {"matchLabels": {"app": name}}, "template": template}
+        store.plane.create(f"/apis/apps/v1/namespaces/{namespace}/deployments", metadata={"name": name}, spec=spec)
+        declared[f"{namespace}/{name}"] = {"fields": {"KEY": "value"}, "for": [f"{namespace}/default"]}
+    if (applied := store.safe("apply", "-f", "-", stdin=json.dumps({"secrets": declared}).encode())).code:
+        raise BenchError(applied.err)
+
+
 @contextlib.contextmanager
 def _installation(folder: Path) -> Iterator[Store]:
     """Start the store and the API server, and install raftsafe. The kubeconfig's token is valid for both."""
@@ -219,8 +245,8 @@ def _measure_control(store: Store, namespaces: int) -> Cost:
         return Cost(cpu_seconds(pid), _peak_mib(pid), time.monotonic() - began, longest_gap)
 
 
-def _measure_doctor(store: Store) -> Cost:
-    """Run `safe doctor`. Raises BenchError if it could not check the sidecars."""
+def _measure_doctor(store: Store, workloads: int = 0) -> Cost:
+    """Run `safe doctor`. Raises BenchError if it could not check the sidecars, or this many workloads."""
     plane = store.plane
     env = programs.clean(os.environ) | {"KUBECONFIG": str(plane.kubeconfig)}
     command = [*programs.command("safe"), "--context", "test", "doctor", "--json"]
@@ -237,7 +263,19 @@ def _measure_doctor(store: Store) -> Cost:
     if any(finding["check"] == "sidecars" and finding["level"] == "skipped" for finding in findings):
         failures = [finding["what"] for finding in findings if finding["level"] == "FAIL"]
         raise BenchError(f"doctor could not check the sidecars: {failures[:5]}")
+    admitted = [finding["what"] for finding in findings if finding["check"] == "admission"]
+    if not any(f" {workloads} workload" in what for what in admitted):
+        raise BenchError(f"doctor did not check {workloads} workloads: {admitted[:5]}")
     return cost
+
+
+def _doctor_lines(row: str, cost: Cost) -> list[Line]:
+    figures = (
+        ("CPU time", "s", cost.cpu_seconds),
+        ("peak memory", "MiB", cost.peak_mib),
+        ("elapsed time", "s", cost.elapsed_seconds),
+    )
+    return [Line(row, f"safe doctor: {what}", unit, Sample.of([value])) for what, unit, value in figures]
 
 
 def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
@@ -260,13 +298,19 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
                 ("safe-control: elapsed time of that pass", "s", controller.elapsed_seconds),
                 ("safe-control: peak memory", "MiB", controller.peak_mib),
                 ("safe-control: longest time between Lease renewals", "s", controller.lease_gap_seconds),
-                ("safe doctor: CPU time", "s", doctor.cpu_seconds),
-                ("safe doctor: peak memory", "MiB", doctor.peak_mib),
-                ("safe doctor: elapsed time", "s", doctor.elapsed_seconds),
             )
             lines += [Line(f"{size} pods", what, unit, Sample.of([value])) for what, unit, value in figures]
+            lines += _doctor_lines(f"{size} pods", doctor)
+        said(f"creating {plan.workloads} workloads")
+        _create_workloads(store, plan.workloads)
+        with _sidecars(store, round(created * CONNECTED_SHARE)):
+            lines += _doctor_lines(f"and {plan.workloads} workloads", _measure_doctor(store, plan.workloads))
     return lines
 
 
 if __name__ == "__main__":
-    sys.exit(run_rows(__doc__.partition("\n")[0], {"pods": run}, Plan(), Plan((100, 300)), {"sizes": sizes}))
+    sys.exit(
+        run_rows(
+            __doc__.partition("\n")[0], {"pods": run}, Plan(), Plan((100, 300), 40), {"sizes": sizes, "workloads": int}
+        )
+    )
