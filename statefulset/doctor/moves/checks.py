@@ -34,6 +34,7 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
     findings = [
         *startup.admission(scene, workloads),
         *supply.secrets(scene, starting),
+        *supply.accounts(scene),
         *leftovers.still_needed(scene, workloads),
         *leftovers.writers(scene, workloads),
         *startup.network(scene, starting),

@@ -87,19 +87,18 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield from _missing_sub_paths(scene, workload, volume)
     what = f"in the store and granted, with the needed keys: {few(sorted(checked))} (values are not compared)"
     yield Finding("secrets", "ok", what if checked else "no secret is requested by name")
-    if unused := _grants_without_account(scene):
-        yield Finding("accounts", "ok", f"granted, but no such service account yet: {few(unused)}")
 
 
-def _grants_without_account(scene: Scene) -> list[str]:
-    """Return the grants that may be mistyped. It is also usual to grant before the account is created."""
+def accounts(scene: Scene) -> Iterator[Finding]:
+    """Note each namespace's grants that may be mistyped. It is also usual to grant before the account is created."""
     listed = {each.namespace for each in scene.live if each.kind == "ServiceAccount"}
-    accounts = {grant.partition("/")[::2] for secret in scene.all_secrets() for grant in secret.grants}
-    return sorted(
-        f"{namespace}/{name}"
-        for namespace, name in accounts
-        if namespace in listed and name != "*" and ("ServiceAccount", namespace, name) not in scene.objects
-    )
+    missing: dict[str, list[str]] = {}
+    for grant in sorted({grant for secret in scene.all_secrets() for grant in secret.grants}):
+        namespace, _, name = grant.partition("/")
+        if namespace in listed and name != "*" and ("ServiceAccount", namespace, name) not in scene.objects:
+            missing.setdefault(namespace, []).append(grant)
+    for names in missing.values():
+        yield Finding("accounts", "ok", f"no such service account: {few(names)} (granted in advance, or mistyped)")
 
 
 def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:

@@ -185,6 +185,13 @@ def test_denial_by_another_admission_plugin_is_named():
     assert "shop/web: new pods are denied: exceeded quota" in problems(live=[web])
 
 
+def test_grant_to_a_missing_account_is_noted():
+    granted = secret(grants=["shop/default", "shop/wbe", "shop/*", "unlisted/web"])
+    findings = examine(live=manifest("ServiceAccount", "default"), secrets=[granted])
+    [note] = (each for each in findings if each.check == "accounts")
+    assert (note.level, note.what.partition(" (")[0]) == ("ok", "no such service account: shop/wbe")
+
+
 def pod_of_web(spec, annotations="{}"):
     owner = "ownerReferences: [{kind: ReplicaSet, name: web-a, controller: true}], labels: {pod-template-hash: a}"
     return manifest("Pod", f"web-a-1, annotations: {annotations}, {owner}", f"spec: {spec}")
