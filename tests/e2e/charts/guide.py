@@ -1,97 +1,208 @@
-"""Runs the commands of docs/helm.md on a small chart, under continuous requests."""
+"""Runs the commands of docs/helm.md with real Helm, and compares what the application sees after each step."""
 
 from __future__ import annotations
 
-import itertools
+import contextlib
 import json
 import os
 import re
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
+
+import yaml
 
 from ...lab import host
+from ...lab.host import LabError
 from ..applications.load import get, repeating, say
 from ..applications.pods import is_ready
-from . import manifests
+from .guide_chart import BACKUP_HOOK, Chart
 from .manifests import Document
 from .namespace import Namespace, require
-from .scenarios import PORT, server, service_address
+from .report import Report
+from .scenarios import PORT, service_address
 
 PAGE: Final = host.ROOT / "docs" / "helm.md"
-FIRST: Final = b'it\'s $(the) "first"'
-SECOND: Final = b"the second"
+NEW_PASSWORD: Final = 'it\'s $(the) "second"'
+STILL_NEEDED: Final = re.compile(r"^warn +references: ", re.MULTILINE)
+CHARTS: Final = (
+    Chart("RollingUpdate"),
+    Chart("Recreate", looks_up=True),
+    Chart("StatefulSet", looks_up=True, demands_secret=True),
+    Chart("Recreate", takes_existing=False),
+)
 
 
-def write_chart(folder: Path) -> None:
-    """Write a chart with `existingSecret` and `podAnnotations`, a container without a command, and a hook."""
-    deployment, service = server("{{ .Values.existingSecret }}", "ANNOTATIONS")
-    del deployment["spec"]["template"]["spec"]["containers"][0]["command"]
-    documents = {"deployment": deployment, "service": service, "hook": _hook(deployment["spec"]["template"]["spec"])}
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.0.0\n")
-    (folder / "values.yaml").write_text("podAnnotations: {}\n")
-    for name, document in documents.items():
-        text = json.dumps(document).replace('"ANNOTATIONS"', "{{ toJson .Values.podAnnotations }}")
-        (folder / "templates" / f"{name}.yaml").write_text(text)
+class Blocks(NamedTuple):
+    """The page's code blocks, in their order."""
+
+    copy: str
+    values: str
+    backup_hook: str
+    render: str
+    check: str
+    move: str
+    verify: str
+    delete: str
+    change: str
+    upgrade: str
+    copy_back: str
+    move_back: str
+
+    @classmethod
+    def read(cls, namespace: str) -> Blocks:
+        blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+        return cls(*(block.replace("shop", namespace) for block in blocks))
 
 
-def _hook(spec: Document) -> Document:
-    (web,) = spec["containers"]
-    env = [each | {"value": "once"} if each["name"] == "ROLE" else each for each in web["env"]]
-    worker = {key: web[key] for key in ("name", "image", "volumeMounts")} | {"env": env}
-    spec = spec | {"containers": [worker], "restartPolicy": "Never"}
-    template = {"metadata": {"annotations": "ANNOTATIONS"}, "spec": spec}
-    job = manifests.named("Job", "migrate", "batch/v1", spec={"template": template, "backoffLimit": 0})
-    job["metadata"]["annotations"] = {"helm.sh/hook": "pre-upgrade", "helm.sh/hook-delete-policy": "hook-succeeded"}
-    return job
+class Release:
+    """One release, and what its application must see."""
+
+    def __init__(self, namespace: Namespace, chart: Chart, folder: Path) -> None:
+        self.namespace, self.chart, self.folder = namespace, chart, folder
+        self.page = Blocks.read(namespace.name)
+        self.password, self.version_and_color = b"", b"1.0.0 red"
+        self.rollouts = self.requests = 0
+
+    def follow_guide(self) -> None:
+        self.chart.write(self.folder / "chart", "1.0.0")
+        self.shell(f"helm install web ./chart -n {self.namespace.name} --set color=red --wait")
+        address = service_address(self.namespace)
+        self.password = get(address, PORT).split()[0]
+        self.require_one_rollout(injected=False)
+        passwords = (self.password, NEW_PASSWORD.encode())
+
+        def request() -> None:
+            self.requests += 1
+            response = get(address, PORT)
+            require(response.startswith(passwords) and response.endswith(passwords), f"it serves {response!r}")
+
+        for step in (self.check, self.move, self.delete, self.change, self.upgrade, self.move_back):
+            stays_up = self.chart.replicas > 1 or step in (self.check, self.delete)
+            with repeating(request, 0.2) if stays_up else contextlib.nullcontext():
+                step()
+            say(f"{self.namespace.name}: {step.__name__} passed")
+        say(f"guide: {self.chart}: none of {self.requests} requests failed")
+
+    # The steps
+
+    def check(self) -> None:
+        self.shell(self.page.copy)
+        self.namespace.put({"other": {"password": b"of another release"}})
+        require(STILL_NEEDED.search(self.verify()), "the verification passes before the move")
+        file = self.folder / "raftsafe.yaml"
+        file.write_text(self.page.values + self.page.backup_hook)
+        said = self.failure_of(self.page.check)
+        require(re.search(r"FAIL +references: [^>]*cleanup", said), f"the check misses the CronJob: {said}")
+        annotations = yaml.safe_load(self.page.values)["podAnnotations"]
+        file.write_text(file.read_text() + yaml.safe_dump({"cleanup": {"podAnnotations": annotations}}))
+        self.shell(self.page.check)
+
+    def move(self) -> None:
+        self.shell(self.page.move)
+        self.require_one_rollout(injected=True)
+        require(self.has_secret(), "Helm has deleted the Secret before the move was verified")
+        said, count = self.verify(), self.chart.replicas
+        require(not STILL_NEEDED.search(said), f"a workload is said to need the Secret: {said}")
+        require(f"{count} of {count} pod" in said, f"not all pods are counted: {said}")
+        other = self.shell(f"safe rollout status {self.namespace.name}/other 2>&1")
+        require("no pod uses this secret" in other, f"the pods get a secret that they do not reference: {other}")
+
+    def verify(self) -> str:
+        """Doctor's exit code is about the installation, which other scenarios share."""
+        return self.shell(f"{self.page.verify.rstrip()} || [ $? = 1 ]")
+
+    def delete(self) -> None:
+        failure = self.failure_of(self.page.delete)
+        must_stay = self.chart.demands_secret or not self.chart.takes_existing
+        require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {failure}")
+        self.namespace.kubectl("create", "job", "once", "--from=cronjob/cleanup")
+        self.namespace.wait("the CronJob runs", lambda: self.namespace.get("job", "once")["status"].get("succeeded"), 2)
+        self.require_values(self.namespace.kubectl("logs", "job/once", "-c", "web"))
+        self.namespace.kubectl("delete", "job", "once")
+
+    def change(self) -> None:
+        self.shell(self.page.change, stdin=NEW_PASSWORD)
+        self.password = NEW_PASSWORD.encode()
+        self.require_one_rollout(injected=True)
+
+    def upgrade(self) -> None:
+        self.chart.write(self.folder / "chart", "2.0.0")
+        self.shell(f"{self.page.upgrade.rstrip()} --set color=blue")
+        self.version_and_color = b"2.0.0 blue"
+        self.require_one_rollout(injected=True)
+
+    def move_back(self) -> None:
+        self.shell(self.page.copy_back)
+        file = self.folder / "back.yaml"
+        values = yaml.safe_load(file.read_text())
+        for workload in (values, values["cleanup"]):
+            annotations = workload["podAnnotations"].items()
+            workload["podAnnotations"] = {key: text for key, text in annotations if not key.startswith("raftsafe.io/")}
+        values["podAnnotations"][BACKUP_HOOK] = json.dumps(json.loads(values["podAnnotations"][BACKUP_HOOK])[3:])
+        file.write_text(yaml.safe_dump(values if self.chart.takes_existing else values | {"password": NEW_PASSWORD}))
+        self.shell(self.page.move_back)
+        self.require_one_rollout(injected=False)
+
+    # What the application sees
+
+    def require_one_rollout(self, *, injected: bool) -> None:
+        """The step has replaced each pod once, like an ordinary upgrade, and no container has crashed."""
+
+        def settled_pods() -> list[Document]:
+            pods = self.namespace.get("pods", "--selector=app=web")["items"]
+            found = [is_ready(pod) and ("initContainers" in pod["spec"]) == injected for pod in pods]
+            return pods if found == [True] * self.chart.replicas else []
+
+        for pod in self.namespace.wait("only the new pods run", settled_pods, pause=2):
+            name, hook = pod["metadata"]["name"], json.loads(pod["metadata"]["annotations"][BACKUP_HOOK])
+            response = get(pod["status"]["podIP"], PORT)
+            require(response == self.password + b" " + self.password, f"{name} serves {response!r}")
+            require(not pod["status"]["containerStatuses"][0]["restartCount"], f"{name} has crashed")
+            self.require_values(self.namespace.kubectl("exec", name, "-c", "web", "--", *hook))
+        self.rollouts += 1
+        events = self.namespace.get("events", "--field-selector=reason=Scheduled")["items"]
+        started = {each["involvedObject"]["uid"] for each in events if each["involvedObject"]["name"].startswith("web")}
+        require(len(started) == self.rollouts * self.chart.replicas, f"{len(started)} pods in {self.rollouts} rollouts")
+
+    def require_values(self, output: str) -> None:
+        report = Report.parse(output)
+        seen = [*report.values("PASSWORD"), report.content("/mnt/db/user"), *report.values("RELEASE")]
+        expected = [self.password, b"app", self.version_and_color]
+        require(seen == expected, f"a process sees {seen}, not {expected}")
+
+    def has_secret(self) -> bool:
+        return bool(self.namespace.kubectl("get", "secret", "db", "--ignore-not-found"))
+
+    # The terminal
+
+    def shell(self, commands: str, stdin: str = "") -> str:
+        env = self.namespace.lab.env | {"HOME": str(self.folder)}
+        env["PATH"] = f"{host.HELM[3].parent}{os.pathsep}{env['PATH']}"
+        script = self.page.render + commands
+        return host.run("env", "-C", self.folder, "bash", "-eo", "pipefail", "-c", script, stdin=stdin, env=env)
+
+    def failure_of(self, commands: str) -> str:
+        """Return what the commands print if they fail, and otherwise ""."""
+        try:
+            self.shell(commands)
+        except LabError as error:
+            return str(error)
+        return ""
+
+
+def _follow_guide(namespace: Namespace, chart: Chart) -> None:
+    with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
+        try:
+            Release(namespace, chart, Path(folder)).follow_guide()
+        except LabError as error:
+            say(f"guide: {chart}: {error}\n{namespace.describe()}")
+            raise
 
 
 def guide(namespace: Namespace) -> None:
-    """A release moves to the store, follows a new value and moves back with it, and no request fails."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    copy, values, upgrade, verify, delete, back = (block.replace("shop", namespace.name) for block in blocks)
-    requests = itertools.count()
-
-    def shell(commands: str) -> str:
-        env = namespace.lab.env | {"HOME": folder}
-        env["PATH"] = f"{host.HELM[3].parent}{os.pathsep}{env['PATH']}"
-        return host.run("env", "-C", folder, "bash", "-eo", "pipefail", "-c", commands, env=env)
-
-    def request() -> None:
-        next(requests)
-        response = get(address, PORT)
-        require(response in (b"%s %s" % pair for pair in itertools.product([FIRST, SECOND], repeat=2)), str(response))
-
-    def wait_until_serving(value: bytes, injected: bool) -> None:
-        def is_serving() -> bool:
-            pods = namespace.get("pods", "--selector=app=web")["items"]
-            if not all(map(is_ready, pods)):
-                return False
-            found = [("initContainers" in each["spec"], get(each["status"]["podIP"], PORT)) for each in pods]
-            return found == [(injected, value + b" " + value)] * 2
-
-        namespace.wait(f"both pods serve {value}", is_serving, pause=2)
-
-    with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
-        write_chart(Path(folder, "chart"))
-        Path(folder, "raftsafe.yaml").write_text(values)
-        namespace.create(manifests.secret("db", {"password": FIRST}))
-        shell(f"helm install web ./chart -n {namespace.name} --set existingSecret=db --wait")
-        address = service_address(namespace)
-        with repeating(request, 0.1):
-            shell(copy)
-            require("db" in shell(verify).splitlines()[-1].split(), "the check misses the pods that use the Secret")
-            namespace.put({"other": {"password": b"of another release"}})
-            shell(upgrade)
-            wait_until_serving(FIRST, injected=True)
-            require("db" not in shell(verify).splitlines()[-1].split(), "the check still names the Secret")
-            other = shell(f"safe rollout status {namespace.name}/other 2>&1")
-            require("no pod uses this secret" in other, f"the pods get a secret that they do not reference: {other}")
-            shell(delete)
-            require(not namespace.kubectl("get", "secret", "db", "--ignore-not-found"), "the Secret still exists")
-            namespace.put({"db": {"password": SECOND}})
-            wait_until_serving(SECOND, injected=True)
-            shell(back)
-            wait_until_serving(SECOND, injected=False)
-    say(f"guide: none of {next(requests)} requests failed")
+    """Each kind of chart moves to the store, gets a new password and an upgrade, and moves back with both."""
+    others = [Namespace(namespace.store, "guide", namespace.patience_seconds) for _ in CHARTS[1:]]
+    with ThreadPoolExecutor(len(CHARTS)) as pool:
+        list(pool.map(_follow_guide, [namespace, *others], CHARTS))
