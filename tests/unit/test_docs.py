@@ -19,7 +19,13 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
 POINTERS = (ROOT / "docs/api.md", ROOT / "docs/settings.md")
 """Pages that moved, but that the messages of released versions name."""
-MAX_WORDS = {"README.md": 900, "docs/install.md": 1200, "docs/canary.md": 1200, "docs/databases.md": 1200}
+MAX_WORDS = {
+    "README.md": 900,
+    "docs/install.md": 1200,
+    "docs/canary.md": 1200,
+    "docs/helm.md": 1200,
+    "docs/databases.md": 1200,
+}
 FOLDERS = "node|sidecar|statefulset|tests|docs"
 
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
