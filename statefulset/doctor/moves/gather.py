@@ -15,6 +15,7 @@ from statefulset.client.http import Client
 from statefulset.doctor import commands
 from statefulset.doctor.egress import Destination
 from statefulset.doctor.facts import Facts, Unknown
+from statefulset.doctor.finding import node_statuses
 from statefulset.doctor.moves import leftovers, prediction, supply
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import Workload
@@ -182,6 +183,8 @@ def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) ->
     def stored(wanted: Collection[str]) -> _Stored:
         if not isinstance(facts.secrets, Unknown):
             return _by_namespace(facts.secrets)
+        if not isinstance(facts.nodes, Unknown) and not node_statuses(facts):
+            return dict.fromkeys(wanted, facts.secrets)
         try:
             return _list_stored(target, wanted, min(timeout, _RETRY_SECONDS))
         except ClientError as error:

@@ -176,5 +176,5 @@ def _writer_finding(name: str, writer: Writer) -> Finding:
     what = f"{name}: {writer.name} keeps writing this replaced Secret, and its changes do not reach the pods"
     if writer.is_controller:
         return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
-    remedy = f"change values with `safe patch {name}`; after the move, set the chart's option for an existing Secret"
+    remedy = f"change values with `safe patch {name}`; once the chart uses it as an existing Secret, delete it"
     return Finding("writers", "warn", what, remedy)
