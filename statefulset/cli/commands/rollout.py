@@ -97,7 +97,7 @@ def _summarize(progress: Rollout) -> str:
 
 def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
-    if progress.unused:
+    if progress.unused and not (progress.canary and progress.canary.restarting):
         return f"{subject}: no pod uses this secret; check its grants"
     pods, canary = progress.counted, progress.canary
     total = output.counted(len(pods), "pod")

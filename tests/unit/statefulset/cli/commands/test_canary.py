@@ -216,3 +216,18 @@ def test_patch_tries_one_field_and_keeps_the_others(safe, server):
     assert "has joined the canary" in safe("patch", "payments/db", "--remove", "user", "--canary").error
     assert safe("rollout", "undo", "payments/db").code == 0
     assert server.node.value("payments/db") == {"user": b"app", "password": b"old"}
+
+
+def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, server):
+    from node.store import commands
+    from node.store.command_bytes import encode
+
+    store, name = server.node.store, "payments/db"
+    safe("put", name, "--for", "payments/api", stdin=b"one")
+    safe("patch", name, "--canary", stdin=b"two")
+    admit = commands.Admit(
+        rid=b"b" * 16, t=1, actor="node safe-0", name=name, index=store.get(name).index, wave=1, account="payments/api"
+    )
+    server.node.raft.index += 1
+    store.apply(server.node.raft.index, encode(admit, store.level))
+    assert "restarting the pods of payments/api" in safe("rollout", "status", name).text
