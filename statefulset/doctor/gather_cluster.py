@@ -50,7 +50,8 @@ def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.
     """Return the priority of each of the store's injected pods, and the readers among their workloads."""
     address = delivery_address(namespace)  # a cluster may have several stores
     priorities, readers = {}, set()
-    for pod in api.items("/api/v1/pods", labelSelector=INJECTED):
+    # Small pages, because whole pods are large, and another list of them is read at the same time.
+    for pod in api.items("/api/v1/pods", labelSelector=INJECTED, limit="100"):
         if address in str(pod.get("spec")) and not pod_status.ended(pod):
             priorities[f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = pod["spec"].get("priority", 0)
             readers |= unrequested.readers([pod], namespace)

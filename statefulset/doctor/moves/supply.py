@@ -76,7 +76,7 @@ def _replacement_needs(plan: Replacement) -> dict[str, _Need]:
 
 def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report each missing secret, key, grant and service account."""
-    checked = set()
+    checked: set[str] = set()
     for workload in (each for each in workloads if each.options):
         needed = needs(workload)
         checked |= needed.keys()
