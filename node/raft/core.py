@@ -59,6 +59,8 @@ from node.raft.state import REFUSED, Completion, RaftState, Ready
 
 STALL_HEARTBEATS = 1.5
 """A tick that is more than this many heartbeat intervals late means that the process was stalled."""
+_SKIPPED_TERMS = (1000, 2000)
+"""The range of the step to the first term after all members were stopped."""
 
 
 class Core:
@@ -128,8 +130,19 @@ class Core:
         """
         state = self.state
         state.role, state.leader = CANDIDATE, None
-        state.enter_term(state.term + 1, state.member)
+        state.enter_term(state.term + self._term_step(), state.member)
         self.election.request_votes(transfer=transfer)
+
+    def _term_step(self) -> int:
+        """Return 1, or a large random step if the store has had a leader, but this process has seen none.
+
+        The volumes may then be restored copies, and a later copy may have other entries in the next terms. With equal
+        terms, nothing would tell those entries from the new ones.
+        """
+        has_seen_leader = self.follower.first_leader_commit is not None or self.state.noop_index
+        if has_seen_leader or not self.log.last_term or not self.membership.peers:
+            return 1
+        return int(self.clock.uniform(*_SKIPPED_TERMS))
 
     def become_leader(self) -> None:
         """Become the leader, and append a no-op: nothing can be committed without an entry of the new term."""

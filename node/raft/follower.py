@@ -84,6 +84,9 @@ class Follower:
         entries: tuple[LogEntry, ...] = message["entries"]
         previous_index, log = message["prev_index"], self._state.log
         matched = previous_index + len(entries)
+        # By log matching, it is enough to compare the message's last entry that is committed here.
+        committed = entries[: max(0, self._state.commit_index - previous_index)]
+        self._state.check_leader_entry(*(committed[-1][1:3] if committed else (previous_index, message["prev_term"])))
         if previous_index < log.base_index:
             # Entries up to the log's base are committed, and therefore match. Skip them.
             entries = entries[log.base_index - previous_index :]
@@ -116,8 +119,7 @@ class Follower:
         new_entries = entries[known_count:]
         # If the log already uses the index of the first new entry, it has a conflicting entry there.
         if new_entries[0][1] <= log.last_index:
-            if new_entries[0][1] <= self._state.commit_index:
-                raise self._state.fatal(f"the leader tried to overwrite committed entry {new_entries[0][1]}")
+            self._state.check_leader_entry(*new_entries[0][1:3])
             self._truncate_from(new_entries[0][1])
         log.extend(new_entries)
         for data, index, _ in new_entries:

@@ -100,6 +100,7 @@ class SnapshotReceiver:
     def on_install_snapshot(self, sender: str, message: Message) -> None:
         """Store a piece of a snapshot, or report the transfer as done if this member does not need it."""
         meta = SnapshotMeta.parse(message["meta"])
+        self._state.check_leader_entry(meta.index, meta.term)
         if self._already_applied(meta):
             self.piece_written(meta, meta.size)
         elif self.installing is None:  # during an installation, the response is sent when it ends

@@ -199,6 +199,24 @@ class RaftState(Variables):
         if token is not None:
             self.completions.append((token, outcome, value))
 
+    def check_leader_entry(self, index: int, term: int) -> None:
+        """Raise Fatal if an entry of the leader's log contradicts what this member has committed.
+
+        Raft rules that out, unless a majority went back to older copies of their volumes.
+        """
+        log = self.log
+        if index > self.commit_index:
+            return
+        # The term of a compacted entry is unknown, but at most that of the base.
+        if term > log.base_term if index < log.base_index else term != log.term_at(index):
+            raise Fatal(
+                f"the leader tried to overwrite committed entry {index}: the volumes were probably restored from "
+                "copies of different moments, and this one has writes that the leader lacks",
+                hint="if `safe status` shows a ready majority, discard those writes with "
+                f"`safe replace {self.member.partition('.')[0]}`. Otherwise, or to keep them, keep only the volume "
+                "that you want and see `safe recover --dry-run`, or restore a backup",
+            )
+
     def fatal(self, reason: str) -> Fatal:
         """Build the error for a violated invariant, with this member's ID, term and commit index."""
         return Fatal(f"{self.member} term {self.term} commit {self.commit_index}: {reason}")
