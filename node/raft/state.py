@@ -205,7 +205,8 @@ class RaftState(Variables):
         Raft rules that out, unless a majority went back to older copies of their volumes.
         """
         log = self.log
-        if index > self.commit_index:
+        # A crash can keep a snapshot but lose its term. A deposed leader may then still pass as current.
+        if index > self.commit_index or self.term < log.base_term:
             return
         # The term of a compacted entry is unknown, but at most that of the base.
         if term > log.base_term if index < log.base_index else term != log.term_at(index):

@@ -42,6 +42,12 @@ def test_entries_that_it_has_committed_may_be_sent_again(ahead: Rig) -> None:
     assert ahead.core.log.last_index == 10
 
 
+def test_a_leader_from_before_its_snapshot_does_not_stop_it(rig: Rig) -> None:
+    rig.core.snapshot_installed(SnapshotMeta(5, 2, rig.core.membership.config.packed(), 1, b""), None)
+    rig.receive("b.1", **append(1, (5, 1), [(b"\0y", 6, 1)]))
+    assert rig.core.log.last_index == 5
+
+
 def test_only_the_first_leader_after_a_full_stop_skips_terms(rig: Rig) -> None:
     rig.receive("b.1", **append(1, (1, 0), ENTRIES))
     core = Core("a.1", rig.core.log, rig.machine, NoSnapshots(), rig.clock, Timing())

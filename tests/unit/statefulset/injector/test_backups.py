@@ -29,6 +29,7 @@ KINDS = [
     {"raftsafe.io/secrets": "db", "raftsafe.io/render": '[{"path": "a.json", "format": "json", "secrets": ["api"]}]'},
     {"raftsafe.io/replace-secrets": "db, tls"},
     {"raftsafe.io/replace-secrets": "db, tls", "raftsafe.io/secrets": "api"},
+    {"raftsafe.io/replace-secrets": "db, tls", "raftsafe.io/secrets": "(referenced)"},
     {"vault.hashicorp.com/agent-inject": "true", "vault.hashicorp.com/agent-inject-secret-db.json": "secret/db"},
 ]
 
