@@ -29,10 +29,10 @@ class Backup:
         self.cluster, self.folder, self.client = cluster, folder, cluster.client(PATIENCE)
         self.written: list[str] = []
 
-    def write(self, count: int) -> None:
+    def write(self, count: int, size: int = 1) -> None:
         for _ in range(count):
             self.written.append(f"demo/{len(self.written):04}")
-            self.client.send(routes.PUT_SECRET, self.written[-1], requests.Put(fields={"value": b"x" * 4096}))
+            self.client.send(routes.PUT_SECRET, self.written[-1], requests.Put(fields={"value": b"x" * size}))
 
     def snapshot(self, name: str) -> None:
         """Copy a volume as it is at one moment."""
@@ -47,7 +47,7 @@ class Backup:
         for file in chance.sample(files, len(files)):
             with contextlib.suppress(FileNotFoundError):
                 shutil.copy(file, self.folder / name)
-            self.write(chance.randrange(8))
+            self.write(chance.randrange(8), size=8192)  # enough for snapshots
 
     def restore(self) -> None:
         self.cluster.kill_all()
@@ -84,11 +84,12 @@ class Backup:
 
 @pytest.fixture
 def backup(tmp_path: Path) -> Iterator[Backup]:
-    options = Options(port=0, private=True, restart=False, workloads=0, settings={"SAFE_SNAPSHOT_BYTES": "65536"})
+    settings = {"SAFE_SNAPSHOT_BYTES": "65536", "SAFE_ERASE_EVERY": "3600"}
+    options = Options(port=0, private=True, restart=False, workloads=0, settings=settings)
     with DevCluster(options) as cluster:
         made = Backup(cluster, tmp_path)
         made.write(20)
-        cluster.wait_applied()
+        cluster.wait_applied(PATIENCE)
         yield made
 
 
@@ -98,11 +99,12 @@ def test_the_newest_copy_refuses_to_join_a_store_that_went_on_without_it(backup:
     older, newest = (name for name in cluster.names if name != leader)
     backup.snapshot(older)
     backup.write(5)
+    cluster.wait_applied(PATIENCE)
     backup.snapshot(leader)
     if has_election:
         cluster.kill(leader)
     backup.write(10)
-    cluster.wait_applied()
+    cluster.wait_applied(PATIENCE)
     backup.snapshot(newest)
     backup.restore()
 
