@@ -119,7 +119,8 @@ class Follower:
         new_entries = entries[known_count:]
         # If the log already uses the index of the first new entry, it has a conflicting entry there.
         if new_entries[0][1] <= log.last_index:
-            self._state.check_leader_entry(*new_entries[0][1:3])
+            if new_entries[0][1] <= self._state.commit_index:
+                raise self._state.fatal(f"the leader tried to overwrite committed entry {new_entries[0][1]}")
             self._truncate_from(new_entries[0][1])
         log.extend(new_entries)
         for data, index, _ in new_entries:
