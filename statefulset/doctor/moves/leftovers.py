@@ -150,9 +150,10 @@ def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         if source := declared.get(name):
             is_controller = source.kind != "Secret"
             writer = source.at() if is_controller else f"the chart or manifest with {source.at()}"
-            yield _writer_finding(name, Writer(writer, is_controller))
+            yield _writer_finding(name, Writer(writer, is_controller), is_certain=True)
         elif live and live.writer and live.writer not in own_releases:  # its own release no longer has the Secret
-            yield _writer_finding(name, live.writer)
+            # A deployment tool's marks stay on a Secret that it has stopped rendering.
+            yield _writer_finding(name, live.writer, is_certain=live.writer.is_controller)
         elif live and _is_newer(live, scene.secret(name)):
             what = f"{name}: the Kubernetes Secret was written after its copy in the store, so their values may differ"
             yield Finding("writers", "warn", what, "import it again if its values are the right ones")
@@ -172,9 +173,13 @@ def _is_newer(original: LiveSecret, copy: object) -> bool:
     return isinstance(copy, Secret) and original.written_ms > copy.updated_ms
 
 
-def _writer_finding(name: str, writer: Writer) -> Finding:
-    what = f"{name}: {writer.name} keeps writing this replaced Secret, and its changes do not reach the pods"
+def _writer_finding(name: str, writer: Writer, *, is_certain: bool) -> Finding:
+    verb = "keeps writing" if is_certain else "may still write"
+    what = f"{name}: {writer.name} {verb} this replaced Secret, and its changes do not reach the pods"
     if writer.is_controller:
         return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
-    remedy = f"change values with `safe patch {name}`; once the chart uses it as an existing Secret, delete it"
+    remedy = (
+        f"change values with `safe patch {name}`; make it the chart's existing Secret, and delete it only if the chart "
+        "neither renders it nor needs it for `lookup` (docs/helm.md has a test)"
+    )
     return Finding("writers", "warn", what, remedy)

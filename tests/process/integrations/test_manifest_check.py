@@ -44,7 +44,7 @@ def test_team_checks_its_own_namespace(tmp_path):
             of_manifests, of_cluster = doctor("-f", "web.yaml"), doctor()
 
     assert "may lose keys: the Kubernetes Secret has 2, and shop/db has 1" in of_manifests
-    assert "warn writers: shop/db: the Helm release web keeps writing" in of_manifests
+    assert "warn writers: shop/db: the Helm release web may still write" in of_manifests
     for said in (of_manifests, of_cluster):
         assert "warn references: CronJob shop/nightly still needs the Kubernetes Secret db" in said
         assert "skipped egress: incomplete: you may not read networkpolicies in shop" in said
