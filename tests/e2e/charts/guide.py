@@ -135,13 +135,12 @@ class Release:
 
     def move_back(self) -> None:
         self.shell(self.page.copy_back)
-        file = self.folder / "back.yaml"
-        values = yaml.safe_load(file.read_text())
-        for workload in (values, values["cleanup"]):
-            annotations = workload["podAnnotations"].items()
-            workload["podAnnotations"] = {key: text for key, text in annotations if not key.startswith("raftsafe.io/")}
+        file = self.folder / "back.json"
+        values = json.loads(file.read_text())
+        left = values["cleanup"]["podAnnotations"]  # null would remove the chart's default annotations too
+        require(left == {}, f"the CronJob's annotations are {left}")
         values["podAnnotations"][BACKUP_HOOK] = json.dumps(json.loads(values["podAnnotations"][BACKUP_HOOK])[3:])
-        file.write_text(yaml.safe_dump(values if self.chart.takes_existing else values | {"password": NEW_PASSWORD}))
+        file.write_text(json.dumps(values if self.chart.takes_existing else values | {"password": NEW_PASSWORD}))
         self.shell(self.page.move_back)
         self.require_one_rollout(injected=False)
 
