@@ -30,11 +30,11 @@ from sidecar.files.tree import WriteError
 from sidecar.log import counted, first_few, log
 from sidecar.render.renderer import Renderer, RenderPlan, render_templates
 from sidecar.settings.environment import Settings
+from sidecar.wire import messages as m
 from sidecar.wire import names
 
 if TYPE_CHECKING:
     from sidecar.notify.run import Notifier
-    from sidecar.wire import messages as m
 
 SWEEP_DELAY_SECONDS: Final = 1.0
 """How long a superseded generation is kept for readers that are still resolving a path into it."""
@@ -125,7 +125,10 @@ class FileWriter:
                 log("the application may not have been notified of the last change yet")
             # Verify the application's health again, because the result is not saved across restarts.
             self._notifier.on_files_written(saved.index, pending or saved.complete, pending)
-        return SavedState(saved.versions(), saved.floors, saved.index, saved.complete, saved.store, saved.former)
+        fields = {name: entry.fields for name, entry in saved.secrets.items()}
+        return SavedState(
+            saved.versions(), saved.floors, saved.index, saved.complete, saved.store, saved.former, fields
+        )
 
     def allow_health_checks(self, is_allowed: bool) -> None:
         if self._notifier is not None:
@@ -162,6 +165,7 @@ class FileWriter:
             self._rendering.cancel()
             self._rendering = None
         try:
+            update = self._with_remaining_fields(update)
             changes = self.files.effective_changes(update.changes)
             plan = self._renderer.plan(changes, own_namespace, update.floors, update.partial, update.withdrawn)
         except WriteError as error:
@@ -172,6 +176,15 @@ class FileWriter:
             return
         self._rendering = asyncio.get_running_loop().create_task(self._render(update, own_namespace, plan))
         self._rendering.add_done_callback(self._listener.on_task_done)
+
+    def _with_remaining_fields(self, update: FilesUpdate) -> FilesUpdate:
+        """Add a change for each secret that loses fields: what is left of it in the files. Raises WriteError."""
+        for name, removed in update.removed_fields.items():
+            entry = self.files.manifest.secrets.get(name)
+            left = {key: value for key, value in self.files.read(name).items() if key not in removed} if entry else {}
+            change = m.Secret(name, entry.version, update.index, left) if entry and left else None
+            update = replace(update, changes={**update.changes, name: change})
+        return update
 
     def cancel(self) -> None:
         """Cancel rendering and notifications, before the process exits."""
@@ -203,6 +216,8 @@ class FileWriter:
         except WriteError as error:
             self._report_failure(update, error)
             return
+        if lost := update.removed_fields.keys() - self.files.manifest.secrets.keys():  # not even the rest has fitted
+            update = replace(update, changes={**update.changes, **dict.fromkeys(lost)})
         if swapped:
             self._after_swap(update)
         if self._notifier is not None:

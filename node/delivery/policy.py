@@ -21,7 +21,7 @@ from typing import Final, NoReturn, final
 
 from msgspec.structs import replace
 
-from node.model.attributes import NONE
+from node.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
 from node.store import records
 from node.store.canary import admission_index
 from node.store.records import Record
@@ -134,6 +134,22 @@ def missed_withdrawal(newest: Record, due: Record, held: int) -> Denied | None:
         if oldest_ms == newest.created_ms:  # the history is complete, and begins after the pod's version
             return NOT_FOUND
     return None if due.version else NOT_FOUND  # no version is released to applications
+
+
+def has_removed_field(newest: Record, held: int) -> bool:
+    """Return whether the history shows that a released version has removed a field of the version `held`.
+
+    The fields of an overlap do not count, because their values move to other fields.
+    """
+    if (in_pod := newest.find(held)) is None:
+        return False
+    fields = {field for field, _ in in_pod.fields if not field.endswith((NEXT_SUFFIX, PREVIOUS_SUFFIX))}
+    released = newest.released().version
+    return any(
+        fields.difference(field for field, _ in later.fields)
+        for later in (*newest.history, newest.content())
+        if held < later.version <= released and later.mark not in (records.UNDONE, records.SUPERSEDED)
+    )
 
 
 def version_for(

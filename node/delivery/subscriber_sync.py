@@ -307,7 +307,7 @@ class SubscriberSync:
             return self._deny(subscriber, name, reasons.NOT_CURRENT)
         # An older sidecar would close the stream on a field name that it does not allow.
         if not carries(subscriber.protocol, due.fields):
-            return self._deny(subscriber, name, reasons.VERSION)
+            return self._deny_version(subscriber, newest, reasons.VERSION)
         return self._deliver(subscriber, due, newest, held_version)
 
     def _is_unsafe_to_apply(self, subscriber: Subscriber, record: Record) -> bool:
@@ -335,7 +335,7 @@ class SubscriberSync:
         if isinstance(frame, FrameFailure):
             if frame.new_error is not None:
                 self.actions.append(DecryptionFailed(name, due.version, frame.new_error))
-            return self._deny(subscriber, name, reasons.SEALED)
+            return self._deny_version(subscriber, newest, reasons.SEALED)
         # An empty queue takes a frame of any size, so that the pass always makes progress.
         if subscriber.queued_bytes and subscriber.queued_bytes + len(frame) > context.queue_limit:
             return None
@@ -420,6 +420,12 @@ class SubscriberSync:
         self._send_denied(subscriber, name, code)
         self.actions.append(Withheld(subscriber.id, name, code))
         return SEND_COST
+
+    def _deny_version(self, subscriber: Subscriber, newest: Record, code: str) -> int:
+        """Deny a version that cannot be sent. No message removes one field, so a pod with a removed one loses all."""
+        if policy.has_removed_field(newest, subscriber.held.get(newest.name, 0)):
+            self._withhold(subscriber, newest.name, reasons.NOT_FOUND)
+        return self._deny(subscriber, newest.name, code)
 
     def _deny_overflow(self, subscriber: Subscriber, name: str) -> int:
         """Deny the first secret beyond a pod's limit, but not the others, which may be 100 000. Return the cost."""

@@ -265,7 +265,8 @@ class Generations:
         after = replace(after, omitted={path: names for path, names in omitted.items() if names})
         # Record the versions that the application started with, for the changes that affect it.
         if self._track_started:
-            after = replace(after, started=in_use.next_started_versions(before, after, changes.keys() - update.unused))
+            used = changes.keys() - update.unused
+            after = replace(after, started=in_use.next_started_versions(before, after, used, update.removed_fields))
         has_new_content = any(changes.values()) or any(file.data is not None for file in rendered.values())
         # There are three cases: nothing has changed, only the manifest has, or a new generation is needed.
         if self._current and not has_new_content and after.has_same_contents(before):

@@ -30,7 +30,7 @@ from sidecar.settings.notify_rule import RESTART
 from sidecar.settings.render_rules import ENVIRON, TEMPLATE, RenderRule
 from sidecar.wire import names
 
-OVERLAP_SUFFIXES: Final = (".previous", ".next")
+OVERLAP_SUFFIXES: Final = names.OVERLAP_SUFFIXES
 """The endings of the two fields that accompany each generated field in a rotation with overlap."""
 
 Fields = Mapping[str, bytes]
@@ -116,8 +116,13 @@ def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
     return Usage(started, tuple(sorted(missing)), omitted)
 
 
-def next_started_versions(before: Manifest, after: Manifest, changed: Iterable[str]) -> Mapping[str, int] | None:
-    """Compute `Manifest.started` for the next generation. `changed` are the secrets that differ or are removed."""
+def next_started_versions(
+    before: Manifest, after: Manifest, changed: Iterable[str], reduced: Iterable[str] = ()
+) -> Mapping[str, int] | None:
+    """Compute `Manifest.started` for the next generation. `changed` are the secrets that differ or are removed.
+
+    The `reduced` secrets lose a field, and so differ from what the application started with under the same version.
+    """
     # The application has not started yet, so it will read the new versions.
     if not before.complete:
         return {}
@@ -128,7 +133,8 @@ def next_started_versions(before: Manifest, after: Manifest, changed: Iterable[s
     started = {name: old.get(name, 0) for name in changed} | dict(before.started)
     if started and _is_from_former_store(before, after, started):
         return None
-    return {name: version for name, version in started.items() if version != new.get(name, 0)}
+    differing = {*reduced, *(name for name, version in before.started.items() if version == old.get(name))}
+    return {name: version for name, version in started.items() if version != new.get(name, 0) or name in differing}
 
 
 def started_versions_after_loss(files: Manifest, lost: Iterable[str]) -> Mapping[str, int] | None:

@@ -54,6 +54,8 @@ class FilesUpdate:
     """The secrets whose change leaves everything that the application uses as it is."""
     withdrawn: frozenset[str] = frozenset()
     """The secrets whose new value replaces a withdrawn one, which no file may keep."""
+    removed_fields: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """In a partial update: the fields to remove from secrets that otherwise keep their version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +68,7 @@ class SavedState:
     complete: bool = False
     store: str = ""
     former: frozenset[str] = frozenset()
+    fields: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 class Inventory:
@@ -77,6 +80,8 @@ class Inventory:
         self._want = frozenset(want)
         self.held = dict(saved.held)
         """The version of each secret in the files."""
+        self._fields = dict(saved.fields)
+        """The names of their fields."""
         self.store = saved.store
         """The identity of the store that the index, versions and floors belong to."""
         self.awaited_store = ""
@@ -327,6 +332,14 @@ class Inventory:
         replaced = self._replaced_withdrawals()
         return {name: None for name, change in self._committed.items() if change is None or name in replaced}
 
+    def _removed_fields(self, name: str) -> frozenset[str]:
+        """Return the fields in the files that the committed version lacks. Other pods may use those of an overlap."""
+        change = self._committed[name]
+        if change is None or name in self.former:
+            return frozenset()
+        missing = self._fields.get(name, ()) - change.fields.keys()
+        return frozenset(each for each in missing if not each.endswith(names.OVERLAP_SUFFIXES))
+
     def _adopt_store(self) -> list[str]:
         """Switch to the awaited store on its first SYNC, and reset the floors. Return lines for the log.
 
@@ -363,16 +376,21 @@ class Inventory:
             withdrawn=self._replaced_withdrawals(),
         )
 
-    def removals(self) -> FilesUpdate | None:
+    def removals(self, with_fields: bool = False) -> FilesUpdate | None:
         """Return a partial update with only the committed removals, or None if there are none.
 
         It is used when the rest cannot be written. It does not complete a SYNC, so it keeps the written index.
+        With `with_fields`, the removals of single fields count too.
         """
         removals = self._pending_removals()
-        if not removals:
+        changed = self._committed.keys() - removals.keys() if with_fields else ()
+        fields = {name: removed for name in changed if (removed := self._removed_fields(name))}
+        if not removals and not fields:
             return None
         former = frozenset(self.former - removals.keys())
-        return FilesUpdate(removals, self.written_index, self.complete, self._floors, True, self.store, former)
+        return FilesUpdate(
+            removals, self.written_index, self.complete, self._floors, True, self.store, former, removed_fields=fields
+        )
 
     def record_written(self, update: FilesUpdate) -> None:
         """Record that the update is in the files. Changes that were committed since it began stay pending."""
@@ -381,8 +399,9 @@ class Inventory:
             self.former.discard(name)
             if change is None:
                 self.held.pop(name, None)
+                self._fields.pop(name, None)
             else:
-                self.held[name] = change.version
+                self.held[name], self._fields[name] = change.version, tuple(change.fields)
                 if is_from_former_store:
                     self.former.add(name)
             # If a newer change was committed during the write, it stays pending.

@@ -24,6 +24,8 @@ MAX_FIELD: Final = 253
 """The maximum characters in a field's name."""
 MAX_SECRET_BYTES: Final = 1 << 20
 """The store's limit for all values of one secret together."""
+OVERLAP_SUFFIXES: Final = (".previous", ".next")
+"""The endings of the fields that a rotation with overlap adds."""
 PLAIN_FIELD: Final = "value"
 """A secret whose only field has this name is written as one file instead of a directory."""
 EVERY: Final = "*"

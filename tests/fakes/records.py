@@ -57,7 +57,10 @@ class Record:
             return NONE  # as in the store, where it selects the fast paths
         return Attributes(not_before_ms=self.not_before_ms, expires_ms=self.expires_ms)
 
-    history = ()
+    def content(self) -> Record:
+        return self
+
+    history, mark = (), ""
     is_held, is_applied, needs_clearance, applying, kept, kept_trial = False, False, False, None, None, None
     """Tests of appliers and of the history use the real store."""
 

@@ -5,6 +5,8 @@ The store, the hub, and the sidecar's inventory, schedule, renderer and files ar
 
 from __future__ import annotations
 
+import dataclasses
+import errno
 import random
 
 import msgpack
@@ -13,6 +15,7 @@ import pytest
 from node.delivery.hub import Hub
 from node.store import commands as c
 from sidecar.file_writer import FileWriter
+from sidecar.files import tree
 from sidecar.files.inventory import Inventory
 from sidecar.files.schedule import WriteSchedule
 from sidecar.settings import render_rules
@@ -72,6 +75,9 @@ class Pod:
     def on_written(self, update, dropped, swapped, failed, *_):
         self.write(self.schedule.on_written(0, update, dropped, failed))
 
+    def on_write_failed(self, update, code):
+        self.write(self.schedule.on_failed(0, update, code))
+
 
 class History:
     def __init__(self, root, name, is_named):
@@ -80,14 +86,15 @@ class History:
         self.pod = Pod(self.world, root, name, is_named)
         self.values, self.withdrawn = [], []
 
-    def put(self, obstacle=""):
+    def put(self, obstacle="", extra=(), **more):
         self.values.append(value := b"<value %d>" % len(self.values))
         others = {"old sidecar": {".hidden": b""}, "not renderable": {"keystore": b"\xff"}}
-        fields = others.get(obstacle, {}) | {"password": value}
+        fields = others.get(obstacle, {}) | {"password": value} | dict(extra)
         content = {
             "fields": tuple((field, len(data)) for field, data in fields.items()),
             "sealed": b"\xc1" if obstacle == "no key" else msgpack.packb(fields),
             "write_id": value,
+            **more,
         }
         applier = {"applier": "shop/applier"} if obstacle == "applier" else {"removes_applier": True}
         version = self.log.version(self.log.put(self.name, len(self.values), grants=GRANTS, **content, **applier))
@@ -142,3 +149,68 @@ async def test_random_histories(history, seed):
                 history.withdraw(chance.choice([c.Purge, c.Delete]))
             value = history.put(obstacle := chance.choice(["", *OBSTACLES]))
         assert value in history.check() or obstacle
+
+
+KEY = {"token": b"<token>"}
+WAITS = {
+    "applier": {"obstacle": "applier"},
+    "trial": {"canary": True},
+    "date": {"canary": True, "not_before_ms": 1 << 42},
+}
+
+
+@pytest.mark.parametrize("wait", WAITS)
+async def test_a_removal_that_is_not_released_withdraws_nothing(history, wait):
+    history.put(extra=KEY)
+    history.check()
+    history.put(**WAITS[wait])
+    assert b"<token>" in history.check()
+    history.put()
+    assert b"<token>" not in history.check()
+
+
+@pytest.mark.parametrize("later", [*WAITS, *OBSTACLES[2:]])
+async def test_a_released_removal_arrives_whatever_follows_it(history, later):
+    history.put(extra=KEY)
+    assert b"<token>" in history.check()
+    history.pod.stop()
+    released = history.put()
+    history.put(**WAITS.get(later, {"obstacle": later}))
+    assert b"<token>" not in history.check()
+    assert later not in WAITS or released in history.check()
+
+
+@pytest.mark.parametrize("obstacle", ["no key", "old sidecar", "not writable"])
+async def test_a_removal_arrives_without_its_version(history, obstacle):
+    value = history.put(extra=KEY | {"password.next": b"<next>"})
+    history.check()
+    history.put(obstacle, KEY)
+    assert b"<next>" in history.check(), "other pods may use that value"
+    history.put(obstacle)
+    assert b"<token>" not in history.check()
+    assert (value in history.check()) == (obstacle == "not writable")
+    assert history.put() in history.check()
+
+
+@pytest.mark.parametrize("room", [100_000, 20_000, 0])
+async def test_a_full_volume_loses_a_removed_key_and_reports_what_it_has(tmp_path, monkeypatch, room):
+    history, write = History(tmp_path, "shop/db", True), tree.write
+    pod = history.pod
+    variables = render_rules.RenderRule("variables", render_rules.ENVIRON, ("shop/db",))
+    pod.settings = dataclasses.replace(pod.settings, render=(*pod.settings.render, variables))
+    value = history.put(extra={"token": b"<token>" * 3000})
+    assert b"<token>" in history.check()
+
+    def write_if_it_fits(path, data, *more):
+        if len(data) + sum(each.lstat().st_size for each in tmp_path.rglob("*") if each.is_file()) > room:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(path, data, *more)
+
+    with monkeypatch.context() as full:
+        full.setattr(tree, "write", write_if_it_fits)
+        history.put(extra={"large": b"x" * 100_000})
+        assert b"<token>" not in history.check()
+        assert (value in history.check(), pod.inventory.held) == ((True, {"shop/db": 1}) if room else (False, {}))
+    history.put(extra={"password": value})
+    assert value in history.check()
+    assert (pod.inventory.held, pod.writer.usage("shop").started) == ({"shop/db": 3}, {"shop/db": 1})
