@@ -93,7 +93,7 @@ def _check_installation(target: Target, namespace: str, timeout: float) -> tuple
     facts = gather_from(target, timeout)
     live = gather.for_cluster(target, namespace, facts, timeout)
     of_workloads = checks.skipped(live.why) if isinstance(live, Unknown) else checks.examine(*live)
-    findings = _worst_first([*examine(facts), *of_workloads])
+    findings = _worst_first(checks.merge(examine(facts), of_workloads))
     return findings, relevant(facts, findings)
 
 

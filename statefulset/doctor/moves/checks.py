@@ -10,6 +10,7 @@ from typing import Final
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves import leftovers, startup, supply
+from statefulset.doctor.moves.objects import dig
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector.workloads import KINDS
@@ -43,9 +44,24 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
     ]
     if scene.manifests:  # otherwise the checks of the installation cover these
         findings += [*startup.webhook(scene), *supply.readers(scene, workloads)]
+    else:
+        findings += _idle_readers(scene, workloads)
     not_ok = {each.check for each in findings if each.level != "ok"}
     findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
     return findings if scene.manifests else list(_for_live_workloads(scene, findings))
+
+
+def merge(of_installation: Sequence[Finding], of_workloads: Sequence[Finding]) -> list[Finding]:
+    """Join both lists. A check that is in both is `ok` only if the workloads agree."""
+    not_ok = {each.check for each in of_workloads if each.level != "ok"}
+    standing = [each for each in of_installation if each.level != "ok" or each.check not in not_ok]
+    return [*standing, *(each for each in of_workloads if each not in standing)]
+
+
+def _idle_readers(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
+    """Return the readers that may have no pod, through which the check of the installation would find them."""
+    idle = [each for each in workloads if not dig(each.source.body, "status", "replicas")]
+    return [each for each in supply.readers(scene, idle) if each.level != "ok"]
 
 
 def skipped(why: str) -> list[Finding]:

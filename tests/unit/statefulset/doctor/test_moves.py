@@ -12,6 +12,7 @@ from node.model.answers import Secret
 from statefulset.cli.input.manifest_files import parse
 from statefulset.doctor.egress import Destination
 from statefulset.doctor.facts import Unknown
+from statefulset.doctor.finding import Finding
 from statefulset.doctor.moves import checks, prediction
 from statefulset.doctor.moves.scene import LiveSecret, Scene
 from statefulset.injector.patch import InjectorSettings
@@ -222,3 +223,14 @@ print(examine({text!r}, secrets=[]))
     said = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=True).stdout
     assert "only with Jinja2" in said
     assert "not in the store" in said
+
+
+def test_live_reader_without_pods_is_named():
+    moved = 'metadata: {annotations: {raftsafe.io/inject: "true", raftsafe.io/replace-secrets: db}}, '
+    nightly = NIGHTLY.replace("{template: {", "{template: {" + moved).replace("name: job", "name: job, command: [a]")
+    secrets = [secret(), secret("shop/other")]
+    assert "CronJob shop/nightly can read shop/other" in problems(live=nightly, secrets=secrets)
+    assert "Deployment shop/web can read shop/other" in problems(live=WEB, secrets=secrets)
+    assert problems(live=annotated(WEB, "secrets: (referenced)"), secrets=secrets) == ""
+    merged = checks.merge([Finding("readers", "ok", "no pod is one")], examine(live=nightly, secrets=secrets))
+    assert [each.level for each in merged if each.check == "readers"] == ["warn"]
