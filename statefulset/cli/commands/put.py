@@ -94,7 +94,21 @@ def _history_after_put(client: Client, name: str, version: int) -> History | Non
     return history if history.versions[0].version == version else None
 
 
-def _note_removed_fields(name: str, versions: Sequence[Version]) -> None:
+def _awaits_release(answer: Written, *, canary: bool) -> bool:
+    """Return whether pods keep an older version than the written one. `canary` means that one was requested."""
+    progress = answer.in_progress
+    is_held = bool(progress and (progress.applier == "waiting" or progress.canary == "joined"))
+    return not answer.undone and (is_held or (canary and not answer.untried))
+
+
+def _note_waiting_removal(name: str, removed: Sequence[str]) -> None:
+    output.note(
+        f"note: pods keep {', '.join(removed)} until this version is released to them; "
+        f"to withdraw the whole secret at once: safe delete {name}"
+    )
+
+
+def _note_removed_fields(name: str, versions: Sequence[Version], *, waits: bool) -> None:
     """Report the fields that a put removed, in case the user meant to patch one field or mistyped its name.
 
     `versions` is the secret's history, newest first.
@@ -104,6 +118,9 @@ def _note_removed_fields(name: str, versions: Sequence[Version]) -> None:
     current, previous = ({field.name for field in version.fields} for version in versions[:2])
     if removed := sorted(previous - current):
         what = f"{', '.join(removed)} {'was' if len(removed) == 1 else 'were'} removed"
+        if waits:
+            _note_waiting_removal(name, removed)
+            what = f"{', '.join(removed)} will be removed"
         output.note(f"note: put replaces all fields, so {what}; to go back: safe rollback {name}")
 
 
@@ -253,7 +270,7 @@ def put(
     values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
     history = _history_after_put(client, name, answer.version) if answer.version > 1 and not as_json else None
     if history is not None:
-        _note_removed_fields(name, history.versions)
+        _note_removed_fields(name, history.versions, waits=_awaits_release(answer, canary=canary))
     if canary and not answer.undone:
         _note_canary(client, name, answer, history, with_plan=not as_json)
     if answer.version == 1 and not grants and not as_json:
@@ -323,6 +340,8 @@ def patch(
     else:
         effects.warn(answer)
         answers.show(answer, as_json, text)
+    if remove and _awaits_release(answer, canary=canary):
+        _note_waiting_removal(name, remove)
     _note_patch_on_trial(client, body, answer, with_plan=not as_json)
 
 

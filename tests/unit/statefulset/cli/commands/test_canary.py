@@ -231,3 +231,13 @@ def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, 
     server.node.raft.index += 1
     store.apply(server.node.raft.index, encode(admit, store.level))
     assert "restarting the pods of payments/api" in safe("rollout", "status", name).text
+
+
+@pytest.mark.parametrize("wait", [(), ("--canary",), ("--applier", "payments/api")])
+@pytest.mark.parametrize("removal", [("put", "--field", "password"), ("patch", "--remove", "token")])
+def test_removal_that_waits_is_not_reported_as_done(safe, removal, wait):
+    safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"token": "a", "password": "b"}')
+    result = safe(*removal, "payments/db", *wait, stdin=b"new")
+    assert result.code == 0
+    assert ("pods keep token until" in result.error and "safe delete payments/db" in result.error) == bool(wait)
+    assert not wait or "was removed" not in result.error
