@@ -1,7 +1,8 @@
 """Checks in the lab that workloads written for Kubernetes Secrets run unchanged with raftsafe.io/replace-secrets.
 
 `random` runs seeded pods twice, with real Secrets and with the store. Their containers, probes and hooks must see the
-same arguments, variables and files. The other parts are fixed scenarios (scenarios.py), and the steps of docs/helm.md.
+same arguments, variables, files and capabilities, also after changes and restarts (life.py).
+The other parts are fixed scenarios (scenarios.py), and the steps of docs/helm.md.
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
 Exit code 1 if anything differs or a scenario fails. Exit code 3: this machine cannot run the lab.

@@ -248,5 +248,7 @@ class Generator:
         users = [1001] if self._restricted else [0, 1001]
         context = self._some(runAsUser=self._random.choice(users), runAsGroup=self._random.choice([0, 3001]))
         hardened = {"capabilities": {"drop": ["ALL"]}, "allowPrivilegeEscalation": False}
+        if self._seed % 2:
+            hardened["capabilities"] = {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}
         context |= hardened if self._restricted or self._chance(0.3) else {}
         return context | self._some(readOnlyRootFilesystem=True)

@@ -114,6 +114,13 @@ class Pod:
             report = self.report(name)
         return report
 
+    def current_report(self, container: str) -> Report:
+        """Return what the main process of a waiting container sees now."""
+        (report := self.out / f"{container}.current").unlink(missing_ok=True)
+        (self.out / f"{container}.ask").touch()
+        self.namespace.wait(f"{container} reports again", report.exists, pause=0.05)
+        return self.report(report.name)
+
     def stop_container(self, name: str) -> None:
         """Let a container exit. The next report of its main process is that of a new container."""
         (self.out / f"{name}.main").unlink()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
@@ -11,6 +12,7 @@ from ..applications.load import say
 from ..healing.store import Store
 from . import manifests
 from .generator import Case, Generator
+from .life import Life, with_witness
 from .namespace import Namespace
 from .report import Report, differences
 
@@ -24,7 +26,7 @@ class Pair(NamedTuple):
 
 def run(store: Store, patience_seconds: float, seeds: Sequence[int]) -> list[str]:
     """Return what went wrong."""
-    cases = [Generator(seed).case() for seed in seeds]
+    cases = [with_witness(Generator(seed).case()) for seed in seeds]
     pairs = {
         restricted: Pair(*(Namespace(store, side, patience_seconds, restricted) for side in Pair._fields))
         for restricted in {case.restricted for case in cases}
@@ -56,8 +58,21 @@ def _compare(pair: Pair, case: Case) -> list[str]:
     problems = [f"{name}: {line}" for name in case.reports for line in differences(expected[name], found[name])]
     facts = sum(len(report.facts()) for report in expected.values())
     say(f"seed {case.seed}: {len(problems)} differences in {facts} facts from {len(expected)} processes")
+    problems = problems or _compare_life(pair, case)
     for namespace in pair:  # the seed repeats a failure, and its probes would slow down the other pods
         namespace.kubectl("delete", "pod", case.name, "--wait=false")
+    return problems
+
+
+def _compare_life(pair: Pair, case: Case) -> list[str]:
+    began = time.monotonic()
+    try:
+        life = Life(case, pair.kubelet.pod(case.name), pair.store.pod(case.name))
+        problems = life.run()
+    except LabError as error:
+        say("\n".join([f"seed {case.seed}: {error}", *(namespace.describe(case.name) for namespace in pair)]))
+        return [str(error).splitlines()[0]]
+    say(f"seed {case.seed}: {', '.join(life.events)}: {len(problems)} differences, {time.monotonic() - began:.0f} s")
     return problems
 
 

@@ -2,7 +2,8 @@
  *
  * With the first argument `probe` or `hook`, it writes /out/$NAME.probe or .hook, and exits. Otherwise it writes
  * /out/$NAME.main, and then does what $ROLE says:
- *   (unset)  waits until /out/$NAME.exit exists, removes that, and exits
+ *   (unset)  waits until /out/$NAME.exit exists, removes that, and exits; meanwhile, it reports to /out/$NAME.current
+ *            whenever it can remove /out/$NAME.ask
  *   once     exits
  *   search   waits too, but has reported every file of the container instead of those in /mnt
  *   watch    reads /mnt/dir/a and /mnt/dir/b in turns, and appends each change to /out/$NAME.watch
@@ -55,7 +56,10 @@ static void report_path(const char *path, int everything) {
         fprintf(out, "path %s error: %s\n", path, strerror(errno));
         return;
     }
-    if (S_ISREG(status.st_mode)) report_file(path, status.st_mode);
+    if (S_ISREG(status.st_mode)) {
+        report_file(path, status.st_mode);
+        fprintf(out, "time %s %ld.%09ld\n", path, status.st_mtim.tv_sec, status.st_mtim.tv_nsec);
+    }
     if (!S_ISDIR(status.st_mode)) return;
     DIR *directory = opendir(path);
     fprintf(out, "path %s %s directory\n", path, directory ? "readable" : "unreadable");
@@ -68,6 +72,13 @@ static void report_path(const char *path, int everything) {
         else if (equal(name, "..data")) fprintf(out, "path %s exists\n", below);
     }
     closedir(directory);
+}
+
+static void report_privileges(void) {
+    FILE *status = fopen("/proc/self/status", "r");
+    for (char line[256]; fgets(line, sizeof line, status);)
+        if (!strncmp(line, "Cap", 3) || !strncmp(line, "NoNewPrivs", 10)) fprintf(out, "privilege %s", line);
+    fclose(status);
 }
 
 static char *out_path(const char *suffix) {
@@ -83,6 +94,7 @@ static void report(const char *process, char **argv, int everything) {
     if (!out) exit(2);
     report_words("argument", argv);
     report_words("variable", environ);
+    report_privileges();
     report_path(everything ? "/" : "/mnt", everything);
     fclose(out);
     rename(draft, out_path(process));
@@ -136,6 +148,7 @@ int main(int argc, char **argv) {
     report("main", argv, equal(role, "search"));
     if (equal(role, "watch")) watch();
     if (!equal(role, "once"))
-        for (char *request = out_path("exit"); unlink(request);) usleep(300000);
+        for (char *request = out_path("exit"), *question = out_path("ask"); unlink(request); usleep(100000))
+            if (!unlink(question)) report("current", argv, 0);
     return 0;
 }

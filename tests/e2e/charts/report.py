@@ -1,6 +1,7 @@
 """The images of report.c, and its reports.
 
-A report has a line for each fact: `argument HEX`, `variable HEX`, `file PATH MODE READABILITY HEX` or `path PATH STATE`.
+A report has a line for each fact: `argument HEX`, `variable HEX`, `file PATH MODE READABILITY HEX`, `path PATH STATE`,
+`time PATH MODIFIED` or `privilege NAME: VALUE`.
 """
 
 from __future__ import annotations
@@ -56,6 +57,10 @@ class Report:
     arguments: list[bytes] = dataclasses.field(default_factory=list)
     environment: list[bytes] = dataclasses.field(default_factory=list)
     paths: dict[str, File | str] = dataclasses.field(default_factory=dict)
+    privileges: list[str] = dataclasses.field(default_factory=list)
+    times: dict[str, str] = dataclasses.field(default_factory=dict)
+    modified: tuple[str, ...] = ()
+    """Set by since()."""
 
     @classmethod
     def parse(cls, text: str) -> Report:
@@ -67,9 +72,19 @@ class Report:
             elif kind == "path":
                 path, _, state = rest.partition(" ")
                 report.paths[path] = state
+            elif kind == "time":
+                path, _, modified = rest.partition(" ")
+                report.times[path] = modified
+            elif kind == "privilege":
+                report.privileges.append(rest)
             else:
                 {"argument": report.arguments, "variable": report.environment}[kind].append(bytes.fromhex(rest))
         return report
+
+    def since(self, earlier: Report) -> Report:
+        """Return this report, with the files whose modification time differs from that in an earlier one."""
+        modified = tuple(path for path, time in self.times.items() if earlier.times.get(path) != time)
+        return dataclasses.replace(self, modified=modified)
 
     def values(self, name: str) -> list[bytes]:
         """Return the values of this variable: one, unless the environment lacks or repeats it."""
@@ -83,7 +98,13 @@ class Report:
     def facts(self) -> dict[str, object]:
         """Return everything that must be equal, by name. The order of the variables is not among it."""
         names = {each.partition(b"=")[0].decode() for each in self.environment}
-        return {"arguments": self.arguments, **{f"${name}": self.values(name) for name in names}, **self.paths}
+        return {
+            "arguments": self.arguments,
+            **{f"${name}": self.values(name) for name in names},
+            **self.paths,
+            "privileges": self.privileges,
+            **{f"the time of {path}": "new" for path in self.modified},
+        }
 
 
 def differences(kubelet: Report, store: Report) -> list[str]:
