@@ -48,6 +48,7 @@ def api(tmp_path: Path, tls: Any, make_server: Any) -> Iterator[ApiServer]:
         for pod, machine in PLACES.items():
             running.cluster.patch(("", "pods", "raftsafe", pod), {"spec": {"nodeName": machine}})
             placed(running.cluster, machines.machine(machine))
+        running.cluster.put("", "namespaces", {"metadata": {"name": "payments"}})
         placed(running.cluster, machines.workload("api-0", "m1"))
         placed(running.cluster, machines.workload("api-1", "m2"))
         running.silent = {"raftsafe/safe-0", "raftsafe/safe-control-a"}
