@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from statefulset.client import unrequested
 from statefulset.doctor.facts import Facts, Installed, Unknown
@@ -27,3 +28,11 @@ def readers(facts: Facts, installed: Installed) -> Iterator[Finding]:
         yield Finding("readers", "warn", what, "correct those above, and run this command again")
     if not lines:
         yield Finding("readers", "ok", "pods that replace Secrets get only the secrets that they ask for")
+
+
+def only_in(namespace: str, facts: Facts) -> Facts:
+    """Leave out the readers of other namespaces."""
+    if isinstance(facts.installed, Unknown) or isinstance(facts.installed.readers, Unknown):
+        return facts
+    own = [reader for reader in facts.installed.readers if f"{namespace}/*" in reader.grants]
+    return replace(facts, installed=replace(facts.installed, readers=own))

@@ -85,12 +85,15 @@ def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, time
 
 def _check_installation(target: Target, namespace: str, timeout: float) -> tuple[list[Finding], list[Finding]]:
     """Return all findings, and those that are worth showing as text."""
+    from statefulset.doctor import readers
     from statefulset.doctor.facts import Unknown
     from statefulset.doctor.findings import examine, relevant
     from statefulset.doctor.gather import gather_from
     from statefulset.doctor.moves import checks, gather
 
     facts = gather_from(target, timeout)
+    if namespace:
+        facts = readers.only_in(namespace, facts)
     live = gather.for_cluster(target, namespace, facts, timeout)
     of_workloads = checks.skipped(live.why) if isinstance(live, Unknown) else checks.examine(*live)
     findings = _worst_first(checks.merge(examine(facts), of_workloads))
