@@ -196,10 +196,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-          # No CPU limit: throttling delays heartbeats, which causes leader elections.
+          # No CPU limit: throttling delays heartbeats, which causes leader elections. So does half this request, on a
+          # throttled virtual machine with busy neighbors.
           resources:
             requests:
-              cpu: 100m
+              cpu: 200m
               # The kubelet first evicts the pods that use more than they request, whatever their priority. It also
               # counts active page cache. See "Sizing" in docs/operating.md.
               memory: 256Mi
