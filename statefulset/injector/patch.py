@@ -21,6 +21,7 @@ from sidecar.settings.environment import PLAIN_VIEW
 from statefulset.injector import checks, mesh, pod_files, pods, resources, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
 from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, INIT, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
+from statefulset.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
 from statefulset.installation import DELIVERY_AUDIENCE
 
 INJECTED: Final = PREFIX + "injected"
@@ -104,7 +105,7 @@ def _volumes(options: Options, injector: InjectorSettings) -> list[Operation]:
 def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple[list[Operation], list[Operation]]:
     """Return the init containers and the regular containers to add for the pod's mode."""
     if options.mode == "native" and any(each["name"] == SIDECAR for each in pod["spec"].get("initContainers") or ()):
-        return [], []  # the API server reinvokes the webhook for most pods
+        return [], []  # a reinvocation
     base = _base_container(pod, options, injector)
     flags = [replacement.ARGUMENT] if options.has_replacement else []
     init_container = {**base, "name": INIT, "args": ["init", *flags]}
@@ -148,8 +149,26 @@ def _base_container(pod: Pod, options: Options, injector: InjectorSettings) -> O
             {"name": IDENTITY, "mountPath": IDENTITY_PATH, "readOnly": True},
             *([{"name": pods.REPLACED_VOLUME, "mountPath": REPLACED_PATH}] if options.has_replacement else []),
             *access.mounts,
+            *_automatic_token_mount(pod, access),
         ],
     }
+
+
+def _automatic_token_mount(pod: Pod, access: pod_files.FileAccess) -> list[Operation]:
+    """Return the mount that the API server's ServiceAccount plugin has given every container, if there is one.
+
+    The plugin would add it to the sidecar afterwards, and that change would make the API server call the webhook again.
+    """
+    is_taken = any(mount["mountPath"] == TOKEN_PATH for mount in access.mounts)
+    if is_taken or pod["spec"].get("automountServiceAccountToken") is False:
+        return []
+    generated = [
+        each["name"] for each in pod["spec"].get("volumes") or () if each["name"].startswith(f"{TOKEN_VOLUME}-")
+    ]
+    if not generated:
+        return []
+    mount = {"name": generated[0], "mountPath": TOKEN_PATH, "readOnly": True}
+    return [mount] if all(mount in (each.get("volumeMounts") or ()) for each in pods.containers(pod)) else []
 
 
 def _environment(options: Options, injector: InjectorSettings) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
     python -m tests.bench.admissions [--quick] [--json FILE] [--release COMMIT]
 
-A real API server calls the webhook on loopback, so the figures include TLS, reinvocation, reading the namespace's
+A real API server calls the webhook on loopback, so the figures include TLS, any reinvocation, reading the namespace's
 policies, and what the controller does for the pod. It needs the programs of `tests/lab/install`, and the Git history.
 Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
@@ -44,7 +44,7 @@ WAYS = {
 
 @dataclasses.dataclass(frozen=True)
 class Plan:
-    pods: int = 200
+    pods: int = 60
     repetitions: int = 3
     idle_seconds: float = 10.0
     release: str = "e6555295"
@@ -124,4 +124,4 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
 
 
 if __name__ == "__main__":
-    sys.exit(run_rows(__doc__.partition("\n")[0], {"admissions": run}, Plan(), Plan(100, 1, 2.0), {"release": str}))
+    sys.exit(run_rows(__doc__.partition("\n")[0], {"admissions": run}, Plan(), Plan(40, 1, 2.0), {"release": str}))

@@ -279,3 +279,15 @@ def test_path_inside_a_read_only_volume_is_denied(volume, at, refused):
         assert "raftsafe.io/path: container web has a read-only volume at /etc" in denial(what)
     else:
         assert "raftsafe" in mounts(container(injected(what), "web"))
+
+
+@pytest.mark.parametrize(
+    ("volume", "automount", "is_mounted"),
+    [("kube-api-access-x2k9q", None, True), ("kube-api-access-x2k9q", False, False), ("own-token", None, False)],
+)
+def test_the_sidecar_has_the_token_mount_only_if_the_api_server_would_add_it(volume, automount, is_mounted):
+    """Adding it later would cost a second review of every pod."""
+    mount = {"name": volume, "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount", "readOnly": True}
+    given = pod(volumes=[{"name": volume, "projected": {"sources": []}}], automountServiceAccountToken=automount)
+    given["spec"]["containers"][0]["volumeMounts"] = [mount]
+    assert (mount in container(injected(given), "raftsafe-sidecar")["volumeMounts"]) == is_mounted
