@@ -1,6 +1,7 @@
 """Makes PostgreSQL accept exactly the logins in a secret. raftsafe calls it through `verify`.
 
 Each login role acts as the role OWNER, which therefore owns all tables. Run one replica per database server.
+ORIGINAL_USER names an existing login to take over (take-over.sql). It is disabled once it has left the secret.
 PGHOST must name the primary server, not a connection pooler, and its messages (lc_messages) must be in English.
 """
 
@@ -14,9 +15,18 @@ import psycopg
 from psycopg.sql import SQL, Identifier
 
 SECRETS = Path("/run/secrets/raftsafe")
-OWNER = os.environ["OWNER"]
-PREFIX = f"{OWNER}_login_"  # no role without this prefix is ever changed
+SECRET = os.environ.get("SECRET", "db")
+FIELDS = os.environ.get("USER_FIELD", "user"), os.environ.get("PASSWORD_FIELD", "password")
+ORIGINAL_USER = os.environ.get("ORIGINAL_USER")
+OWNER = os.environ.get("OWNER") or os.environ["ORIGINAL_USER"]
+PREFIX = os.environ.get("USER_PREFIX") or f"{OWNER}_login_"  # only these roles and ORIGINAL_USER are ever changed
 MAX_NAME_BYTES = 63
+# Those for this database come last, and so take precedence.
+ROLE_SETTINGS = """
+SELECT unnest(setconfig) FROM pg_db_role_setting
+JOIN pg_roles ON pg_roles.oid = setrole LEFT JOIN pg_database ON pg_database.oid = setdatabase
+WHERE rolname = %s AND (setdatabase = 0 OR datname = current_database()) ORDER BY setdatabase
+"""
 
 
 class RefusedError(Exception):
@@ -25,12 +35,14 @@ class RefusedError(Exception):
 
 def read_logins() -> dict[str, str]:
     """Return the password of each user. A secret without overlap lacks some files, and is not applied."""
-    directory = (SECRETS / "db").resolve()  # once, so that all files are from one version
+    directory = (SECRETS / SECRET).resolve()  # once, so that all files are from one version
     logins: dict[str, str] = {}
     for suffix in ("", ".previous", ".next"):
-        user, password = ((directory / f"{field}{suffix}").read_bytes().decode() for field in ("user", "password"))
-        if not user.startswith(PREFIX) or len(user.encode()) > MAX_NAME_BYTES or not user.isprintable():
-            raise RefusedError(f"a user name must start with {PREFIX} and have at most {MAX_NAME_BYTES} bytes")
+        user, password = ((directory / f"{field}{suffix}").read_bytes().decode() for field in FIELDS)
+        if user != ORIGINAL_USER and not user.startswith(PREFIX):
+            raise RefusedError(f"a user name must start with {PREFIX}; to take over a login, set ORIGINAL_USER")
+        if len(user.encode()) > MAX_NAME_BYTES or not user.isprintable():
+            raise RefusedError(f"a user name must be one line of at most {MAX_NAME_BYTES} bytes")
         if not password or not password.isprintable():
             raise RefusedError("a password must be one line of text")
         if logins.setdefault(user, password) != password:
@@ -55,15 +67,33 @@ def has_password(user: str, password: str) -> bool:
         raise
 
 
+def create(db: psycopg.Connection, role: Identifier) -> None:
+    """Create a member of OWNER. It inherits privileges only if it needs them to connect."""
+    (is_public,) = db.execute("SELECT has_database_privilege('public', current_database(), 'CONNECT')").fetchone()
+    inherit = SQL("NOINHERIT" if is_public else "INHERIT")
+    db.execute(SQL("CREATE ROLE {} {} IN ROLE {}").format(role, inherit, Identifier(OWNER)))
+
+
+def configure(db: psycopg.Connection, role: Identifier) -> None:
+    """Make a role act as OWNER, with the settings of the original login, such as its search_path."""
+    settings = dict(setting.split("=", 1) for (setting,) in db.execute(ROLE_SETTINGS, [ORIGINAL_USER]))
+    db.execute(SQL("ALTER ROLE {} SET role = {}").format(role, Identifier(settings.pop("role", OWNER))))
+    for name, value in settings.items():
+        # As a literal in ALTER ROLE, a list would become one item.
+        db.execute("SELECT pg_catalog.set_config(%s, %s, true)", [name, value])
+        db.execute(SQL("ALTER ROLE {} SET {} FROM CURRENT").format(role, Identifier(name)))
+
+
 def enable(db: psycopg.Connection, user: str, password: str, *, exists: bool) -> None:
-    role, owner = Identifier(user), Identifier(OWNER)
+    role = Identifier(user)
     # Only a hash is sent, so the password cannot reach the server's log.
     hashed = db.pgconn.encrypt_password(password.encode(), user.encode(), b"scram-sha-256").decode()
     with db.transaction():
         if not exists:
-            db.execute(SQL("CREATE ROLE {} NOINHERIT IN ROLE {}").format(role, owner))
+            create(db, role)
         db.execute(SQL("ALTER ROLE {} LOGIN PASSWORD {}").format(role, hashed))
-        db.execute(SQL("ALTER ROLE {} SET role = {}").format(role, owner))
+        if user != ORIGINAL_USER:
+            configure(db, role)
     connect(user, password).close()
 
 
@@ -77,12 +107,21 @@ def retire(db: psycopg.Connection, user: str, *, can_log_in: bool) -> None:
             db.execute(SQL("DROP ROLE {}").format(Identifier(user)))
 
 
+def retire_original(db: psycopg.Connection) -> None:
+    """Remove its password, but keep the role and what it owns. A superuser keeps its logins that need no password."""
+    (is_superuser,) = db.execute("SELECT rolsuper FROM pg_roles WHERE rolname = %s", [ORIGINAL_USER]).fetchone()
+    options = SQL("PASSWORD NULL" if is_superuser else "NOLOGIN PASSWORD NULL")
+    db.execute(SQL("ALTER ROLE {} {}").format(Identifier(ORIGINAL_USER), options))
+
+
 def apply() -> None:
     logins = read_logins()
     with connect(os.environ["PGUSER"], (SECRETS / "applier").read_text()) as db:
         db.execute("SET statement_timeout = '5s'")
-        roles = db.execute("SELECT rolname, rolcanlogin FROM pg_roles WHERE starts_with(rolname, %s)", [PREFIX])
-        can_log_in = dict(roles.fetchall())
+        roles = "SELECT rolname, rolcanlogin FROM pg_roles WHERE starts_with(rolname, %s) OR rolname = %s"
+        can_log_in = dict(db.execute(roles, [PREFIX, ORIGINAL_USER]).fetchall())
+        if ORIGINAL_USER and ORIGINAL_USER not in can_log_in:
+            raise RefusedError("ORIGINAL_USER names no role")
         for user, password in logins.items():
             # Setting a password again changes its salt, after which PgBouncer cannot log in for its open clients.
             if not (can_log_in.get(user) and has_password(user, password)):
@@ -90,11 +129,14 @@ def apply() -> None:
         failures = []
         for user in sorted(can_log_in.keys() - logins.keys()):
             try:
-                retire(db, user, can_log_in=can_log_in[user])
+                if user != ORIGINAL_USER:
+                    retire(db, user, can_log_in=can_log_in[user])
+                elif can_log_in[user]:
+                    retire_original(db)
             except psycopg.Error as error:
                 failures.append(type(error).__name__)
         if failures:
-            raise RefusedError(f"cannot retire every other role that starts with {PREFIX}: {', '.join(failures)}")
+            raise RefusedError(f"cannot retire every role that has left the secret: {', '.join(failures)}")
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -1,6 +1,7 @@
 """Makes Redis accept exactly the passwords in a secret for one user. raftsafe calls it through `verify`.
 
 Redis does not replicate users, so REDIS_HOSTS must list every server, as HOST or HOST:PORT. Run one replica.
+REDIS_USER can be any existing user. The password of `requirepass` belongs to the user `default`.
 """
 
 import hashlib
@@ -13,8 +14,14 @@ from pathlib import Path
 import redis
 
 SECRETS = Path("/run/secrets/raftsafe")
+SECRET = os.environ.get("SECRET", "db")
+FIELD = os.environ.get("PASSWORD_FIELD", "password")
 HOSTS = [host.strip() for host in os.environ["REDIS_HOSTS"].split(",")]
 USER = os.environ["REDIS_USER"]
+
+
+class NoWritableAclOrConfigFileError(Exception):
+    """A restart of the server would bring old passwords back."""
 
 
 class RefusedError(Exception):
@@ -23,8 +30,8 @@ class RefusedError(Exception):
 
 def read_passwords() -> set[bytes]:
     """Return the passwords to accept. A secret without overlap lacks some files, and is not applied."""
-    directory = (SECRETS / "db").resolve()  # once, so that all files are from one version
-    passwords = {(directory / f"password{suffix}").read_bytes() for suffix in ("", ".previous", ".next")}
+    directory = (SECRETS / SECRET).resolve()  # once, so that all files are from one version
+    passwords = {(directory / f"{FIELD}{suffix}").read_bytes() for suffix in ("", ".previous", ".next")}
     if not all(passwords):
         raise RefusedError("a password is empty")
     return passwords
@@ -36,11 +43,24 @@ def connect(host: str, user: str, password: bytes) -> redis.Redis:
     return redis.from_url(f"redis://{host}", username=user, password=password, single_connection_client=True, **limits)
 
 
+def save(server: redis.Redis) -> None:
+    """Write the users to the server's ACL file, or to its configuration file if it has none."""
+    try:
+        try:
+            server.acl_save()
+        except redis.ResponseError as error:
+            if "not configured to use an ACL file" not in str(error):
+                raise
+            server.config_rewrite()
+    except redis.ResponseError:
+        raise NoWritableAclOrConfigFileError from None
+
+
 def apply_to(host: str, passwords: set[bytes]) -> None:
     hashes = [f"#{hashlib.sha256(password).hexdigest()}" for password in passwords]
     with connect(host, "applier", (SECRETS / "applier").read_bytes()) as server:
         server.execute_command("ACL SETUSER", USER, "resetpass", *hashes)  # atomic; the permissions stay
-        server.acl_save()  # so that a restart keeps the passwords
+        save(server)
     for password in passwords:
         connect(host, USER, password).close()
 

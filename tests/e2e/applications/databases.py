@@ -20,7 +20,7 @@ UNREACHABLE: Final = 503
 RECOVERY_REQUESTS: Final = 10
 """Successful requests in a row after which the database counts as running again."""
 Login = dict[str, str]
-GUIDE: Final = ROOT / "docs" / "databases.md"
+GUIDE: Final = ROOT / "docs" / "examples" / "postgresql" / "README.md"
 
 
 class Database(GeneratedExample):

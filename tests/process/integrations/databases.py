@@ -1,0 +1,179 @@
+"""Database servers that an application already uses, with a login and a table of its own."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import functools
+import platform
+import shlex
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pymysql
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from .programs import CACHE, HOST, PATH, free_ports, need, serving, shell, until
+from .test_appliers import UNPRIVILEGED, connect, listens
+
+ORIGINAL_PASSWORD = "set by/hand@100%é"
+
+
+class Database(abc.ABC):
+    example: str
+    """Its directory in docs/examples."""
+    title: str
+    """Its name in the guide."""
+    port_variable = ""
+    client: str
+    """The command line of an administrator's client, once the server runs."""
+
+    def __init__(self, folder: Path, user: str) -> None:
+        self.folder, self.user = folder, user
+        (self.port,) = free_ports(1)
+        self.run = functools.partial(shell, folder=folder)
+
+    def admin(self, statements: str) -> str:
+        return self.run(f'echo "$STATEMENTS" | {self.client}', STATEMENTS=statements).stdout.strip()
+
+    @abc.abstractmethod
+    def running(self) -> contextlib.AbstractContextManager[None]: ...
+
+    @abc.abstractmethod
+    def visit(self, user: str, password: str) -> bool:
+        """Log in and write. Return False if the login is refused, and raise any other error."""
+
+    @abc.abstractmethod
+    def failed_logins(self) -> int:
+        """Return the server's own count."""
+
+    def _responds(self) -> bool:
+        return self.run(self.client, check=False).returncode == 0
+
+
+class PostgreSQL(Database):
+    """Only the owner may connect, and it finds its table through a search_path. `postgres` is the only superuser."""
+
+    example, title, port_variable = "postgresql", "PostgreSQL", "PGPORT"
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        need("postgres")
+        socket = f"@raftsafe-test-{self.port}"
+        self.client = f"psql -qAt -v ON_ERROR_STOP=1 -h {socket} -p {self.port} -U postgres"
+        self.run(" ".join([*UNPRIVILEGED, "initdb --no-sync -E UTF8 -U postgres --auth-host scram-sha-256 data"]))
+        options = ["-FD", "data", "-k", socket, "-h", HOST, "-p", str(self.port)]
+        with serving(self.folder, [*UNPRIVILEGED, shutil.which("postgres", path=PATH), *options], self._responds):
+            role, verb = f'"{self.user}"', "ALTER" if self.user == "postgres" else "CREATE"
+            self.admin(f"{verb} ROLE {role} LOGIN PASSWORD '{ORIGINAL_PASSWORD}'; CREATE DATABASE shop OWNER {role}")
+            self.client += " -d shop"
+            self.admin(f"""
+                REVOKE ALL ON DATABASE shop FROM PUBLIC; ALTER ROLE {role} SET search_path = sales, public;
+                SET ROLE {role}; CREATE SCHEMA sales; CREATE TABLE sales.visits (id serial)""")
+            yield
+            self.run(" ".join([*UNPRIVILEGED, "pg_ctl stop --no-wait -m immediate -D data"]))
+            until(lambda: not (self.folder / "data/postmaster.pid").exists(), lambda: "PostgreSQL does not stop")
+
+    def visit(self, user: str, password: str) -> bool:
+        try:
+            with connect(self.port, user, password) as db:
+                db.execute("INSERT INTO visits DEFAULT VALUES")
+        except psycopg.OperationalError as error:
+            if not any(words in str(error) for words in ("authentication failed", "not permitted", "not exist")):
+                raise
+            return False
+        return True
+
+    def failed_logins(self) -> int:
+        (log,) = self.folder.glob("*.log")
+        return log.read_text().count("FATAL:")
+
+
+class MySQL(Database):
+    """The application writes through a view that runs as the original user."""
+
+    example, title, port_variable = "mysql", "MySQL", "MYSQL_TCP_PORT"
+    REFUSALS = (1045, 3118, 4151)
+    """A wrong password, and a locked account in MySQL and in MariaDB."""
+
+    def _initialize(self, options: list[str]) -> tuple[list[str], Path]:
+        """Create the data directory, and return the server's command and the client."""
+        server = [str(CACHE / "mysql/bin/mysqld"), *options, "--mysqlx=off"]
+        need(server[0])
+        self.run(shlex.join([*server, "--initialize-insecure"]))
+        return server, CACHE / "mysql/bin/mysql"
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        server, client = self._initialize(["--no-defaults", f"--datadir={self.folder}/data", "--skip-name-resolve"])
+        server += ["--user=root", f"--bind-address={HOST}", f"--port={self.port}", "--socket=socket", "--general-log"]
+        self.client = f"{client} --no-defaults --default-character-set=utf8mb4 -N -S data/socket -u root"
+        with serving(self.folder, server, self._responds):
+            self.admin("CREATE USER admin@localhost; GRANT ALL ON *.* TO admin@localhost WITH GRANT OPTION")
+            self.client = self.client.replace("-u root", "-u admin")
+            self.admin(f"""
+                DROP USER IF EXISTS root@'{HOST}', root@'{platform.node()}';
+                CREATE USER `{self.user}` IDENTIFIED BY '{ORIGINAL_PASSWORD}'; GRANT ALL ON shop.* TO `{self.user}`;
+                CREATE DATABASE shop; CREATE TABLE shop.log (id int);
+                CREATE DEFINER = `{self.user}`@`%` VIEW shop.visits AS SELECT id FROM shop.log""")
+            yield
+
+    def visit(self, user: str, password: str) -> bool:
+        try:
+            with pymysql.connect(host=HOST, port=self.port, user=user, password=password.encode()) as db:
+                db.cursor().execute("INSERT INTO shop.visits VALUES (1)")
+        except pymysql.OperationalError as error:
+            if error.args[0] not in self.REFUSALS:
+                raise
+            return False
+        return True
+
+    def failed_logins(self) -> int:
+        return int(self.admin("SHOW GLOBAL STATUS LIKE 'Aborted_connects'").split()[1])
+
+
+class MariaDB(MySQL):
+    def _initialize(self, options: list[str]) -> tuple[list[str], Path]:
+        need("mariadbd")
+        base = CACHE / "mariadb/usr"
+        options = [*options, f"--basedir={base}"]
+        accounts = ["--auth-root-authentication-method=normal", "--skip-test-db"]
+        self.run(shlex.join([f"{base}/bin/mariadb-install-db", *options, *accounts]))
+        return ["mariadbd", *options], base / "bin/mariadb"
+
+
+class Redis(Database):
+    """`default` has its password from the command line, and any other user from an ACL file. It can be run again."""
+
+    example, title = "redis", "Redis"
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        need("redis-server")
+        file = self.folder / "users"
+        is_new = not file.exists()
+        if is_new:
+            file.write_text("user admin on >admin +@all\n")
+        users = [str(file), "--requirepass", ORIGINAL_PASSWORD] if self.user == "default" else ["--aclfile", str(file)]
+        command = ["redis-server", *users, "--bind", HOST, "--port", str(self.port)]
+        self.client = f"redis-cli -h {HOST} -p {self.port} --user admin --pass admin"
+        with serving(self.folder, command, lambda: listens(self.port)):
+            if is_new and self.user != "default":
+                self.admin(f"ACL SETUSER {self.user} on '>{ORIGINAL_PASSWORD}' ~* +@all\nACL SETUSER default off")
+            yield
+
+    def visit(self, user: str, password: str) -> bool:
+        name = None if user == "default" else user
+        try:
+            with redis.Redis(HOST, self.port, username=name, password=password, retry=Retry(NoBackoff(), 0)) as server:
+                server.incr("visits")
+        except redis.AuthenticationError:
+            return False
+        return True
+
+    def failed_logins(self) -> int:
+        return int(self.admin("INFO stats").split("acl_access_denied_auth:")[1].split()[0])
