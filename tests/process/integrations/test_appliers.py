@@ -267,3 +267,13 @@ def test_lighttpd_behind_pgbouncer_fails_no_request_during_rotations(shop, visit
     assert statuses.keys() == {200}
     assert not accepts(database, *shop.rotate("--now"))
     until(lambda: visit() == 200, lambda: "lighttpd does not use the new login")
+
+
+def test_existing_member_of_the_owner_is_taken_over(applier, database):
+    with connect(database, "admin") as admin:
+        admin.execute("CREATE ROLE app LOGIN PASSWORD 'old' IN ROLE shop; GRANT app TO applier WITH ADMIN TRUE")
+    apply(applier, *"aaa")
+    assert accepts(database, "app", "old")
+    applier.ORIGINAL_USER = "app"
+    apply(applier, *"bbb")
+    assert accepts(database, "shop_login_b", "password-b") and not accepts(database, "app", "old")
