@@ -22,7 +22,8 @@ from msgspec.structs import replace
 
 from node.api import audit, auth, blank_fields, content_checks, context
 from node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
-from node.api.values import GENERATE_COST, check_stored, check_write, decrypt_version
+from node.api.logins import password_fields
+from node.api.values import GENERATE_COST, check_passwords, check_stored, check_write, decrypt_version
 from node.certificates import checks, pem
 from node.editor import Edited, Editor
 from node.errors import Rejected, Retry
@@ -66,6 +67,8 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
     async def build_command(origin: Origin) -> commands.Batch | None:
         """Build the batch from the local copy, and keep the findings of its content checks for the response."""
         findings.update(await _check_contents(api, declared, origin["t"]))
+        for secret in declared:
+            findings[secret.name] += check_passwords(api, secret.name, _supplied_values(secret))
         return build_batch(api, declared, findings, origin)
 
     result = await api.retry_on_conflict(call, build_command)
@@ -86,11 +89,14 @@ async def _check_contents(api: AdminApi, declared: Iterable[Declared], now_ms: i
 
 
 async def _check_for_dry_run(api: AdminApi, declared: tuple[Declared, ...], now_ms: int) -> Findings:
-    """Return the findings, without those that would confirm a guessed DNS name to a caller who may not read it."""
+    """Return the findings, without those that would confirm a guess to a caller who may not read the secret."""
     findings = await _check_contents(api, declared, now_ms)
     for secret in declared:
         if any(map(pem.may_have_blocks, secret.fields.values())) and not await _may_read(api, secret.name):
             findings[secret.name] = [each for each in findings[secret.name] if each.warning.code != DNS_NAMES_LOST]
+        record, supplied = api.services.store.get(secret.name), _supplied_values(secret)
+        if record and password_fields(record) & supplied.keys() and await _may_read(api, secret.name):
+            findings[secret.name] += check_passwords(api, secret.name, supplied)
     return findings
 
 

@@ -348,6 +348,8 @@ class Restorer:
                 if step.action == "skipped":
                     break
                 command, notes = self._commands.build(step, saved, existing)
+                if saved and existing and step.action in ("restored", "replaced") and not step.generated_only:
+                    notes += self._comparison.describe_old_passwords(saved, existing)
                 result = await self._writer.apply((step,), command)
             except Rejected as error:
                 result = {"ok": False, "code": error.code, "message": error.message}

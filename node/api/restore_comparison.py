@@ -8,11 +8,13 @@ storage format.
 from __future__ import annotations
 
 from node.api.admin_api import AdminApi
-from node.api.values import decrypt_version
+from node.api.logins import password_fields
+from node.api.values import decrypt_version, logins_of
 from node.backup.entry import BackupEntry
 from node.backup.reader import BackupReader
 from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected
+from node.model.answers_changes import describe_brought_back
 from node.model.levels import Level
 from node.store.overlap import is_same_without_overlap
 from node.store.records import Record, Version
@@ -37,6 +39,19 @@ class Comparison:
         """Return whether both records have the same values, apart from `.previous` and `.next`."""
         stored = decrypt_version(self._api, existing.name, existing.content())
         return is_same_without_overlap(stored, self._reader.open(saved.name, saved.content()), existing.attributes)
+
+    def describe_old_passwords(self, saved: BackupEntry, existing: Record) -> tuple[str, ...]:
+        """Return a note if replacing `existing` brings back a password that this store has replaced."""
+        restored = saved.settled if saved.is_released_withdrawn else saved.released or saved.settled
+        if restored is None or not password_fields(existing):
+            return ()
+        fields, logins = self._reader.open(saved.name, restored.content()), logins_of(self._api, existing)
+        names = logins.brought_back(fields)
+        # The backup may be older than the whole history.
+        is_first_from_git = existing.provisional and self.is_from_lost_store()
+        if existing.written_ms >= restored.written_ms and not is_first_from_git:
+            names |= logins.missing_from([existing.settled().content()], fields)
+        return (describe_brought_back(saved.name, names),) if names else ()
 
     def is_from_lost_store(self) -> bool:
         """Return whether the backup is from another store, from which this one has not inherited yet."""

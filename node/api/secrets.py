@@ -63,6 +63,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         await api.wait_until_current()
     attributes, is_retry = _attributes_to_write(body), api.services.store.answered(origin["rid"]) is not None
     findings = await values.check_write(api, name, body.fields, attributes, origin["t"])
+    findings += values.check_passwords(api, name, body.fields)
     if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
         return content_checks.with_warnings(await _put_with_overlap(api, call, findings), findings)
     command = api.sealed_put(
@@ -201,6 +202,10 @@ async def get(api: AdminApi, call: Call[Nothing, GetQuery]) -> Secret:
     record = api.get_record(call.name, include_deleted=True)
     context.current().version = record.version
     secret = (await privacy.filter_for(api.services, [record])).secret(record, api.services.clock.wall_ms())
+    if secret.applying and record.is_held:
+        api.limits.charge(record.weight // COMPARED_BYTES_PER_UNIT)
+        if values.logins_of(api, record).keeps_released():
+            secret = replace(secret, applying=replace(secret.applying, keeps_login=True))
     if certificates := await api.services.expiries.certificates(record):
         secret = replace(secret, certificates=certificates)
     return replace(secret, delivered=_count_delivered(api, record)) if call.query.delivered else secret
@@ -334,9 +339,14 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
         answer = await api.commit(_build_rollback(name, body, origin))
     await api.wait_until_applied(answer.index)
     record = api.services.store.get(name)
-    if record is None or not (brought_back := values.revived_fields(api, record, answer.version, before)):
+    return _with_brought_back(answer, values.revived_fields(api, record, answer.version, before) if record else ())
+
+
+def _with_brought_back(answer: Written, fields: Iterable[str]) -> Written:
+    """Add the passwords that a command has brought back to its response and its audit line."""
+    if not (brought_back := tuple(sorted(fields))):
         return answer
-    context.current().changes.setdefault(name, {})["brought_back"] = brought_back
+    context.current().changes.setdefault(answer.name, {})["brought_back"] = brought_back
     return replace(answer, brought_back=brought_back)
 
 
@@ -382,9 +392,13 @@ async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     """End a canary, and go back to the version before it."""
     origin = api.origin(call)
     why = call.body.why or f"undone by {origin['actor']}"
-    if await _has_applier(api, call.name):
-        return await api.edit(call, lambda attempt: api.editor(attempt, call.name).undo(api.get_record(call.name), why))
-    return await api.commit(commands.Undo(**origin, name=call.name, why=why))
+    name, has_applier = call.name, await _has_applier(api, call.name)
+    before = api.services.store.get(name)
+    if has_applier:
+        answer = await api.edit(call, lambda attempt: api.editor(attempt, name).undo(api.get_record(name), why))
+    else:
+        answer = await api.commit(commands.Undo(**origin, name=name, why=why))
+    return _with_brought_back(answer, values.logins_of(api, before).brought_back_by_undo() if before else ())
 
 
 async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted:

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from node.api import auth, blank_fields, content_checks, context
 from node.api.admin_api import AdminApi, Call
+from node.api.logins import Logins
 from node.certificates import checks
 from node.crypto.primitives import NotAuthentic
 from node.editor import Edit, Edited, Editor, Fields
@@ -46,6 +47,16 @@ def decrypt_version(api: AdminApi, name: str, content: Version | Record) -> dict
     return api.services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
 
 
+def logins_of(api: AdminApi, record: Record) -> Logins:
+    return Logins(record, functools.partial(decrypt_version, api, record.name))
+
+
+def check_passwords(api: AdminApi, name: str, supplied: Fields) -> list[checks.Finding]:
+    """Return a warning if the values that a caller has `supplied` bring back a replaced password."""
+    record = api.services.store.get(name)
+    return [] if record is None else logins_of(api, record).check_write(supplied)
+
+
 def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str, ...]]:
     """Return, by version, the fields whose values pods still get, under any field name and in any delivered version.
 
@@ -69,7 +80,7 @@ def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str
 
 
 def revived_fields(api: AdminApi, record: Record, version: int, before: Record | None = None) -> tuple[str, ...]:
-    """Return the generated fields of `version`, the result of a rollback, whose values pods did not accept before.
+    """Return the passwords of `version`, the result of a rollback, whose values pods did not accept before.
 
     The values are compared with those of the last earlier version that all pods had, so versions whose canary was
     superseded or undone are skipped. A version's `recipe` is its rotation settings, or None if they were not saved.
@@ -77,8 +88,11 @@ def revived_fields(api: AdminApi, record: Record, version: int, before: Record |
     `before` is the secret before the rollback. A value also counts if a version that waited for the applier dropped it.
     """
     restored = record.content(record.recipe) if version == record.version else record.find(version)
-    if restored is None or restored.recipe is None or not restored.recipe.generate:
+    if restored is None:
         return ()
+    if restored.recipe is None or not restored.recipe.generate:  # such as a password that was imported
+        fields = _fields_to_compare(api, record.name, restored)
+        return tuple(sorted(logins_of(api, before).brought_back(fields))) if before and fields else ()
     earlier_versions = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
     accepted_digests = {
         _digest(value) for old in earlier_versions[-1:] for value in decrypt_version(api, record.name, old).values()
@@ -133,6 +147,7 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         command, fields = _build_patch(api, name, body, origin)
         attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
         findings = await check_write(api, name, fields, attributes, origin["t"]) if fields else []
+        findings += check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
         return content_checks.mark_defects(command, findings, body.fields)
 
     answer = await api.edit(call, build_command, body.if_version)

@@ -13,11 +13,11 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from node import json_line
-from node.api import auth, context, privacy, views
+from node.api import auth, context, privacy, values, views
 from node.api.admin_api import AdminApi, Call
 from node.errors import Rejected
 from node.model import routes
-from node.model.answers import Explained, LostMember, Rollout, blamed_namespace
+from node.model.answers import Explained, LostMember, Rollout, Standing, blamed_namespace
 from node.model.answers_consumers import Consumers
 from node.model.queries import ExplainQuery
 from node.model.requests import Nothing
@@ -72,6 +72,12 @@ def _refuse_if_undone_to_deleted(record: Record) -> None:
         raise Rejected(message, code="deleted", hint="there is no earlier value to go back to; put a new one")
 
 
+def _with_ended_logins(api: AdminApi, record: Record, pods: list[Standing]) -> list[Standing]:
+    """Mark the pods whose application started with a login that has ended."""
+    ended = values.logins_of(api, record).ended(pod.in_use for pod in pods if pod.in_use)
+    return [replace(pod, login_ended=True) if pod.in_use in ended and not pod.outside_canary else pod for pod in pods]
+
+
 async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     """Report which of this node's pods have the secret's current version, and why the others do not."""
     _refuse_if_undone_to_deleted(api.get_record(call.name, include_deleted=True))
@@ -79,7 +85,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     context.current().version = record.version
     raft = api.services.raft.status()
     # A *standing* is the status of this secret in one pod.
-    standings = [pod async for pod in api.services.sidecars.rollout(record)]
+    standings = _with_ended_logins(api, record, [pod async for pod in api.services.sidecars.rollout(record)])
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
     waiting = api.services.canary_waits(record)

@@ -122,7 +122,7 @@ HOLDUPS: Final = {
     "behind": "does not have the version",
     "not_notified": "has not completed its notification or health check",
     "unhealthy": "is unhealthy",
-    "needs_restart": "reads it only at startup, and must be recreated",
+    "needs_restart": "reads it only at startup, and has not been restarted yet",
 }
 """Why a step of a rotation waits for a pod."""
 
@@ -161,7 +161,7 @@ APPLIER_CAUSES: Final = {
     "provisional": "lacks the version, and does not get it while a pod may still use a value from a lost store",
     "not_notified": "has a pod whose verify has not succeeded yet",
     "unhealthy": "has a pod whose verify fails",
-    "needs_restart": "has a pod that reads it only at startup, and must be recreated",
+    "needs_restart": "has a pod that reads it only at startup, and has not been restarted yet",
     "unknown": "cannot be checked, because the API server or a store node does not respond",
 }
 """Why an applier has not confirmed a version."""
@@ -174,6 +174,10 @@ class Applying(Answer, frozen=True, kw_only=True):
     since_ms: Time
     cause: Annotated[str, one_of("", *APPLIER_CAUSES, description="Empty for the first seconds.")]
     tried: Annotated[int, doc("A newer version that the pods of a canary keep meanwhile.")] | UnsetType = UNSET
+    keeps_login: (
+        Annotated[bool, doc("The versions that wait accept the released login. Only in a get of the secret.")]
+        | UnsetType
+    ) = UNSET
 
 
 class FieldSize(Answer, frozen=True, kw_only=True):
@@ -391,6 +395,7 @@ class Standing(Pod, frozen=True, kw_only=True):
     outside_canary: Annotated[
         bool, doc("It is the applier, or reads its secrets at startup and does not use this one.")
     ] = False
+    login_ended: Annotated[bool, doc("The secret does not accept the values of `in_use` any more.")] | UnsetType = UNSET
 
     @property
     def notification_failed(self) -> bool:

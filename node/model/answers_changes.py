@@ -5,6 +5,7 @@ The rules for defaults and enums are those of answers.py.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Final
 
 from msgspec import UNSET, UnsetType
@@ -76,14 +77,23 @@ NOT_LOADABLE: Final = "not_loadable"
 PAIR_INCOMPLETE: Final = "pair_incomplete"
 DNS_NAMES_LOST: Final = "dns_names_lost"
 JSON_INVALID: Final = "json_invalid"
+BROUGHT_BACK: Final = "brought_back"
 _WARNING_CODES: Final = (
     *(KEY_MISMATCH, CHAIN_ORDER, PEM_TRUNCATED, CERTIFICATE_EXPIRED, CERTIFICATE_NOT_YET_VALID),
-    *(NOT_LOADABLE, PAIR_INCOMPLETE, DNS_NAMES_LOST, JSON_INVALID),
+    *(NOT_LOADABLE, PAIR_INCOMPLETE, DNS_NAMES_LOST, JSON_INVALID, BROUGHT_BACK),
 )
 
 
+def describe_brought_back(name: str, fields: Iterable[str]) -> str:
+    """Word the warning for any command that brings back an old password of a secret."""
+    return (
+        f"this brings back a retired or replaced value in {', '.join(sorted(fields))}; if that was compromised, write "
+        f"a new one or, for a generated field: safe rotate {name} --now"
+    )
+
+
 class ContentWarning(Answer, frozen=True, kw_only=True):
-    """A problem with a certificate, a private key or a JSON document that was written. It never quotes a value."""
+    """A problem with a certificate, private key, JSON document or password in a write. It never quotes a value."""
 
     code: Annotated[str, one_of(*_WARNING_CODES)]
     fields: tuple[str, ...]
@@ -115,7 +125,7 @@ class Written(Change, frozen=True, kw_only=True, omit_defaults=True):
     rotation_ended: RotationEnded = False
     rotation_restored: Annotated[bool, doc("This rollback restored the rotation settings of its version.")] = False
     brought_back: Annotated[
-        tuple[str, ...], doc("Generated fields in which this rollback brings back a retired or replaced value.")
+        tuple[str, ...], doc("Fields in which this rollback or undo brings back a retired or replaced password.")
     ] = ()
     warnings: tuple[ContentWarning, ...] = ()
     undone: Undone | UnsetType = UNSET

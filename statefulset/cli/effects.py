@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from node.model.answers_changes import AppliedSecret, Change, Granted, InProgress, Written
+from node.model.answers_changes import AppliedSecret, Change, Granted, InProgress, Written, describe_brought_back
 from statefulset import output
 from statefulset.client import appliers
 
@@ -80,6 +80,12 @@ def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
             f"warning: the canary of {answer.name} version {answer.version} {was} undone before any pod had it, and "
             f"{kept}; to deliver it anyway, write it without a canary"
         )
+
+
+def warn_of_old_passwords(answer: Written) -> None:
+    """Print to standard error which passwords a rollback or an undo has brought back."""
+    if answer.brought_back:
+        output.note(f"warning: {describe_brought_back(answer.name, answer.brought_back)}")
 
 
 def _describe_progress(name: str, report: InProgress) -> Iterator[str]:

@@ -114,7 +114,8 @@ def describe_wait(secret: Secret) -> str:
     if waiting.released == secret.version:
         return f"an old value may still be live: version {secret.version} is not confirmed by {applier}"
     # The applier makes a change before the store learns of it, and one pod of several is enough for that.
-    kept = f"keep version {waiting.released}, whose login may still work or may have ended"
+    risk = "" if waiting.keeps_login else ", whose login may still work or may have ended"
+    kept = f"keep version {waiting.released}{risk}"
     meanwhile = kept if waiting.released else "get nothing yet"
     if waiting.tried:
         meanwhile += f", but pods that got version {waiting.tried} or an earlier one in a canary keep that"

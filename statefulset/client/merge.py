@@ -206,6 +206,11 @@ class Rollout:
         return [pod for pod in self.pods if pod.pinned and pod.version not in (None, pod.in_use)]
 
     @property
+    def locked_out(self) -> list[Standing]:
+        """The pods whose login has ended, and that wait for safe-control to restart their workload."""
+        return [pod for pod in self.counted if pod.login_ended and pod.tries_at_startup]
+
+    @property
     def tried(self) -> bool:
         """Whether a canary is running: a few pods try the newest version, and the others keep the previous one."""
         return self.canary is not None and self.canary.state == "running"
@@ -218,7 +223,7 @@ class Rollout:
     @property
     def complete(self) -> bool:
         """Whether every counted pod is up to date, no pod can be missing from the list, and nothing holds it back."""
-        return self.current == len(self.counted) and not self.unasked and not self.tried and not self.is_held
+        return self.current == len(self.counted) and not (self.unasked or self.tried or self.is_held or self.locked_out)
 
     @property
     def expired(self) -> bool:

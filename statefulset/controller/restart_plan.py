@@ -111,7 +111,7 @@ def unsupported(kind: str, name: str) -> str:
     if kind == POD:
         return "no workload would replace this pod; recreate it"
     if kind == "Job":
-        return "the pods of a Job run to completion; its next pod gets the new values"
+        return "its pod has a value that does not work; delete the pod, or wait for the next run, which gets a new one"
     if kind == "Rollout":
         return f"safe-control does not restart an Argo Rollout; run `kubectl argo rollouts restart {name}`"
     return f"safe-control restarts only {', '.join(WORKLOADS)}; delete the pods of this {kind}"

@@ -8,6 +8,7 @@ reported.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 from typing import Final
 
@@ -30,13 +31,14 @@ class Versions:
         # By name: each secret that has been read (None if it does not exist), and its versions that never passed.
         self._secrets: dict[str, Secret | None] = {}
         self._rejected: dict[str, set[int]] = {}
+        self._ended: dict[str, set[int]] = {}  # secret -> the versions in use whose login has ended
         self._ending: dict[str, int] = {}  # secret -> the version with which its canary or rotation ends
 
     def refresh(self) -> dict[str, Canary]:
         """Forget the store's responses, and return the running canaries by secret, or {} if listing them is
         forbidden.
         """
-        self._secrets, self._rejected = {}, {}
+        self._secrets, self._rejected, self._ended = {}, {}, {}
         try:
             canaries = self._store.canaries()
         except ClientError as error:
@@ -103,6 +105,19 @@ class Versions:
         started = (receipt.started or {}).items()
         return {(name, version) for name, version in started if version and version in self._rejected_versions(name)}
 
+    def ended_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
+        """Return the secrets whose login has ended for a pod's application, with the versions in the pod's files."""
+        account = f"{receipt.namespace}/{receipt.serviceaccount}"
+        return {
+            (name, receipt.placed[name])
+            for name, version in (receipt.started or {}).items()
+            if name in receipt.placed and version in self._ended_versions(name, account)
+        }
+
+    def is_deleted(self, name: str) -> bool:
+        secret = self._secret(name)
+        return secret is not None and secret.deleted
+
     def stranded(self, receipts: Iterable[Sidecar]) -> list[Sidecar]:
         """Return the receipts of classic pods whose init container wrote a version that never passed, with `started`.
 
@@ -121,6 +136,18 @@ class Versions:
                     raise
                 self._secrets[name] = None
         return self._secrets[name]
+
+    def _ended_versions(self, name: str, account: str) -> set[int]:
+        """Return the versions whose login has ended for the applications of a service account."""
+        secret = self._secret(name)
+        if secret is None or secret.deleted or secret.applier == account or not (secret.applier or secret.overlap):
+            return set()
+        if name not in self._ended:
+            self._ended[name] = set()
+            with contextlib.suppress(ClientError):  # restarts for other causes must not depend on this request
+                pods = self._store.rollout(name).pods
+                self._ended[name] = {pod.in_use for pod in pods if pod.login_ended and pod.in_use}
+        return self._ended[name]
 
     def _rejected_versions(self, name: str) -> set[int]:
         """Return the secret's versions whose canary ended without passing."""

@@ -3,12 +3,13 @@ does.
 
 The pod template gets the time as an annotation, and the workload replaces its pods by its own strategy. A pod has the
 annotations of the template that it was made from, so one with another time is being replaced. A cause therefore
-restarts a workload once, however many pods it has, and not at all if somebody else already has. There are three causes:
+restarts a workload once, however many pods it has, and not at all if somebody else already has. There are four causes:
 
 - A change. Sidecars report that their files have changed. The restart waits until the pods have the versions that a new
   pod would get, and for the workload's pause (restart_pauses.py).
 - A canary. The store names the service accounts whose new pods get the version on trial (restart_canary.py).
 - An undone canary. Pods that started with its version are replaced at once.
+- An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
 Whatever prevents a restart (restart_plan.py) is logged, and recorded as an Event on the pods.
 
@@ -47,8 +48,8 @@ log = logging.getLogger("safe-control")
 ACTIVE_SECONDS: Final = 120.0
 """How long after a restart the next step of its change is expected."""
 CANNOT_DELETE: Final = (
-    "this pod is not Ready with a version that was undone, and safe-control may not delete it; delete the pod, and "
-    "upgrade the installation so that the ClusterRole raftsafe-restart allows it"
+    "this pod is not Ready with an undone version or an ended login, and safe-control may not delete it; delete the "
+    "pod, and upgrade the installation so that the ClusterRole raftsafe-restart allows it"
 )
 
 Receipts = Mapping[str, Sidecar]
@@ -200,13 +201,40 @@ class Restarts:
         concerned = set(map(restart_plan.controller_of, (*asking, *blocking)))
         pods = [pod for pod in reporting if restart_plan.controller_of(pod) in concerned]
         for workload, outdated in restart_plan.outdated(pods, receipts, namespace.workload_of, rejected).items():
-            if self._is_prevented(namespace, workload, outdated.pods, outdated.cannot_start):
-                continue
-            if any(pod["name"] in rejected for pod in outdated.pods):
-                self._recover(namespace, receipts, workload, outdated.pods, rejected)
-            # If the pods have different versions, the change is still being delivered.
-            elif not outdated.mixed:
-                self._restart_for_change(namespace, receipts, workload, outdated)
+            self._replace_pods(namespace, receipts, workload, outdated, rejected)
+
+    def _replace_pods(
+        self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: Outdated, rejected: Set[str]
+    ) -> None:
+        """Replace the outdated pods of one workload, as urgently as their cause requires."""
+        others = [pod for pod in outdated.pods if pod["name"] not in rejected]
+        has_rejected = len(others) < len(outdated.pods)
+        locked_out = [pod for pod in others if self._versions.ended_in(receipts[pod["name"]])]
+        if workload[0] == "Job" and not (has_rejected or locked_out):
+            return  # it completes with the values that it has
+        if self._is_prevented(namespace, workload, outdated.pods, outdated.cannot_start):
+            return
+        if locked_out and not any(map(self._versions.is_deleted, outdated.versions or ())):
+            self._restart_locked_out(namespace, receipts, workload, locked_out)
+        if has_rejected:
+            self._recover(namespace, receipts, workload, outdated.pods, rejected)
+        # If the pods have different versions, the change is still being delivered.
+        elif not outdated.mixed and not locked_out:
+            self._restart_for_change(namespace, receipts, workload, outdated)
+
+    def _restart_locked_out(
+        self, namespace: Namespace, receipts: Receipts, workload: Workload, locked_out: list[Metadata]
+    ) -> None:
+        """Replace pods whose login has ended. Each new version skips the pause only once, so this cannot loop."""
+        if (document := self._read(namespace, workload, locked_out)) is None:
+            return
+        pods = self._replaceable(namespace, workload, document, locked_out)
+        if not restart_plan.is_under_way(document["spec"], pods):
+            versions = {version for pod in pods for version in self._versions.ended_in(receipts[pod["name"]])}
+            self._restart(namespace, workload, document, pods, versions, "because its login has ended", urgent=True)
+        elif workload[0] == "StatefulSet" and rolling_update.is_observed(document):
+            for pod in pods:  # its update waits for an unready pod
+                self._delete(namespace, workload, pod, receipts[pod["name"]].serviceaccount)
 
     def _restart_for_change(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: Outdated
@@ -278,10 +306,10 @@ class Restarts:
         log.info("%s %s/%s replaces its pods with an undone version", workload[0], namespace.name, workload[1])
 
     def _delete(self, namespace: Namespace, workload: Workload, pod: Metadata, account: str) -> None:
-        """Delete a pod with an undone version if it is not Ready, or report why that failed."""
+        """Delete a pod with an undone version or an ended login if it is not Ready, or report why that failed."""
         try:
             if namespace.delete_if_unready(pod, account):
-                log.info("pod %s/%s is deleted: it is not Ready with an undone version", namespace.name, pod["name"])
+                log.info("pod %s/%s is deleted: it is not Ready with an unusable value", namespace.name, pod["name"])
         except ForbiddenError:
             self._obstacles.report(namespace.name, workload, [pod], CANNOT_DELETE)
         except UnavailableError as error:
@@ -326,17 +354,20 @@ class Restarts:
         paced: Set[SecretVersion],
         cause: str,
         changed: Set[SecretVersion] = frozenset(),
+        *,
+        urgent: bool = False,
     ) -> str:
         """Restart a workload unless it is too soon. Return the new annotation, or "" if nothing has changed.
 
         `pods` get an Event if the restart fails. `paced` has the versions that may skip the pause, and `cause`
-        completes the log line. `changed` has any other versions that the restart is for.
+        completes the log line. `changed` has any other versions that the restart is for. An `urgent` restart skips
+        the pause even during a rolling update.
         """
         (kind, name), path, now = workload, namespace.path(workload), self._clock()
         if why := self._reverts.obstacle(path, document, paced | changed):
             self._obstacles.report(namespace.name, workload, pods, why)
             return ""
-        skips_pause = self._pauses.may_skip(path, paced) and rolling_update.is_rolled_out(kind, document)
+        skips_pause = self._pauses.may_skip(path, paced) and (urgent or rolling_update.is_rolled_out(kind, document))
         if not skips_pause and not self._pauses.is_over(path, now):
             return ""
         moment = self._now()

@@ -19,7 +19,7 @@ from typing import Any, Final
 from node.errors import LEVEL_TOO_LOW
 from node.model import requests, routes
 from node.model.answers import Secret, Version
-from node.model.answers_changes import JSON_INVALID, ContentWarning
+from node.model.answers_changes import BROUGHT_BACK, JSON_INVALID, ContentWarning
 from node.model.levels import Level
 from sidecar.wire.reasons import VOLUME_FULL
 from statefulset.client import appliers, census
@@ -59,6 +59,7 @@ MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
 WARNING: Final = "; warning: "
 """Precedes each warning in the message of a condition."""
+_WARNING_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPassword"}
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
@@ -153,10 +154,10 @@ class SecretReconciler:
                     self._warn(resource["metadata"], reason, message)
 
     def _warn_of_contents(self, metadata: Document, warnings: Iterable[ContentWarning]) -> None:
-        """Record one Event for the warnings about JSON, and one for those about certificates."""
+        """Record one Event each for the warnings about JSON, passwords and certificates."""
         by_reason: dict[str, list[str]] = {}
         for warning in warnings:
-            reason = "InvalidJSON" if warning.code == JSON_INVALID else "InvalidCertificate"
+            reason = _WARNING_REASONS.get(warning.code, "InvalidCertificate")
             by_reason.setdefault(reason, []).append(warning.message)
         for reason, messages in by_reason.items():
             self._warn(metadata, reason, "; ".join(messages))

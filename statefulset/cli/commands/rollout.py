@@ -24,7 +24,7 @@ from node.model import requests, routes
 from node.model.answers import HIDDEN, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing, spellings
+from statefulset.cli import answers, cluster_notes, effects, options, parsing, spellings
 from statefulset.cli.patience import Patience
 from statefulset.client import canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
@@ -92,6 +92,8 @@ def _summarize(progress: Rollout) -> str:
     waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
     if progress.is_held:
         waiting += f"; applications do not get it until the applier confirms it: safe get {progress.name}"
+    if progress.locked_out:
+        waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
     return _summarize_pods(progress) + waiting
 
 
@@ -179,6 +181,8 @@ def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
         if pod.tries_at_startup:
             return "keeps its version during the canary; only a new pod can try the next"
         return "cannot join the canary: it reads the secret only at startup"
+    if pod.login_ended:
+        return f"uses version {pod.in_use}, whose login has ended, until it restarts"
     if pod.in_use is None:
         return "may use an older version until it restarts"
     return f"uses version {pod.in_use} until it restarts" if pod.in_use else "started without it"
@@ -271,15 +275,16 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     """Show how many pods have the newest version of a secret in their files, and why the others do not.
 
     Queries every node. Pods that are gone for two minutes, or are not granted the secret, are shown and not waited for.
-    Neither is the restart of an application that reads the secret only when it starts. The first line also counts the
-    pods whose notification failed. They do not change the exit code, and neither do the pods listed as unhealthy.
+    Neither is the restart of an application that reads the secret only when it starts, unless its login has ended and
+    it has `notify: restart`. The first line also counts the pods whose notification failed. They do not change the exit
+    code, and neither do the pods listed as unhealthy.
 
     The pods of a lost member are waited for until they reconnect. With a kubeconfig it also checks which pods exist.
     Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.
 
     Exit code 0: every pod that is granted it has it, even if there is none, or none could join a canary; 1: no pod gets
     it any more, because it has expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods
-    have it yet, it waits for its applier, or the pods of a member that does not respond are not accounted for.
+    have it yet, it waits for its applier or such a restart, or the pods of a lost member are not accounted for.
     """
     from statefulset.client import gather_crashes
 
@@ -346,3 +351,4 @@ def undo(name: str, reason: str | None, as_json: bool, timeout: float) -> None:
         answer = client.send(routes.UNDO, name, requests.Undo(why=reason) if reason else None)
     how = "deleted, as it was" if answer.deleted else "with the fields that it had"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, {how} before the canary")
+    effects.warn_of_old_passwords(answer)

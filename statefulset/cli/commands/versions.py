@@ -16,7 +16,7 @@ from node.model.answers import History, Version
 from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing, printing
+from statefulset.cli import answers, cluster_notes, effects, options, parsing, printing
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 
@@ -267,11 +267,7 @@ def _has_running_canary(secret_history: History) -> bool:
 def _note_rotation(answer: Written) -> None:
     """Report what a rollback has done to generated values and to their rotation settings."""
     name = answer.name
-    if answer.brought_back:
-        output.note(
-            f"warning: this brings back a retired or replaced value in {', '.join(answer.brought_back)}; if that was "
-            f"compromised: safe rotate {name} --now"
-        )
+    effects.warn_of_old_passwords(answer)
     if answer.rotation_restored:
         output.note(f"note: the rotation settings of that version apply again; `safe get {name}` shows them")
     if answer.rotation_ended:

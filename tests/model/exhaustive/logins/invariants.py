@@ -95,7 +95,9 @@ def _check_rollout_status(world: World) -> None:
     if code == 0 and record.grants and (world.applications or not world.ledger.may_be_withdrawn):
         world.require(all_have_it, "safe rollout status succeeds, but pods do not get the version")
     is_complete = all_have_it and all(pod.is_online and pod.version == record.version for pod in world.pods.values())
-    if is_complete and not record.canary and not is_waiting(world):
+    worker = world.pods.get(WORKER)
+    is_locked_out = worker is not None and worker.loaded not in {None, *logins_in(worker.files)}
+    if is_complete and not record.canary and not is_waiting(world) and not is_locked_out:
         world.require(code == 0, "safe rollout status fails, but all pods have the version")
     if "no pod gets it any more" in text:
         world.require(not world.outside.job.files, "safe rollout status says expired, but pods get the secret")

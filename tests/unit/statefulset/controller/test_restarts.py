@@ -404,7 +404,6 @@ def owned(api, pod, kind, name):
     ("kind", "above", "cause"),
     [
         ("", "", "no workload would replace"),
-        ("Job", "", "Job x is not being restarted"),
         ("ReplicaSet", "", "delete the pods of this ReplicaSet"),
         ("ReplicaSet", "Rollout", "kubectl argo rollouts restart shop-web"),
         ("StatefulSet", "", "does not exist in the API group apps"),  # as that of OpenKruise

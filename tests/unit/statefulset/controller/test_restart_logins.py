@@ -1,0 +1,121 @@
+"""Restarts of workloads whose login has ended, with a real admin API. The controller's clock stands still."""
+
+from __future__ import annotations
+
+import pytest
+
+from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import names
+from sidecar.wire.messages import Report
+
+from . import test_restart_canary as canaries
+from .test_restart_canary import SECRET, Workload
+
+pytestmark = pytest.mark.slow
+server, start_control = canaries.server, canaries.start_control
+
+SECRETS = [SECRET, *(f"shop/login-{number}" for number in range(4))]
+OTHER = "shop/other"
+
+
+class Shop:
+    """A workload with five logins and another secret, which has just been restarted for the latter."""
+
+    def __init__(self, api, server, store, control, kind):
+        self.store, self.node, self.control = store, server.node, control
+        for name in SECRETS:
+            self.write("PUT", name, grants=["shop/*"], generate={"password": "bytes:16"}, overlap="1h")
+            self.write("PATCH", name, applier="shop/applier")
+        self.write("PUT", OTHER, grants=["shop/*"], fields={"value": "b25l"})
+        self.web, self.started = Workload(api, server, kind), {}
+        self.start(0, 1)
+        self.write("PUT", OTHER, fields={"value": "dHdv"})
+        assert self.restarts()
+        self.start(0, 1)
+
+    def write(self, method, path, **body):
+        self.store.change(method, f"/v1/secrets/{path}", body or None)
+
+    def released(self):
+        return {name: self.node.store.get(name).released().version for name in (*SECRETS, OTHER)}
+
+    def start(self, *numbers, ready=True):
+        for number in numbers:
+            self.web.create_pod(number, 1, ready)
+            self.started[f"web-{number}"] = self.released()
+
+    def end_login(self, name=SECRET):
+        self.write("POST", f"{name}/rotate", now=True)
+        self.write("POST", f"{name}/rotate", force=True)
+
+    def restarts(self):
+        """Deliver the released versions, and return whether the workload is then restarted."""
+        self.node.sidecars.all.clear()
+        placed, before = self.released(), self.web.restarted
+        sidecar = {"namespace": "shop", "serviceaccount": "web", "pinned": frozenset(names.ALL_PINNED)}
+        for pod, versions in self.started.items():
+            started = dict(versions.items() - placed.items())
+            report = Report(notify=RESTART_DUE if started else "", started=started)
+            self.node.sidecars.add(pod, placed, report=report, tries_at_startup=True, **sidecar)
+        self.control.reconcile()
+        return self.web.restarted != before
+
+
+@pytest.fixture
+def shop(api, server, store, start_control, request):
+    return Shop(api, server, store, start_control(), getattr(request, "param", "Deployment"))
+
+
+def test_ended_login_waits_for_no_pause_rollout_or_canary(shop):
+    shop.write("PUT", OTHER, fields={"value": "YWJj"}, canary=True)
+    shop.write("POST", f"{SECRET}/rotate", now=True)
+    assert not shop.restarts(), "new pods would get the old login"
+    shop.write("POST", f"{SECRET}/rotate", force=True)
+    assert shop.restarts() and not shop.restarts()
+
+
+@pytest.mark.parametrize("pods_start_meanwhile", [False, True])
+def test_five_logins_in_a_row_restart_again_only_for_a_new_pod_with_an_ended_one(shop, pods_start_meanwhile):
+    for name in SECRETS:
+        shop.end_login(name)
+        assert shop.restarts() == (pods_start_meanwhile or name == SECRET)
+        if pods_start_meanwhile:
+            shop.start(1)
+        assert not shop.restarts()
+
+
+def test_new_pods_that_report_the_ended_login_again_cause_no_loop(shop):
+    shop.end_login()
+    assert shop.restarts()
+    shop.web.roll_out(1)
+    assert not shop.restarts()
+
+
+def test_change_that_keeps_the_login_waits_for_the_pause(shop):
+    shop.write("PATCH", SECRET, fields={"host": "ZGI="})
+    shop.write("POST", f"{SECRET}/rotate", force=True)
+    assert not shop.restarts()
+
+
+def test_ended_login_restarts_nothing_if_new_pods_could_not_start(shop):
+    shop.end_login()
+    shop.write("DELETE", OTHER)
+    assert not shop.restarts()
+
+
+@pytest.mark.parametrize("shop", ["StatefulSet"], indirect=True)
+def test_unready_pod_with_an_ended_login_does_not_block_a_statefulset(shop):
+    shop.start(0, ready=False)
+    shop.end_login()
+    assert shop.restarts()
+    shop.web.set_status(available=1)
+    assert not shop.restarts() and shop.web.pods() == ["web-1"]
+
+
+def test_job_gets_an_event_only_when_its_login_has_ended(shop, api):
+    shop.web.kind = "Job"
+    shop.start(0, 1)
+    shop.write("PUT", OTHER, fields={"value": "YWJj"})
+    assert not shop.restarts() and not api.cluster.list("", "events", "shop")
+    shop.end_login()
+    assert not shop.restarts() and "delete the pod" in api.cluster.list("", "events", "shop")[0]["message"]
