@@ -185,7 +185,7 @@ def _capability_warnings(pod: Pod, options: Options) -> Iterator[str]:
     """
     for container in pods.containers(pod):
         context = container.get("securityContext") or {}
-        added = (context.get("capabilities") or {}).get("add") or ()
+        added = (context.get("capabilities") or {}).get("add") or []
         is_lost = added and context.get("allowPrivilegeEscalation") is False and pods.user(pod, container) != 0
         if is_lost and _has_launcher(pod, container, options):
             yield (
