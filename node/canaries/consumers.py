@@ -115,6 +115,7 @@ def _describe(
         pinned=is_init or pod.restarts or record.name in pod.variables,
         init=is_init,
         has_probe=pod.has_probe,
+        probes_only_port=pod.probes_only_port,
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.not_before_ms or 0),

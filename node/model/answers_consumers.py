@@ -28,6 +28,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     template_unready: Annotated[bool, doc("No pod with the same template is Ready.")] = False
     leaving: Annotated[bool, doc("It is terminating, or has completed.")] = False
     ready: Annotated[bool | None, doc("null if it has no status.")] = None
+    probes_only_port: Annotated[bool, doc("Its readiness and startup probes only open a TCP connection.")] = False
 
 
 class Consumers(Answer, frozen=True, kw_only=True):

@@ -35,6 +35,7 @@ class Gap(enum.StrEnum):
     UNCHECKED_SIGNAL = "unchecked_signal"
     UNCHECKED_RELOAD = "unchecked_reload"
     NO_PROBE = "no_probe"
+    PORT_PROBE = "port_probe"
 
 
 class PodFacts(NamedTuple):
@@ -60,6 +61,8 @@ class PodFacts(NamedTuple):
     """False if a restart of its workload is known to keep it, as in a paused Deployment."""
     names_secret: bool = True
     """False if it gets the file, but is restarted only for other secrets, which its annotations name."""
+    probes_only_port: bool = False
+    """Its probes are known to only open a TCP connection."""
 
 
 class Proof(NamedTuple):
@@ -90,6 +93,8 @@ def proof_of(pod: PodFacts) -> Proof:
 
 
 def _proof_of_start(pod: PodFacts) -> Proof:
+    if pod.probes_only_port and not pod.verifies:
+        return Proof(True, Gap.PORT_PROBE)
     return Proof(True, Gap.NO_PROBE if pod.lacks_probe and not pod.verifies else None)
 
 

@@ -137,11 +137,23 @@ def owner(pod: Mapping[str, Any]) -> str:
 
 def has_probe(pod: Mapping[str, Any]) -> bool:
     """Return whether a container of the application that mounts the secrets has a readiness or startup probe."""
+    return bool(_probes(pod))
+
+
+def probes_only_port(pod: Mapping[str, Any]) -> bool:
+    """Return whether the pod has such probes, and all of them only open a TCP connection."""
+    probes = _probes(pod)
+    return bool(probes) and all(probe.get("tcpSocket") is not None for probe in probes)
+
+
+def _probes(pod: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     containers = [container for kind in ("initContainers", "containers") for container in pod["spec"].get(kind) or ()]
     volumes = {volume for container in containers for volume in _target_volumes(container)}
     applications = [each for each in containers if _target(each) is None and each.get("name") not in _MESH_PROXIES]
     readers = [each for each in applications if _mounts_any(each, volumes)]
-    return any(each.get("readinessProbe") or each.get("startupProbe") for each in readers or applications)
+    return [
+        each[kind] for each in readers or applications for kind in ("readinessProbe", "startupProbe") if each.get(kind)
+    ]
 
 
 def _target(container: Mapping[str, Any]) -> str | None:

@@ -64,6 +64,7 @@ class Pod(NamedTuple):
     """The restart annotation of that template."""
     has_started: bool = True
     """Its init containers have finished, so it has had all the secrets that it names."""
+    probes_only_port: bool = False
 
     @property
     def kind(self) -> str:
@@ -179,6 +180,7 @@ class Census:
             notify_kind=pods.notify_kind(pod, self._store),
             owner=pods.owner(pod),
             has_probe=pods.has_probe(pod),
+            probes_only_port=pods.probes_only_port(pod),
             group=_group(pod),
             revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
             restarted_at=restarted_at(pod),

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import Gap
-from node.model.pods import has_probe
+from node.model.pods import has_probe, probes_only_port
 from node.model.workloads import not_replaced
 from statefulset.client import canaries, evidence
 from statefulset.client.evidence import Witness
@@ -126,6 +126,7 @@ def _consumers_in(cluster: ClusterView, rollout: Rollout) -> Iterator[Consumer]:
                 workload=name,
                 notify_kind="restart" if wants_restart(metadata.get("annotations")) else "none",
                 has_probe=has_probe(details.pod),
+                probes_only_port=probes_only_port(details.pod),
                 may_restart=pod.namespace not in cluster.without_permission,
                 not_replaced=why if kept else "",
             )

@@ -40,6 +40,7 @@ EXPLANATIONS: Final = {
     f"the new value, or use {_RESTART}",
     Gap.UNCHECKED_RELOAD: f"nothing checks it after its reload; add {_VERIFY} with a path that needs the new value",
     Gap.NO_PROBE: "it has no readiness probe, so only a crash shows one; add a `readinessProbe` that needs the secret",
+    Gap.PORT_PROBE: "its probe only opens a port; use an `httpGet` or `exec` readiness probe that needs the secret",
 }
 """The cause and the remedy of each gap. Those of NOT_REPLACED come with the workload."""
 
@@ -106,6 +107,7 @@ def _listed_facts(consumer: Consumer) -> PodFacts:
         tries_at_startup=consumer.notify_kind == "restart",
         kind=consumer.kind,
         lacks_probe=not consumer.has_probe,
+        probes_only_port=consumer.probes_only_port,
         may_restart=consumer.may_restart,
         is_replaced=not consumer.not_replaced,
     )

@@ -84,7 +84,13 @@ def summary(metadata: Metadata) -> Metadata:
     memory.
     """
     annotations = pick(metadata.get("annotations"), (MODE, restart.NOTIFY, *vault.FETCH_ONCE_ANNOTATIONS))
-    return pick(metadata, ("namespace", "name", "uid", "deletionTimestamp")) | {"annotations": annotations}
+    owners = ("ownerReferences",) if _is_job(metadata) else ()
+    return pick(metadata, ("namespace", "name", "uid", "deletionTimestamp", *owners)) | {"annotations": annotations}
+
+
+def _is_job(metadata: Metadata) -> bool:
+    """Return whether the pod runs to completion, and so needs no restart."""
+    return restart.owner(metadata)[0] == "Job"
 
 
 def troubles_of_sidecars(
@@ -108,7 +114,8 @@ def troubles_of_sidecars(
     for metadata in pods:
         if metadata.get("deletionTimestamp"):
             continue
-        if restart.wants_restart(metadata.get("annotations")) and not may_restart(metadata["namespace"]):
+        needs_restarts = restart.wants_restart(metadata.get("annotations")) and not _is_job(metadata)
+        if needs_restarts and not may_restart(metadata["namespace"]):
             # This is not checked at admission. Denying the pod would turn an option that was forgotten in an upgrade
             # into an outage, and nobody sees the warnings of a Deployment's pods.
             yield _trouble_of(metadata, reasons.RESTARTS_OFF)
@@ -159,7 +166,8 @@ def _troubles_of_sidecar(metadata: Metadata, receipt: Sidecar, stale: Collection
     if receipt.render:
         yield _trouble_of(metadata, reasons.RENDER_FAILED, SHORT_DELAY_SECONDS, detail=receipt.render)
     if receipt.notify == notify_rule.RESTART_DUE:
-        yield _trouble_of(metadata, reasons.RESTART_DUE, LONG_DELAY_SECONDS)
+        if not _is_job(metadata):
+            yield _trouble_of(metadata, reasons.RESTART_DUE, LONG_DELAY_SECONDS)
     elif receipt.notify:
         yield _trouble_of(metadata, reasons.NOTIFY_FAILED, SHORT_DELAY_SECONDS, detail=receipt.notify)
     if health_problem := merge.unhealthy_reason(receipt):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model.evidence import JOB_KINDS
 from sidecar.settings.notify_rule import RESTART
 from statefulset.injector.annotations import PREFIX
 
@@ -27,9 +28,12 @@ def owner(metadata: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def warnings(metadata: Mapping[str, Any]) -> list[str]:
-    """Return a warning if the pod asks for a restart but belongs to no workload that can be restarted."""
+    """Return a warning if the pod asks for a restart but belongs to no workload that can be restarted.
+
+    A Job needs none: its pod completes, and a rotation with overlap waits for that.
+    """
     kind, name = owner(metadata)
-    if not wants_restart(metadata.get("annotations")) or kind in (*WORKLOADS, REPLICA_SET):
+    if not wants_restart(metadata.get("annotations")) or kind in (*WORKLOADS, REPLICA_SET, *JOB_KINDS):
         return []
     owner_text = f"of {kind} {name}" if kind else "without a workload"
     return [f"{NOTIFY}: a pod {owner_text} is not restarted after a change; only pods of {', '.join(WORKLOADS)} are"]

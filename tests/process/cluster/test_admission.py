@@ -322,7 +322,7 @@ def test_a_workload_is_admitted_with_the_warnings_of_its_pods(api, kind):
 
     assert "shareProcessNamespace: true" in warnings(SIGNAL)
     assert "would deny the pods" in warnings({**INJECT, "raftsafe.io/secret": "db"})
-    assert ("is not restarted" in warnings({**INJECT, "raftsafe.io/notify": "restart"})) == kind.endswith("Job")
+    assert "is not restarted" not in warnings({**INJECT, "raftsafe.io/notify": "restart"})
     assert warnings(INJECT) == warnings({}) == ""
 
 

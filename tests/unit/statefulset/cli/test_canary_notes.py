@@ -14,7 +14,7 @@ from ....fakes.answers import made
 from ....fakes.installation import installation
 
 RESTART = {"raftsafe.io/notify": "restart"}
-PROBED = {"name": "app", "readinessProbe": {"tcpSocket": {"port": 80}}}
+PROBED = {"name": "app", "readinessProbe": {"httpGet": {"port": 80}}}
 
 
 def standing(**fields):

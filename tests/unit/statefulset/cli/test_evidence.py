@@ -36,7 +36,7 @@ class Kubernetes:
         sidecar |= {"restartPolicy": "Always", "startupProbe": {"exec": {}}} if mode == "run" else {}
         metadata = {"name": pod, "uid": pod, "namespace": namespace, "creationTimestamp": f"{year}-01-01T00:00:00Z"}
         metadata["ownerReferences"] = [{"kind": kind, "name": name, "controller": True}] if kind else []
-        application = {"name": "app", "readinessProbe": {"tcpSocket": {}} if probe else None}
+        application = {"name": "app", "readinessProbe": {"httpGet": {}} if probe else None}
         spec = {"serviceAccountName": "api", "initContainers": [sidecar], "containers": [application]}
         status = {
             "conditions": [{"type": "Ready", "status": str(ready)}],
@@ -246,8 +246,17 @@ def test_probe_counts_only_in_a_container_that_can_use_the_secret(safe, kubernet
     for container in spec["initContainers"] + spec["containers"]:
         container["volumeMounts"] = [{"name": "safe", "mountPath": "/run"}, {"name": "token", "mountPath": "/token"}]
     mounts = [{"name": volume, "mountPath": "/data"}, {"name": "token", "mountPath": "/token"}]
-    spec["containers"].append({"name": name, "readinessProbe": {"tcpSocket": {}}, "volumeMounts": mounts})
+    spec["containers"].append({"name": name, "readinessProbe": {"httpGet": {}}, "volumeMounts": mounts})
     assert ("no readiness probe" in put(safe)[-1]) == warns
+
+
+@pytest.mark.parametrize("command", [("put",), ("patch", "--field", "value")])
+@pytest.mark.parametrize(("startup", "warns"), [(None, True), ({"tcpSocket": {}}, True), ({"exec": {}}, False)])
+def test_workload_whose_probes_only_open_a_port_is_named(safe, kubernetes, command, startup, warns):
+    kubernetes.add(notify="restart")
+    kubernetes.lists["pods"][0]["spec"]["containers"][0].update(readinessProbe={"tcpSocket": {}}, startupProbe=startup)
+    said = safe(*command, NAME, "--canary", stdin=b"two").error
+    assert ("StatefulSet payments/web may not notice a wrong value: its probe only opens a port" in said) == warns
 
 
 def test_workload_whose_update_is_stuck_is_named_because_the_canary_skips_it(safe, kubernetes):

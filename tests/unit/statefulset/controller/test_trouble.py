@@ -15,6 +15,7 @@ from statefulset.controller.trouble import (
     SHORT_DELAY_SECONDS,
     Trouble,
     not_injected,
+    summary,
     troubles_of_sidecars,
     with_verdicts,
 )
@@ -170,3 +171,11 @@ def test_allowed_secret_that_is_pending_is_no_trouble():
     found = with_verdicts(LACKING, [verdict("shop/a", ""), verdict("shop/b", "expired")])
     assert found is not None and found.reason == "SecretExpired" and "shop/a" not in found.message
     assert len(LACKING.lacks) > MAX_EXPLAINED_SECRETS
+
+
+@pytest.mark.parametrize(("kind", "events"), [("Job", []), ("ReplicaSet", ["RestartsOff", "RestartDue"])])
+def test_job_needs_no_restart(kind, events):
+    owner = {"kind": kind, "name": "web", "controller": True}
+    listed = summary(pod(annotations={"raftsafe.io/notify": "restart"}, ownerReferences=[owner]))
+    found = troubles_of_sidecars([listed], [receipt(notify=RESTART_DUE)], (), True, lambda _: False)
+    assert [each.reason for each in found] == events

@@ -26,7 +26,9 @@ def test_restart_of_a_supported_workload_causes_no_warning(kind):
     assert warned(kind) == []
 
 
-@pytest.mark.parametrize(("kind", "said"), [("Job", "a pod of Job x is not"), ("", "a pod without a workload is not")])
+@pytest.mark.parametrize(
+    ("kind", "said"), [("Task", "a pod of Task x is not"), ("", "a pod without a workload is not")]
+)
 def test_restart_without_a_supported_workload_causes_a_warning(kind, said):
     (warning,) = warned(kind)
     assert said in warning

@@ -46,10 +46,8 @@ def test_a_denial_of_the_pods_is_a_whole_warning(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_restart_is_reported_only_for_jobs(kind):
-    expected = [True] if kind.endswith("Job") else []
-    found = warnings(kind, pod({"raftsafe.io/notify": "restart"}))
-    assert [f"a pod of {kind} web is not restarted" in text for text in found] == expected
+def test_restart_causes_no_warning(kind):
+    assert warnings(kind, pod({"raftsafe.io/notify": "restart"})) == []
 
 
 @pytest.mark.parametrize("namespace", ["raftsafe", "kube-system"])
