@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from typing import Any, Final
 
 from node.model.answers import Secret, Sidecar, Verdict
+from node.model.evidence import JOB_KINDS
 from sidecar.settings import notify_rule
 from sidecar.wire import reasons
 from statefulset.client import merge, notify_checks, rotations
@@ -90,7 +91,7 @@ def summary(metadata: Metadata) -> Metadata:
 
 def _is_job(metadata: Metadata) -> bool:
     """Return whether the pod runs to completion, and so needs no restart."""
-    return restart.owner(metadata)[0] == "Job"
+    return restart.owner(metadata)[0] in JOB_KINDS
 
 
 def troubles_of_sidecars(
