@@ -54,6 +54,7 @@ from node.raft.node import RaftNode
 from node.raft.upkeep import Hooks
 from node.rotations.census import Census
 from node.rotations.driver import RotationDriver
+from node.rotations.login_watch import LoginWatch
 from node.scale_to_zero import ScaleToZero
 from node.settings import Settings
 from node.staleness import StalenessAnnouncer
@@ -114,6 +115,9 @@ class App:
         self.hub = Hub(self.store, self._decryptor, settings.name)
         self.delivery = self._create_delivery_server()
         self._members = Members(self.raft, self.store, self.hub, self.delivery, clock, settings.name)
+        self._logins = LoginWatch(
+            self.store, self._decryptor, Census(self.tokens.kube_api, settings.namespace, clock, keeps_lists=False)
+        )
         services = self._create_admin_services()
         self.admin, self._expiries = AdminServer(services), services.expiries
         self._duties = LeaderDuties(
@@ -225,6 +229,7 @@ class App:
             request_key=self.keys.root.request_key,
             canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
             find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
+            logins=self._logins,
         )
 
     async def run(self, stop: asyncio.Event) -> bool:
@@ -305,6 +310,7 @@ class App:
         self._tasks += [asyncio.ensure_future(self._rotator.run()), asyncio.ensure_future(self._canaries.run())]
         self._tasks += [asyncio.ensure_future(self._members.run()), asyncio.ensure_future(self._rotations.run())]
         self._tasks.append(asyncio.ensure_future(StalenessAnnouncer(self.raft).run()))
+        self._tasks.append(asyncio.ensure_future(self._logins.run(lambda: self.raft.leading)))
         self._tasks += [asyncio.ensure_future(self._expiries.run()), asyncio.ensure_future(keep_heap_trimmed())]
         if self.settings.namespace:
             self._tasks.append(asyncio.ensure_future(ScaleToZero(self.tokens.kube_api, self.settings.namespace).run()))

@@ -1,6 +1,6 @@
 """Declares what the admin API needs from the rest of the node.
 
-The protocols describe classes in node.delivery and node.keys, which this layer may not import.
+The protocols describe classes in node.delivery, node.keys and node.rotations, which this layer may not import.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from node.crypto.key_metadata import KeyMetadata
 from node.crypto.key_transfer import KeyTransfer
 from node.crypto.sealing import SealKey
 from node.histogram import Histogram
-from node.model.answers import CanaryWorkload, Sidecar, Standing, Verdict
+from node.model.answers import CanaryWorkload, LoginRisks, Sidecar, Standing, Verdict
 from node.model.answers_cluster import KeyRing, Kms
 from node.model.answers_consumers import Consumers
 from node.raft.node import RaftNode
@@ -134,6 +134,14 @@ class KmsSwitch(Protocol):
         ...
 
 
+class Logins(Protocol):
+    """Finds the logins that rotations will break. Implemented in node.rotations.login_watch."""
+
+    at_risk: set[str]
+
+    async def find(self, records: Sequence[Record], seconds: float, *, compares: bool) -> dict[str, LoginRisks]: ...
+
+
 @dataclasses.dataclass(frozen=True)
 class Services:
     """The parts of the node that handlers use."""
@@ -171,6 +179,7 @@ class Services:
     """On the leader, returns the workloads that the canary of a secret waits for."""
     find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
     """Asks the API server about the workloads that use a secret."""
+    logins: Logins | None = None
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

@@ -17,6 +17,7 @@ those of `secret_namespace`, which names the largest namespaces and those near a
     raftsafe_canaries{state}                                 secrets whose canary is running or was undone
     raftsafe_canary_waves{wave}                              running canaries: on one pod, a quarter, or all
     raftsafe_rotations{state}                                generated secrets: idle, running, overdue or failed
+    raftsafe_logins_at_risk                                  on the leader: secrets whose rotation will break a login
     raftsafe_expiries{kind,state}                            secrets whose certificate or window is expiring or expired
     raftsafe_secrets_limit, _stored_bytes, _stored_bytes_limit   how full the store is
     raftsafe_stored_secrets                                      secrets, with deleted ones until they are purged
@@ -88,6 +89,7 @@ class Metrics(Collector):
         yield from self._volume()
         yield from self._sizes()
         yield self._rotations()
+        yield self._logins_at_risk()
         yield self._expiries()
         yield from self._namespaces()
         yield from self._latencies()
@@ -195,6 +197,10 @@ class Metrics(Collector):
                     counts["running" if rotation.step else "idle"] += 1
         help_ = "secrets with generated fields, by rotation state"
         return _gauge("rotations", help_, ("state",), (((state,), float(count)) for state, count in counts.items()))
+
+    def _logins_at_risk(self) -> Metric:
+        logins, help_ = self._services.logins, "on the leader, secrets whose rotation will break a login"
+        return _unlabeled_gauge("logins_at_risk", help_, len(logins.at_risk) if logins else 0)
 
     def _expiries(self) -> Metric:
         """Count the secrets with a certificate or a validity window that is expiring or has expired."""

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from node.api import auth, blank_fields, content_checks, context, misgenerated, privacy, values, views
+from node.api import auth, blank_fields, content_checks, context, login_risks, misgenerated, privacy, values, views
 from node.api.admin_api import AdminApi, Call
 from node.certificates import checks
 from node.editor import Edited
@@ -208,6 +208,8 @@ async def get(api: AdminApi, call: Call[Nothing, GetQuery]) -> Secret:
             secret = replace(secret, applying=replace(secret.applying, keeps_login=True))
     if certificates := await api.services.expiries.certificates(record):
         secret = replace(secret, certificates=certificates)
+    if call.query.risks:
+        (secret,) = await login_risks.annotate(api, [record], [secret], call.name.partition("/")[0])
     return replace(secret, delivered=_count_delivered(api, record)) if call.query.delivered else secret
 
 
@@ -258,6 +260,8 @@ async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:
     if query.generated:
         # Mark the values that an earlier release generated wrongly from their patterns.
         secrets = await misgenerated.annotate(api, page, secrets)
+    if query.risks:
+        secrets = await login_risks.annotate(api, page, secrets, query.namespace)
     return Page(secrets=secrets, next=page[-1].name if len(page) == query.limit else None)
 
 

@@ -242,6 +242,16 @@ class Expiry(Answer, frozen=True, kw_only=True):
     ends_ms: Annotated[int, doc("Milliseconds since 1970-01-01 UTC. A trust store ends with its last certificate.")]
 
 
+class LoginRisks(Answer, frozen=True, kw_only=True):
+    """The logins that a rotation will break."""
+
+    pods: Annotated[tuple[str, ...], doc("The first pods that are not known to reload, as namespace/name.")] = ()
+    pod_count: int = 0
+    fields: Annotated[tuple[str, ...] | None, doc("They contain a rotating password; null if you may not know.")] = None
+    suspected_fields: Annotated[tuple[str, ...], doc("They have a password of the same length, as in a URL.")] = ()
+    error: Annotated[str, doc("Why the check is incomplete; empty if it is complete.")] = ""
+
+
 class Secret(Attributes, frozen=True, kw_only=True, dict=True):
     """The metadata of a secret."""
 
@@ -273,6 +283,7 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
         ]
         | UnsetType
     ) = UNSET
+    risks: Annotated[LoginRisks, doc("Only with risks=true, an applier and generated fields.")] | UnsetType = UNSET
 
 
 class Page(Answer, frozen=True, kw_only=True):

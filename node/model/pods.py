@@ -116,6 +116,11 @@ def notify_kind(pod: Mapping[str, Any], store: str) -> str:
     return next((kind for kind in kinds if kind != "none"), "none")
 
 
+def rereads(pod: Mapping[str, Any], store: str) -> bool:
+    """Return whether an explicit `notify: none` declares that the pod's application rereads its files."""
+    return any(env.get("SAFE_NOTIFY", "").strip() == "none" for _, env in _sidecars(pod, store))
+
+
 def _first_word(rule: str) -> str:
     return next(iter(rule.split()), "none")
 

@@ -20,6 +20,7 @@ MAX_ONLY: Final = 4096
 _Namespace = Annotated[str, Meta(pattern=f"^({LABEL})?{END}")]
 _Prefix = Annotated[str, documented(maxLength=MAX_PREFIX)]
 _Limit = Annotated[int, Meta(ge=1, le=MAX_PAGE)]
+_Risks = Annotated[bool, about("Also report the logins that a rotation will break.")]
 _DryRun = Annotated[bool, about("Change nothing, and return the response or error that the real request would get.")]
 
 
@@ -36,6 +37,7 @@ class ReadQuery(Request, frozen=True, kw_only=True):
 
 class GetQuery(ReadQuery, frozen=True, kw_only=True):
     delivered: Annotated[bool, about("Also count the sidecars on this node that have it.")] = False
+    risks: _Risks = False
 
 
 class HistoryQuery(ReadQuery, frozen=True, kw_only=True):
@@ -63,6 +65,7 @@ class ListQuery(ReadQuery, frozen=True, kw_only=True):
     generated: Annotated[bool, about("Only secrets with fields that the store generates.")] = False
     applier: Annotated[bool, about("Only secrets that have an applier.")] = False
     expiring: Annotated[bool, about("Only secrets with a certificate or window that has ended or ends soon.")] = False
+    risks: _Risks = False
 
 
 class QuotaQuery(ReadQuery, frozen=True, kw_only=True):

@@ -65,6 +65,8 @@ class Pod(NamedTuple):
     has_started: bool = True
     """Its init containers have finished, so it has had all the secrets that it names."""
     probes_only_port: bool = False
+    rereads: bool = False
+    """It has an explicit `notify: none`."""
 
     @property
     def kind(self) -> str:
@@ -185,4 +187,5 @@ class Census:
             revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
             restarted_at=restarted_at(pod),
             has_started=(pod.get("status") or {}).get("phase") != "Pending",
+            rereads=pods.rereads(pod, self._store),
         )

@@ -21,7 +21,7 @@ from statefulset.controller.reconcile import MAX_MESSAGE_CHARS, Resource, camel_
 TYPE: Final = "WaitingForApplier"
 """The type of the condition, and the reason of its Event."""
 LOGINS_AT_RISK: Final = "LoginsAtRisk"
-"""The reason of the Event with the store's warnings about the logins that a changed spec can end."""
+"""The reason of the Event with the store's warnings about the logins that a changed spec or a rotation can end."""
 NOT_WAITING: Final = "NotWaiting"
 IN_PROGRESS: Final = "InProgress"
 """The reason while the wait is short and has no known cause."""

@@ -18,11 +18,12 @@ from node.model import queries, routes
 from node.model.answers import Secret, Sidecar, Verdict
 from statefulset.client import notify_checks
 from statefulset.client.errors import UNAVAILABLE, ClientError
-from statefulset.controller import event_schedule, store_outage, trouble
+from statefulset.controller import event_schedule, login_troubles, reconcile, store_outage, trouble
 from statefulset.controller.crash_troubles import CrashTroubles
 from statefulset.controller.event_schedule import EventSchedule
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.restart_api import may_restart
+from statefulset.controller.secrets import SAFE_SECRETS_PATH
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
@@ -34,6 +35,7 @@ log = logging.getLogger("safe-control")
 PODS: Final = "/api/v1/pods"
 ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!="
 """Selects pods that are scheduled and have not terminated. This includes Pending pods that wait for their sidecar."""
+_POD: Final = ("v1", "Pod")
 TIME_BUDGET_SECONDS: Final = 5.0
 """How long one pass may spend on explaining troubles and writing their Events."""
 
@@ -55,6 +57,7 @@ class PodEvents:
         # Each check has its own schedule, because a schedule forgets the troubles that it is not given.
         self._not_injected, self._sidecars, self._crashes = EventSchedule(), EventSchedule(), EventSchedule()
         self._waiting = EventSchedule()
+        self._pod_logins, self._secret_logins = EventSchedule(), EventSchedule()
         self._crash_troubles = CrashTroubles(store, served)
 
     def not_injected(self) -> None:
@@ -107,6 +110,20 @@ class PodEvents:
         except ClientError as error:
             log.warning("cannot determine why pods crash: %s", error.message)
 
+    def logins_at_risk(self) -> None:
+        """Record Events on the pods whose login a rotation will break, and on the secrets of such logins."""
+        try:
+            found = self._store.login_risks()
+        except ClientError as error:  # as from an older node
+            log.warning("cannot determine which logins are at risk: %s", error.message)
+            return
+        pods = self._pods(labelSelector=INJECTED) if any(risks.pods for risks in found.values()) else ()
+        self._write_due(self._pod_logins, login_troubles.of_pods(found, pods))
+        served = {name: risks for name, risks in found.items() if name.partition("/")[0] in self._served}
+        resources = self._api.items(SAFE_SECRETS_PATH, accept=NAMES_ONLY) if served else ()
+        troubles = login_troubles.of_secrets(served, (resource["metadata"] for resource in resources))
+        self._write_due(self._secret_logins, troubles, (reconcile.API_VERSION, reconcile.KIND))
+
     def _cannot_notify(self, receipts: Sequence[Sidecar]) -> Iterator[Trouble]:
         """Yield the troubles of pods whose application cannot be notified. This needs the pods' status, so they are
         listed only in namespaces with a failing check.
@@ -131,7 +148,7 @@ class PodEvents:
             log.warning("generated secrets: %s", error.message)
             return []
 
-    def _write_due(self, schedule: EventSchedule, troubles: Iterable[Trouble]) -> None:
+    def _write_due(self, schedule: EventSchedule, troubles: Iterable[Trouble], kind: tuple[str, str] = _POD) -> None:
         """Write the Events that are due, until the time budget is spent. Ask the store why any secret is missing."""
         verdicts = _Verdicts(self._store)
         began = self._now()
@@ -143,7 +160,7 @@ class PodEvents:
                 continue
             name = event_schedule.event_name(explained)
             try:
-                count = self._write(explained, schedule.count(problem, name))
+                count = self._write(explained, schedule.count(problem, name), kind)
             except ForbiddenError as error:  # as in a terminating namespace
                 log.warning(
                     "pod %s/%s: cannot record the Event %s: %s", problem.namespace, problem.pod, explained.reason, error
@@ -151,20 +168,22 @@ class PodEvents:
                 count = 0
             schedule.record(problem, name, count, self._now())
 
-    def _write(self, problem: Trouble, count: int) -> int:
+    def _write(self, problem: Trouble, count: int, kind: tuple[str, str]) -> int:
         """Create or update the Event, and return its count. `count` is that of this replica's last write, or 0."""
         path, name, now = (
             f"/api/v1/namespaces/{problem.namespace}/events",
             event_schedule.event_name(problem),
             utc_now(),
         )
-        body = event_schedule.event(problem, now)
+        body = event_schedule.event(problem, now, *kind)
         repeated = {"message": body["message"], "lastTimestamp": now}
         # The patch returns None if the Event has expired, and the Event is then created again.
         if count and self._api.patch(f"{path}/{name}", {**repeated, "count": count + 1}) is not None:
             return count + 1
         if self._api.create(path, body) is not None:
-            log.warning("pod %s/%s: %s: %s", problem.namespace, problem.pod, problem.reason, problem.message)
+            log.warning(
+                "%s %s/%s: %s: %s", kind[1].lower(), problem.namespace, problem.pod, problem.reason, problem.message
+            )
             return 1
         # Another replica created it first. The patch's response has the count; a get would need another permission.
         existing = self._api.patch(f"{path}/{name}", repeated)

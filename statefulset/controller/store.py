@@ -13,11 +13,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from node.model import routes
-from node.model.answers import Canary, Secret, Sidecar
+from node.model.answers import Canary, LoginRisks, Secret, Sidecar
 from node.model.answers_cluster import Status
 from node.model.requests import Declared, Nothing
 from node.model.routes import Route
-from statefulset.client import canaries, evidence, merge, pattern_level, rotations
+from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations
 from statefulset.client.connection import Connection
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Body, Client, Data, Query
@@ -129,6 +129,10 @@ class Store:
     def generated(self) -> list[Secret]:
         """Return the secrets with generated fields. This does not wait for an unavailable store."""
         return rotations.list_secrets(self._client)
+
+    def login_risks(self) -> dict[str, LoginRisks]:
+        """Return the logins that rotations will break, by secret. This does not wait for an unavailable store."""
+        return login_risks.list_risks(self._client)
 
     def rollout(self, name: str) -> merge.Rollout:
         """Return the rollout of a secret, merged from all nodes."""

@@ -78,6 +78,7 @@ class PeriodicTask(enum.StrEnum):
     RESTARTS = "restarts"
     CANARIES = "canaries"
     CRASHES = "crashes"
+    LOGINS = "logins"
 
 
 Task = SecretTask | BundleTask | PeriodicTask
@@ -98,6 +99,7 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.RESTARTS: 10.0,
     PeriodicTask.CANARIES: 5.0,
     PeriodicTask.CRASHES: 15.0,
+    PeriodicTask.LOGINS: 300.0,
 }
 """The interval of each periodic task. These check state for which there is no watch."""
 CONFIG_MAPS: Final = "/api/v1/configmaps"
@@ -260,6 +262,8 @@ class Tasks:
             self._events.sidecars()
         elif task == PeriodicTask.CRASHES:
             self._events.crashes(self._pod_memory)
+        elif task == PeriodicTask.LOGINS:
+            self._events.logins_at_risk()
         elif task == PeriodicTask.MEMBERS:
             self._reconcile_members()
         elif task == PeriodicTask.MACHINES:

@@ -1,4 +1,4 @@
-"""Checks that appliers can confirm new versions, and that no change waits for one.
+"""Checks that appliers can confirm new versions, that no change waits for one, and that they end no login in use.
 
 An applier is the workload that installs a new value in an external system before applications receive it.
 """
@@ -11,6 +11,7 @@ from typing import Final
 
 from node.model.answers import Secret, Sidecar
 from statefulset.client import appliers as words
+from statefulset.client import login_risks
 from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.finding import MAX_NAMED, Finding, account_of, few
 from statefulset.kube import pod_status
@@ -47,6 +48,22 @@ def appliers(facts: Facts) -> Iterator[Finding]:
         what = f"the applier of {few(ungranted)} is not granted the secret, so the next change will wait"
         findings.append(Finding(CHECK, "warn", what, "run `safe grant NAME NAMESPACE/SERVICEACCOUNT`"))
     yield from findings or [Finding(CHECK, "ok", "no change waits for an applier")]
+
+
+def logins_at_risk(facts: Facts) -> Iterator[Finding]:
+    """Warn about the logins that a rotation will break."""
+    found = facts.login_risks
+    if isinstance(found, Unknown):
+        yield Finding(CHECK, "skipped", f"it is unknown which logins a rotation breaks: {found.why}")
+        return
+    described = [(name, risk) for name, risks in found.items() for risk in login_risks.describe(name, risks)]
+    for _, risk in described[:MAX_NAMED]:
+        yield Finding(CHECK, "warn", risk.problem, risk.remedy)
+    if more := sorted({name for name, _ in described[MAX_NAMED:]}):
+        yield Finding(CHECK, "warn", f"more logins are at risk in {few(more)}", "see the Events LoginsAtRisk")
+    if unchecked := [name for name, risks in found.items() if risks.error]:
+        what = f"it is unknown which logins a rotation of {few(unchecked)} breaks: {found[unchecked[0]].error}"
+        yield Finding(CHECK, "skipped", what)
 
 
 def _waiting_finding(facts: Facts, secret: Secret) -> Finding:

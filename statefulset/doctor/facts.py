@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.model.answers import Canary, Secret, Sidecar, Verdict
+from node.model.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
 from node.model.answers_cluster import Quotas, Status
 from statefulset.client.census import Census
 from statefulset.client.crashes import Failure
@@ -153,3 +153,5 @@ class Facts:
     """The workloads that crash with the newest version of a secret."""
     secrets: Sequence[Secret] | Unknown = Unknown("no node can be queried")
     """The metadata of all secrets."""
+    login_risks: Mapping[str, LoginRisks] | Unknown = field(default_factory=dict)
+    """The logins that a rotation will break, by secret."""

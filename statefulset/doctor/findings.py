@@ -56,6 +56,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     workloads.canaries,
     rotations.rotations,
     appliers.appliers,
+    appliers.logins_at_risk,
     expiry.expiry,
     quotas.quotas,
     capacity.priority,

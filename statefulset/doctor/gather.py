@@ -30,6 +30,7 @@ from statefulset.client import (
     evidence,
     expiries,
     gather_crashes,
+    login_risks,
     merge,
     quotas,
     rollouts,
@@ -173,6 +174,8 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         facts["canary_gaps"] = _or_unknown(lambda: _canary_gaps(client, facts["canaries"]))
         facts["generated"] = _or_unknown(lambda: rotations.list_secrets(client))
         facts["with_applier"] = _or_unknown(lambda: appliers.list_secrets(client))
+        if facts["with_applier"]:
+            facts["login_risks"] = _or_unknown(lambda: login_risks.list_risks(client))
         facts["expiring"] = _or_unknown(lambda: expiries.list_secrets(client))
         facts["quotas"] = _or_unknown(lambda: quotas.list_quotas(client, consistency="local"))
         # The store's explanations of why pods do not receive the secrets that they wait for.

@@ -10,7 +10,7 @@ import click
 
 from node.model import queries, requests, routes
 from statefulset import output
-from statefulset.cli import answers, arguments, cluster_notes, options, parsing, printing
+from statefulset.cli import answers, arguments, cluster_notes, options, parsing, printing, rotation_warnings
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 
@@ -35,6 +35,7 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
         answer = client.send(routes.GRANTS, name, requests.Grants(add=unique_workloads))
         cluster_notes.warn_of_reverts(client, [name])
         cluster_notes.warn_of_readers(client, {name: unique_workloads})
+        rotation_warnings.warn_of_logins(client, name, unique_workloads)
     answers.show(answer, as_json, f"{name} is granted to {', '.join(unique_workloads)}")
 
 

@@ -166,7 +166,8 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
     """Warn about whatever keeps the applier from working, after a write that sets one or waits for one."""
     if change.applier is None:
         output.note(f"note: without an applier, old logins from {name} stay valid, and nothing makes new ones work")
-    if not (change.applier or change.expires_ms) and not (answer.in_progress and answer.in_progress.applier):
+    may_matter = change.applier or change.expires_ms or change.generate or change.rotate_every
+    if not may_matter and not (answer.in_progress and answer.in_progress.applier):
         return
     try:
         secret = _read_if_visible(client, name)
@@ -180,6 +181,7 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
         output.note(f"warning: the applier is not granted {name}, so changes wait: safe grant {name} {secret.applier}")
     if not secret.overlap and not secret.rotate_every:  # with a schedule, rotation_warnings reports it
         output.note(f"warning: {name}: {appliers.WITHOUT_OVERLAP}")
+    rotation_warnings.warn_of_logins(client, name)
 
 
 def _note_replaced_generated_fields(stored: Secret, written: Iterable[str], *, has_applier: bool) -> None:

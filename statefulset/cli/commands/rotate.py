@@ -10,7 +10,7 @@ from node.model import requests, routes
 from node.model.answers import Secret
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing
+from statefulset.cli import answers, cluster_notes, options, parsing, rotation_warnings
 from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
@@ -91,6 +91,8 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
         cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
         _report(name, answer, secret, force=force, now=now, as_json=as_json)
+        if secret is not None and secret.applier:
+            rotation_warnings.warn_of_logins(client, name)
         if secret is not None and secret.rotate_canary and not now:
             from statefulset.cli import canary_notes  # slow to import, and only a canary needs it
 

@@ -187,6 +187,13 @@ spec:
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} is overdue.
             remedy: safe doctor names the pods that it waits for. Repair or delete them, or run safe rotate NAME --force.
+        - alert: RaftsafeLoginsAtRisk
+          expr: max by (namespace) (raftsafe_logins_at_risk) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} will end logins that may still be in use.
+            remedy: safe doctor names the pods and fields. Set raftsafe.io/notify on the pods, and build connection URLs in the pod.
         - alert: RaftsafeSecretExpires
           expr: max by (namespace, kind) (sum without (state) (raftsafe_expiries)) > 0
           for: 2m

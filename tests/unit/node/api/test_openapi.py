@@ -91,6 +91,7 @@ async def test_responses_have_the_documented_keys(api):
         "expiring",
         "delivered",
         "misgenerated",
+        "risks",
         "skipped",
     }
     assert set((await api.call("GET", "/v1/secrets")).json) == set(schemas["Page"]["properties"])
@@ -124,6 +125,7 @@ async def test_documented_queries_are_accepted(api):
         "expiring": "true",
         "applier": "true",
         "compare": "true",
+        "risks": "true",
         "version": "1",
         "field": "value",
         "secret": "a/b",
