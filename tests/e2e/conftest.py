@@ -12,7 +12,15 @@ import pytest
 
 from .driver import REASON, Driver
 
-LIFE = ["test_life.py", "test_proxy.py", "test_teams.py", "test_troubles.py", "test_uninstall.py"]
+LIFE = [
+    "test_life.py",
+    "test_policies.py",
+    "test_proxy.py",
+    "test_readers.py",
+    "test_teams.py",
+    "test_troubles.py",
+    "test_uninstall.py",
+]
 collect_ignore = LIFE if os.environ.get("RAFTSAFE_UPGRADE_FROM") else ["test_upgrade.py"]
 collect_ignore = [
     *collect_ignore,
