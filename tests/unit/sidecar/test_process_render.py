@@ -92,25 +92,29 @@ async def test_rendered_files_are_in_the_same_generation_as_their_secrets(rig, w
 async def test_failed_template_keeps_its_old_file_and_reports_the_cause(rig, wait_until):
     node = await rig.node("safe-0")
     node.put("shop/db", 1, {"user": CANARY, "password": b"p1"})
-    template = "{{ secret('db', 'user') }}:{{ secret('db', 'password') }}"
+    template = (
+        "{{ secret('db', 'user') }}:{{ secret('db', 'salt' if secret('db', 'password') == 'p2' else 'password') }}"
+    )
     rules = json.dumps([{"path": "app.conf", "format": "template", "template": template}])
     process = await rig.start("run", SAFE_RENDER=rules)
     await wait_until(lambda: value(rig, "app.conf") == CANARY + b":p1")
-    node.put("shop/db", 2, {"user": CANARY, "other": b"p2"})
+    node.put("shop/db", 2, {"user": CANARY, "password": b"p2"})
     await wait_until(lambda: last_receipt(node).error == "render_failed")
     said = last_receipt(node).report.render
-    assert said == "app.conf: line 1: a value is missing or has the wrong type: db has no field password"
+    assert said == "app.conf: line 1: a value is missing or has the wrong type: db has no field salt"
     assert last_receipt(node).placed == {"shop/db": 2} and last_receipt(node).report.unrendered == ("shop/db",)
     await wait_until(lambda: rig.status()["render"] == said)  # it follows the receipt
     assert rig.status()["error"] == "render_failed"
-    assert value(rig, "app.conf") == CANARY + b":p1" and value(rig, "db/other") == b"p2"
+    assert value(rig, "app.conf") == CANARY + b":p1" and value(rig, "db/password") == b"p2"
     node.put("shop/db", 3, {"user": CANARY, "password": b"p3"})
     await wait_until(lambda: value(rig, "app.conf") == CANARY + b":p3")
     await wait_until(lambda: last_receipt(node).report.render == "" and rig.status()["render"] == "")
+    node.put("shop/db", 4, {"user": CANARY})
+    await wait_until(lambda: value(rig, "app.conf") is None)  # it held the value of the removed field
     process.send_signal(signal.SIGTERM)
     out, err = await process.communicate()
     assert (
-        err.count(b"has no field password (render_failed); all other files are still updated") == 1
+        err.count(b"has no field salt (render_failed); all other files are still updated") == 1
         and CANARY not in out + err
     )
 
@@ -120,21 +124,22 @@ async def test_revoked_secret_and_its_rendered_files_are_removed_despite_other_f
     node = await rig.node("safe-0")
     node.put("shop/db", 1, {"value": CANARY})
     node.put("shop/api", 1, {"user": b"u1"})
-    text = "{{ secret('db') }} {{ secret('api', 'user') }}"
+    fails_for_u2 = "{{ secret('api', 'missing' if secret('api', 'user') == 'u2' else 'user') }}"
+    text = "{{ secret('db') }} " + fails_for_u2
     more = {"secrets": ["db", "api"]} if kind == "env" else {"template": text}
     template = rig.folder / "strict.j2"
-    template.write_text("{{ secret('api', 'user') }}")
+    template.write_text(fails_for_u2)
     strict = {"path": "strict", "format": "template", "template_file": str(template), "secrets": ["api"]}
     rules = json.dumps([{"path": "app.conf", "format": kind, **more}, strict])
     process = await rig.start("run", SAFE_RENDER=rules)
     await wait_until(lambda: CANARY in (value(rig, "app.conf") or b""))
-    node.put("shop/api", 2, {"other": b"u2"})  # fails, and is still to be rendered when the word comes
+    node.put("shop/api", 2, {"user": b"u2"})  # fails, and is still to be rendered when the word comes
     await wait_until(lambda: last_receipt(node).error == "render_failed")
     assert CANARY in value(rig, "app.conf")
     template.write_text("{{ broken")  # and so does a template that has nothing to do with what is taken away
     node.delete("shop/db")
     await wait_until(lambda: value(rig, "app.conf") is None and value(rig, "db") is None)
-    assert value(rig, "strict") == b"u1" and value(rig, "api/other") == b"u2", "one stays as it was, the others go on"
+    assert value(rig, "strict") == b"u1" and value(rig, "api/user") == b"u2", "one stays as it was, the others go on"
     await wait_until(lambda: last_receipt(node).placed == {"shop/api": 2})
     said = "app.conf was removed: it depends on shop/db, which is no longer delivered"
     assert said in last_receipt(node).report.render
