@@ -77,6 +77,7 @@ def trouble(cluster: Machines, api: ApiServer) -> Callable[[], str]:
         env = programs.clean(os.environ) | {"KUBECONFIG": str(api.kubeconfig("k", {"token": token}))}
         command = [*programs.command("safe"), "--context", "test", "doctor", "--json"]
         done = subprocess.run(command, env=env, capture_output=True, timeout=120, check=False)
+        assert done.stdout, done.stderr
         first = json.loads(done.stdout)["checks"][0]
         well = first["level"] not in ("FAIL", "warn") or first["check"] == "backups"
         return "" if well else "{check}: {what} -> {remedy}".format(**first)
@@ -180,7 +181,8 @@ def test_a_policy_that_keeps_a_pod_from_the_nodes(api: ApiServer, trouble: Calla
         "labels": {"app": "web", "raftsafe.io/injected": "true"},
     }
     meta["creationTimestamp"] = "2026-01-01T00:00:00Z"
-    spec = {"initContainers": [{"name": "raftsafe-sidecar", "env": [{"value": "safe-delivery.raftsafe.svc:8400"}]}]}
+    sidecar = {"name": "raftsafe-sidecar", "env": [{"name": "SAFE_NODES", "value": "safe-delivery.raftsafe.svc:8400"}]}
+    spec = {"initContainers": [sidecar], "containers": [{"name": "web"}]}
     placed(
         api.cluster, {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec, "status": {"phase": "Pending"}}
     )
