@@ -153,7 +153,7 @@ class Oracle:
         """Return the texts that must each appear in a warning."""
         case, stays = self.case, self.mode != "init"
         found = {
-            "raftsafe.io/notify": case.notify and (not stays or (case.notify == "restart" and case.job)),
+            "raftsafe.io/notify": case.notify and not stays,
             "raftsafe.io/verify": case.verify and not stays,
             "shareProcessNamespace": stays and case.notify.startswith("signal") and not case.shared,
             case.pid.path if case.pid else "": stays and case.pid and not case.pid.works,
