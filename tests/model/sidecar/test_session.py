@@ -63,6 +63,7 @@ class SidecarLife(RuleBasedStateMachine):
         self.vouched = set()  # names HELLO or a SECRET named on this stream and no GONE took back
         self.spoken = {}  # name -> last word of this stream's open batch: a version, or "gone"
         self.word = {}  # name -> last committed word, on any stream
+        self.withdrawn = {}  # name -> the version that a committed GONE took back, whatever followed it
 
     @initialize(
         want=st.sampled_from([(), ("a/a",), ("a/a", "b/c")]), mode=st.sampled_from(["run"] * 4 + ["init"]), at=chance
@@ -148,7 +149,8 @@ class SidecarLife(RuleBasedStateMachine):
         for one, change in action.changes.items():
             before = self.disk.held.get(one, 0)
             if change is None:
-                assert self.word.get(one) == "gone", f"{one} would be removed without a word"
+                is_withdrawn = action.partial and 0 < before <= self.withdrawn.get(one, 0)
+                assert self.word.get(one) == "gone" or is_withdrawn, f"{one} would be removed without a word"
             else:
                 assert change.name == one and change.version == self.word[one], "what nobody committed"
                 assert change.version >= max(before, self.highest.get(one, 0)), f"{one} would go back"
@@ -225,10 +227,14 @@ class SidecarLife(RuleBasedStateMachine):
             floor = max(self.highest_word(one), self.disk.floors.get(one, 0))
             for word in words:
                 if word == "gone":
+                    if current != "gone":
+                        self.withdrawn[one] = current
                     current = "gone"
                 elif word >= floor and (current == "gone" or word > current):
                     current = word
             self.word[one] = current
+            if current == self.withdrawn.get(one):
+                del self.withdrawn[one]
             if current != "gone":
                 self.committed[one] = max(current, self.committed.get(one, 0))
         if sync.full:
@@ -359,7 +365,7 @@ class SidecarLife(RuleBasedStateMachine):
     def restart(self, at):
         """The process is killed and starts again on its files; what was not placed is forgotten by everybody."""
         self.now += 1.0
-        self.word = dict(self.disk.held)
+        self.word, self.withdrawn = dict(self.disk.held), {}
         self.committed = dict(self.highest)
         self.seen_index = self.disk.index
         self.fresh(at)
