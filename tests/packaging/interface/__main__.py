@@ -1,0 +1,37 @@
+"""Checks that the public Python names of the last release still exist, and accept the same calls.
+
+Exits with 1 if one does not, and with 3 if this clone lacks the release. Return values are not compared."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from ...process.upgrade import builds
+from .compare import breaks
+
+_LAST_RELEASE: Final = "e6555295"
+_PACKAGES: Final = ("sidecar", "node", "statefulset")
+"""Each comes after those that it imports, so that base classes are known."""
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.packaging.interface", description=__doc__)
+    parser.add_argument("--from", dest="release", metavar="COMMIT", default=_LAST_RELEASE, help="default: %(default)s")
+    release = parser.parse_args().release
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            released = builds.unpacked(release, Path(folder) / "source")
+        except builds.Missing as error:
+            print(error, file=sys.stderr)
+            return 3
+        found = breaks(released, builds.ROOT, _PACKAGES)
+    print(*found, f"Incompatible changes since {release}: {len(found)}", sep="\n")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

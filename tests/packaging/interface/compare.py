@@ -1,0 +1,72 @@
+"""Finds the imports and calls that work with one source tree and fail with another. griffe reads both statically."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import griffe
+
+_CHANGED_VALUES: Final = {"ATTRIBUTE_CHANGED_VALUE", "PARAMETER_CHANGED_DEFAULT"}
+"""The kinds of griffe's findings after which every call still works."""
+_BASES_WITH_FIELDS: Final = {"typing.NamedTuple", "msgspec.Struct"}
+
+
+def breaks(old: Path, new: Path, packages: Sequence[str]) -> list[str]:
+    """Return one line for each incompatible change of `packages` between two directories."""
+    found = (
+        breakage
+        for before, after in zip(_load(old, packages), _load(new, packages), strict=True)
+        for breakage in griffe.find_breaking_changes(before, after)
+    )
+    return sorted({_describe(breakage) for breakage in found if breakage.kind.name not in _CHANGED_VALUES})
+
+
+def _load(folder: Path, packages: Sequence[str]) -> list[griffe.Object | griffe.Alias]:
+    extensions = griffe.load_extensions(_PublicNames(), _Constructors())
+    loader = griffe.GriffeLoader(search_paths=[folder], extensions=extensions, allow_inspection=False)
+    return [loader.load(package, try_relative_path=False) for package in packages]
+
+
+def _describe(breakage: griffe.Breakage) -> str:
+    subject = breakage.old_value or breakage.new_value
+    parameter = f"({subject.name})" if isinstance(subject, griffe.Parameter) else ""
+    return f"{breakage.obj.path}{parameter}: {breakage.kind.value}"
+
+
+class _PublicNames(griffe.Extension):
+    """Makes public what a module defines or re-exports without a leading underscore, even if `__all__` omits it."""
+
+    def on_alias_instance(self, *, node: Any, alias: griffe.Alias, **_: Any) -> None:
+        if isinstance(node, ast.ImportFrom) and any(each.name == each.asname == alias.name for each in node.names):
+            alias.public = not alias.is_private
+
+    def on_module_members(self, *, mod: griffe.Module, **_: Any) -> None:
+        for name, member in list(mod.members.items()):
+            if member.is_alias:
+                continue
+            if member.is_attribute and isinstance(member.value, griffe.ExprName | griffe.ExprAttribute):
+                # `name = module.name` is a re-export, so compare its target.
+                mod.set_member(name, griffe.Alias(name, member.value.canonical_path))
+            mod.members[name].public = not name.startswith("_")
+
+
+class _Constructors(griffe.Extension):
+    """Presents named tuples and msgspec structs as dataclasses, so that griffe derives their `__init__` too."""
+
+    def on_package(self, *, pkg: griffe.Module, **_: Any) -> None:
+        for cls in _classes(pkg):
+            if any(base.canonical_path in _BASES_WITH_FIELDS for each in (cls, *cls.mro()) for base in each.bases):
+                options = [griffe.ExprKeyword(name, value) for name, value in cls.keywords.items()]
+                call = griffe.ExprCall(griffe.ExprName("dataclasses.dataclass"), options)
+                cls.decorators.append(griffe.Decorator(call, lineno=None, endlineno=None))
+
+
+def _classes(parent: griffe.Object) -> Iterator[griffe.Class]:
+    for member in parent.members.values():
+        if isinstance(member, griffe.Class):
+            yield member
+        if isinstance(member, griffe.Class | griffe.Module):
+            yield from _classes(member)

@@ -1,0 +1,89 @@
+"""The comparison fails exactly if a program for the old module fails with the new one."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from .compare import breaks
+
+IMPORTS = "import dataclasses, msgspec\nfrom typing import NamedTuple\nfrom . import other\n"
+OTHER = "def f(a): pass\ndef g(a, b): pass\nclass Base:\n def m(self): pass"
+F = "def f(a): pass"
+HEADERS = {
+    "dataclass": "@dataclasses.dataclass\nclass C:",
+    "named tuple": "class C(NamedTuple):",
+    "struct": "class C(msgspec.Struct):",
+    "derived struct": "class B(msgspec.Struct): pass\nclass C(B, frozen=False):",
+}
+
+
+@pytest.fixture
+def compare(tmp_path):
+    def run(old: str, new: str, program: str) -> list[str]:
+        works = []
+        for name, source in (("old", old), ("new", new)):
+            package = tmp_path / name / "shop"
+            package.mkdir(parents=True)
+            for module, text in (("__init__", ""), ("other", OTHER), ("m", IMPORTS + source)):
+                (package / f"{module}.py").write_text(text, "utf-8")
+            command = [sys.executable, "-c", f"from shop import m; {program}"]
+            works.append(subprocess.run(command, cwd=package.parent, capture_output=True).returncode == 0)
+        found = breaks(tmp_path / "old", tmp_path / "new", ["shop"])
+        assert works == [True, not found]
+        return found
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "program"),
+    [
+        (F, "", "m.f"),
+        ("X = 1", "", "m.X"),
+        (F, "def f(b): pass", "m.f(a=1)"),
+        (F, "def f(a, *, b): pass", "m.f(1)"),
+        (F, "f = other.g", "m.f(1)"),
+        (F, "from .other import g as f", "m.f(1)"),
+        ("from .other import f as f", "", "m.f"),
+        ("f = other.f", "", "m.f"),
+        (f"X = 1\n__all__ = ['X']\n{F}", "X = 1\n__all__ = ['X']", "m.f"),
+        ("class C:\n def __init__(self): self.a = 1", "class C:\n def __init__(self): pass", "m.C().a"),
+    ],
+)
+def test_break_is_reported(compare, old, new, program):
+    assert compare(old, new, program)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "program"),
+    [
+        ("X = 1", "X = 2", "m.X"),
+        ("def f(a=1): pass", "X = 1\ndef f(a=X, b=2): pass", "m.f(1)"),
+        (F, "from .other import f as f", "m.f(1)"),
+        (F, "f = other.f", "m.f(1)"),
+        ("class C:\n def m(self): pass", "class C(other.Base): pass", "m.C().m()"),
+        ("import os\ndef _f(): pass", "", "m"),
+    ],
+)
+def test_compatible_change_passes(compare, old, new, program):
+    assert compare(old, new, program) == []
+
+
+def with_fields(header: str, names: str) -> str:
+    return header + "".join(f"\n {name}: int = 0" for name in names)
+
+
+@pytest.mark.parametrize("header", HEADERS.values(), ids=HEADERS)
+@pytest.mark.parametrize(
+    ("names", "expected"), [("abc", []), ("acb", ["shop.m.C.__init__(b): Positional parameter was moved"])]
+)
+def test_new_field_must_come_last(compare, header, names, expected):
+    assert compare(with_fields(header, "ab"), with_fields(header, names), "assert m.C(1, 2).b == 2") == expected
+
+
+def test_keyword_only_fields_have_no_order(compare):
+    header = "class C(msgspec.Struct, kw_only=True):"
+    assert compare(with_fields(header, "ab"), with_fields(header, "acb"), "assert m.C(a=1, b=2).b == 2") == []
