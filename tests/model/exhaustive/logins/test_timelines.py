@@ -1,0 +1,94 @@
+"""Runs the tables of events in docs/internals/rotation.md, and compares every cell."""
+
+from __future__ import annotations
+
+import re
+import string
+from pathlib import Path
+
+import pytest
+
+from ..world import APPLIER
+from .events import EVENTS, SETUP
+from .invariants import happen
+from .pods import WEB, WORKER, Login, Pod, login_of
+from .search import new_worlds
+from .world import World
+
+PAGE = Path(__file__).parents[4] / "docs" / "internals" / "rotation.md"
+TABLES = re.findall(r"^\| Event .*\n(?:\|.*\n)+", PAGE.read_text("utf-8"), re.MULTILINE)
+SLOTS = (".previous", "", ".next")
+STEPS = {
+    "The secret is created": ["put --applier"],
+    "`put` recreates the secret": ["put --applier"],
+    "Git creates the secret, and a backup is saved": ["apply from Git", "backup"],
+    "Git recreates the secret, with provisional values": ["apply from Git"],
+    "`put`": ["put"],
+    "`put`, applied but not confirmed": ["the applier stops confirming", "put"],
+    "`apply` of another field, with a canary": ["apply from Git with a canary"],
+    "`put --canary` reaches `web`": ["put --canary"],
+    "`patch` with a password that the database refuses": ["patch a refused password"],
+    "`rotate`, applied but not confirmed": ["the applier stops confirming", "rotate"],
+    "`rotate --now`": ["rotate --now"],
+    "`rollback`": ["rollback"],
+    "`backup restore`": ["restore"],
+    "The applier goes down": ["the applier is deleted"],
+    "A new pod of the applier starts": ["a healthy applier starts"],
+    "The applier confirms": ["a healthy applier starts"],
+    "The applier confirms, while `web` is disconnected": ["web goes offline or returns", "a healthy applier starts"],
+    "`web` reconnects": ["web goes offline or returns"],
+    "`worker` restarts": ["the worker restarts"],
+    "The canary is undone": ["the canary fails"],
+    "The overlap time passes": ["the overlap passes"],
+    "All disks are lost": ["total loss"],
+}
+"""The page's words for the events of events.py."""
+
+
+def cells(world: World, letters: dict[Login, str]) -> dict[str, str]:
+    """Return the cell of each column that a table can have. A login gets the next letter when it first appears."""
+
+    def letter(login: Login) -> str:
+        return letters.setdefault(login, string.ascii_uppercase[len(letters)])
+
+    def slots(pod: Pod | None) -> str:
+        return " ".join(letter(login_of(pod.files, slot)) for slot in SLOTS) if pod and pod.files else "-"
+
+    record = world.member.record
+    views = {
+        "Newest": record,
+        "`settled`": record and record.settled(),
+        "`released`": record and record.released(),
+        "`released_trial`": record and record.released_trial(),
+        "`for_applier`": record and record.for_applier(world.outside.clock.wall_ms()),
+    }
+    return {column: str(view.version) if view else "-" for column, view in views.items()} | {
+        "Applier has": slots(world.pods.get(APPLIER)),
+        "`web` has": slots(world.pods[WEB]),
+        "`worker` uses": letter(world.pods[WORKER].loaded),
+        "A new pod gets": slots(world.outside.job),
+        "Database accepts": ", ".join(sorted(map(letter, world.outside.accepted))),
+    }
+
+
+def rows(table: str) -> list[dict[str, str]]:
+    columns, _rule, *lines = (line.strip("| ").split(" | ") for line in table.splitlines())
+    return [dict(zip(columns, line, strict=True)) for line in lines]
+
+
+def test_every_step_is_in_a_table():
+    assert {row["Event"] for table in TABLES for row in rows(table)} == STEPS.keys()
+
+
+@pytest.mark.parametrize("table", TABLES, ids=range(len(TABLES)))
+def test_the_store_does_what_the_table_shows(table):
+    with new_worlds() as loop:
+        world, letters = World(loop), {}
+        for pod in (APPLIER, WEB, WORKER):
+            world.start_pod(pod)
+        for row in rows(table):
+            for name in STEPS[row["Event"]]:
+                happen(world, (EVENTS | SETUP)[name])
+            seen = {"Event": row["Event"], **cells(world, letters)}
+            assert {column: seen[column] for column in row} == row
+        assert world.violations == set()
