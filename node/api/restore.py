@@ -253,7 +253,7 @@ class Restorer:
                 if len(self._notes) < MAX_LISTED_SECRETS:
                     self._notes.append(Note(name=record.name, note=NOT_IN_BACKUP))
 
-    def add_notes(self, contents: Contents, *, verify_only: bool) -> Contents:
+    def add_notes(self, contents: Contents, *, verify_only: bool = False) -> Contents:
         """Return `contents` with the notes about the rotations and canaries that this restore affects."""
         untouched = set() if verify_only else self._untouched
         written = (note for note in contents.notes if (note.name, note.note) not in untouched)

@@ -27,6 +27,7 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import standing_of
 from node.model.answers import Standing
 from node.model.evidence import Gap, proof_of, reported_facts
+from node.model.renamed import accept_keywords
 from node.store.canary import POD_NUMBERS, Canary, pod_number
 from node.store.records import Record
 from sidecar.wire import names, reasons
@@ -107,6 +108,11 @@ class EligiblePod(NamedTuple):
     @property
     def has_problem(self) -> bool:
         return self.rank == PROBLEM_RANK
+
+
+accept_keywords(
+    EligiblePod, {"has_problem"}, lambda has_problem, number, pod: (PROBLEM_RANK if has_problem else 0, number, pod)
+)
 
 
 class CanaryReport(NamedTuple):

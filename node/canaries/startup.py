@@ -11,7 +11,7 @@ Below the storage level EVIDENCE, service accounts can only be admitted one afte
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence, Set
-from typing import Final
+from typing import Any, Final
 
 from node.canaries import updates
 from node.canaries.health import Listing, PodHealth
@@ -20,7 +20,7 @@ from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update
 from node.model.evidence import PodFacts, proof_of
 from node.rotations.census import Pod
-from node.store.canary import MAX_ACCOUNTS, Canary, Wave
+from node.store.canary import MAX_ACCOUNTS, Canary, Skipped, Wave
 from node.store.records import Record
 from node.store.rotation import NEXT
 from sidecar.wire import names
@@ -91,17 +91,28 @@ class StartupStage:
     ) -> None:
         """Take in a pod list. `workloads` is the result of `restartable_workloads`."""
         assert record.trying is not None
+        self._follow(record.trying, record.skipped, workloads, health, listing, now)
+
+    def _follow(
+        self,
+        canary: Canary,
+        skipped: Skipped,
+        workloads: Mapping[str, bool],
+        health: PodHealth,
+        listing: Listing,
+        now: float,
+    ) -> None:
         self._confirmed.update(name for name, is_confirmed in workloads.items() if is_confirmed)
         for name in self.updates.keys() - workloads.keys() - self._confirmed:
             del self.updates[name]
         for name in sorted(workloads.keys() - self.updates.keys()):
-            self.updates[name] = Update(dict(record.skipped).get(name, ""))
+            self.updates[name] = Update(dict(skipped).get(name, ""))
         states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
         self._had_new_pods |= bool(states)
         by_workload = listing.by_workload() if self.updates else {}
         for name, update in self.updates.items():
             pods = [pod for pod in by_workload.get(name, ()) if pod.restarts]
-            update.follow(record.trying, pods, states, listing, now)
+            update.follow(canary, pods, states, listing, now)
 
     def unfinished(self, excused: Set[str]) -> dict[str, Update]:
         """Return the workloads that have still to try the version. Those in `excused` were already unhealthy."""
@@ -111,7 +122,7 @@ class StartupStage:
             if update.phase not in (Phase.PASSED, Phase.GONE) and not update.skipped_as and name not in excused
         }
 
-    def decide(
+    def next_step(
         self, canary: Canary, excused: Set[str], error: str, now: float, *, tried: bool, together: bool
     ) -> Admission | Rollback | None:
         """Return the next step once the waves are done, or None to wait.
@@ -146,6 +157,29 @@ class StartupStage:
         if tried or not canary.accounts or not (phases or self._had_new_pods):
             return Admission(Wave.OVER)
         return _not_restarted(canary) if is_overdue and Phase.PENDING not in phases else None
+
+    def decide(self, *args: Any, **kwargs: Any) -> Admission | Rollback | None:
+        """Accept both released signatures: that of `next_step` (0.5.0), and that of `_follow_and_decide` (0.4.0)."""
+        if "tried" in kwargs:
+            return self.next_step(*args, **kwargs)
+        return self._follow_and_decide(*args, **kwargs)
+
+    def _follow_and_decide(
+        self, canary: Canary, end: Admission, candidates: Collection[str], health: PodHealth, pods: Listing, now: float
+    ) -> Admission | Rollback | None:
+        """Return the next step for the service accounts `candidates`. Without this stage, it would be `end`."""
+        if not (canary.accounts or candidates):
+            return end
+        if pods.is_pending:
+            return None
+        if not pods.error:
+            may_restart = dict(pods.may_restart)
+            restartable = (pod for pod in pods.pods if pod.restarts and pod.workload and may_restart.get(pod.namespace))
+            workloads = {pod.group: True for pod in restartable if pod.account in candidates}
+            self._follow(canary, (), workloads, health, pods, now)
+        tried = self.has_passed or not end.untried
+        step = self.next_step(canary, frozenset(), pods.error, now, tried=tried, together=False)
+        return end if step == Admission(Wave.OVER) and not self.has_passed else step
 
 
 def _admit_next(canary: Canary, unfinished: Sequence[Update], together: bool) -> Admission | None:

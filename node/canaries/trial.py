@@ -41,6 +41,9 @@ class Trial:
     seconds.
     """
 
+    candidates: set[str]
+    """The service accounts whose new pods could try the version."""
+
     def __init__(self) -> None:
         self._progress = CanaryProgress()
         self._begin_version(0, (), 0.0)
@@ -54,8 +57,7 @@ class Trial:
         """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
         self._failing_since: dict[str, float] = {}
         """When each pod that reports a failure began to, by namespace/name."""
-        self.candidates: set[str] = set()
-        """The service accounts whose new pods could try the version."""
+        self.candidates = set()
 
     def decide(
         self,
@@ -184,7 +186,7 @@ class Trial:
             return Admission(Wave.OVER)
         if pods.is_pending:
             return None
-        return self._startup.decide(
+        return self._startup.next_step(
             canary, self._excused_workloads, pods.error, now, tried=self._tried, together=together
         )
 

@@ -97,6 +97,13 @@ class Send(Struct, frozen=True, gc=False):
         """Omit the frame, which may contain a value."""
         return f"Send({self.subscriber}, {len(self.frame)} bytes)"
 
+    def __getitem__(self, index: int | slice) -> object:
+        """Allow indexing and unpacking, as the other actions do."""
+        return (self.subscriber, self.frame, self.record)[index]
+
+    def __len__(self) -> int:
+        return len(self.__struct_fields__)
+
 
 class Close(NamedTuple):
     """End this subscriber's stream; it has already been unsubscribed."""

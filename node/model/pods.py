@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
@@ -215,7 +215,8 @@ def _referenced_secrets(part: Any) -> Iterator[str]:
                 yield from _referenced_secrets(value)
 
 
-def mode_for(sidecars: list[Request], secret: str) -> str:
+def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: str) -> str:
     """Return the mode in which a pod with these `requests` gets a secret: "run", "init", or "" if it does not."""
-    modes = {mode for mode, named, excluded in sidecars if (secret in named if named else secret not in excluded)}
+    asked = (each if isinstance(each, Request) else Request(*each) for each in sidecars)
+    modes = {mode for mode, named, excluded in asked if (secret in named if named else secret not in excluded)}
     return "run" if "run" in modes else "init" if modes else ""

@@ -79,7 +79,7 @@ class Fate(enum.StrEnum):
 
 
 class Row(NamedTuple):
-    """The fate in each Phase. No field has a default, so the type check fails if an entry is missing."""
+    """The fate in each Phase. No phase has a default, so the type check fails if an entry is missing."""
 
     idle: Fate
     rotation: Fate
@@ -87,7 +87,7 @@ class Row(NamedTuple):
     step_canary: Fate
     canary: Fate
     deleted: Fate
-    applier: Fate
+    applier: Fate = Fate.NONE
     """The fate of the wait for an applier, which can accompany any phase. It continues with any new version."""
 
 

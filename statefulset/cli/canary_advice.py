@@ -18,6 +18,7 @@ from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import Gap
 from node.model.pods import has_probe, probes_only_port
+from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
 from statefulset.client import canaries, evidence
 from statefulset.client.evidence import Witness
@@ -73,6 +74,13 @@ class Advice(NamedTuple):
     @property
     def restarts(self) -> bool:
         return self.restarted_workloads > 0
+
+
+accept_keywords(
+    Advice,
+    {"has_waves", "restarts"},
+    lambda warnings=(), has_waves=True, restarts=False: (warnings, has_waves, restarts),
+)
 
 
 def startup_pods(rollout: Rollout) -> list[Standing]:
