@@ -190,6 +190,7 @@ class App:
             hub=self.hub,
             verify=self.tokens.workload,
             revoked=self.tokens.revoked,
+            revocations=self.tokens.revocations,
             applied_index=lambda: self.raft.last_applied,
             wait_applied=self.raft.wait_applied,
             clock=self.clock,

@@ -112,6 +112,7 @@ class Connection(asyncio.Protocol):
         "_transport",
         "closing_since",
         "effort",
+        "effort_turn",
         "expires",
         "greeting_bytes",
         "heartbeats_per_ping",
@@ -121,10 +122,12 @@ class Connection(asyncio.Protocol):
         "opened",
         "pod",
         "protocol",
+        "rests_until",
         "serviceaccount",
         "subscriber",
         "task",
         "token",
+        "watched_token",
     )
 
     def __init__(self, owner: ConnectionOwner) -> None:
@@ -142,6 +145,8 @@ class Connection(asyncio.Protocol):
         """Parses and encodes the messages, and checks that they come in a valid order."""
         self.number = 0
         """The serial number of the connection on this node. It decides when the heartbeat timer visits it."""
+        self.rests_until = 0
+        """The beat of the timer's next visit if it skips some heartbeats, and otherwise 0. The roster sets it."""
         self.heartbeats_per_ping = 1
         """More than 1 on a slow stream. It never changes after WELCOME, which tells the sidecar the interval."""
         self.subscriber = 0
@@ -154,6 +159,8 @@ class Connection(asyncio.Protocol):
         """When `token` expires, in seconds since the epoch."""
         self.effort = 0
         """How many messages, and units of 4 KiB, it has sent in this heartbeat. Limits.effort is the maximum."""
+        self.effort_turn = 0
+        """The number of that heartbeat."""
         self.greeting_bytes = 0
         """How much it has sent while its HELLO is unanswered."""
         # The identity of the pod. These are empty until its token has been verified.
@@ -161,7 +168,9 @@ class Connection(asyncio.Protocol):
         self.serviceaccount = ""
         self.pod = ""
         self.token = ""
-        """Its verified token, which is reviewed again periodically."""
+        """Its verified token."""
+        self.watched_token: str | None = None
+        """While this equals `token`, that needs no checks, because the timer is notified of any change."""
         self.task: asyncio.Task[None] | None = None
         """The task that is checking its HELLO or a new token, if any."""
 

@@ -336,6 +336,7 @@ class Greeter:
             return
         if identity.expires >= connection.expires:
             connection.expires, connection.token = identity.expires, renewal.token
+            self._roster.wake(connection)
             self._runner.trail.renewed(connection, identity)
         self.counters["renewed"] += 1
 

@@ -1,10 +1,10 @@
-"""Runs the delivery listener's only timer, which visits every stream once per heartbeat and ticks the hub.
+"""Runs the delivery listener's only timer, which visits the streams and ticks the hub.
 
 A timer for each stream would mean 10 000 timers. Instead, a heartbeat is divided into beats, and each beat visits one
 bucket of streams. A visit sends PING, and ends a stream that is silent or whose token has expired or was revoked.
 
-A PING and its answer cost far more than the rest of a visit. So in a large store, a stream is *slow*: it is visited as
-often as any other, but only every few visits send a PING.
+In a large store, a stream is *slow*: it gets a PING only every few heartbeats. While its token is watched
+(node/tokens/watched.py), it *rests* until that PING or an earlier deadline. Any event that needs a visit wakes it.
 
 The hub decides what sidecars are sent, and a tick lets it do the work that depends on time. The roster lists all
 connections, in BUCKETS buckets.
@@ -13,6 +13,7 @@ connections, in BUCKETS buckets.
 from __future__ import annotations
 
 import asyncio
+import functools
 import logging
 import math
 from collections.abc import Callable
@@ -22,6 +23,7 @@ from node.clock import Clock
 from node.delivery.connection import Connection, Limits
 from node.delivery.refusals import Refusals
 from node.delivery.roster import BUCKETS, Roster
+from node.tokens.revocations import Revocations
 from sidecar.wire import messages as m
 from sidecar.wire import reasons
 
@@ -53,12 +55,15 @@ class Heartbeat:
         revoked: Callable[[str, str, str], bool],
         clock: Clock,
         limits: Limits,
+        revocations: Revocations | None = None,
     ) -> None:
         self._roster = roster
         self._refusals = refusals
         self._tick_hub = tick_hub
         self._revoked = revoked
         """Takes a token, namespace and service account, and returns whether the stream must end. It must not block."""
+        self._revocations = revocations
+        """Watches tokens. Without it, each is checked at every heartbeat."""
         self._clock = clock
         self._limits = limits
         timeout = limits.heartbeat * limits.silent
@@ -69,10 +74,17 @@ class Heartbeat:
         """How many beats have been handled. It selects the next bucket, and is the number in each PING."""
         self._resumed_at = -math.inf
         """When the last stall of this process ended. A sidecar's silence counts only from then."""
+        self._first_beat_at = math.inf
+        """The earliest wall time of beat 0 that the plan of a current rest may assume, in seconds since the epoch."""
         self.now = clock.now()
         """The monotonic time of the last tick in seconds, which is precise enough for the timeouts of connections."""
         self.silent = 0
         """How many streams were closed for silence."""
+
+    @property
+    def turn(self) -> int:
+        """The number of the current heartbeat."""
+        return self._beats // BUCKETS
 
     def start(self) -> None:
         self.now = self._clock.now()
@@ -117,6 +129,7 @@ class Heartbeat:
             # This process was stalled (suspended, starved): it is not the sidecars that were silent.
             self._resumed_at = self.now
         wall_ms = self._clock.wall_ms()
+        self._wake_all_if_late(self._beats + beats, wall_ms)
         for connection in [
             unanswered for unanswered in self._roster.greeting if self.now - unanswered.opened > self._limits.greeting
         ]:
@@ -125,19 +138,32 @@ class Heartbeat:
                 self._refusals.refuse(connection, reasons.UNAUTHENTICATED, "timed out waiting for HELLO")
         for _ in range(beats):
             self._beats += 1
+            bucket = self._roster.due_at_beat(self._beats)  # first, so that no failure below can prolong a rest
             if not self._beats % BEATS_PER_HUB_TICK:
+                if self._revocations is not None:
+                    self._revocations.tick()
                 self._tick_hub(wall_ms)
-            if bucket := self._roster.due_at_beat(self._beats):
+            if bucket:
                 self._visit(bucket, wall_ms)
 
+    def _wake_all_if_late(self, beat: int, wall_ms: int) -> None:
+        """End all rests after a stall or a step of the wall clock, because they count their deadlines in beats."""
+        first_beat_at = wall_ms / 1000 - beat * self._limits.heartbeat / BUCKETS
+        self._first_beat_at = min(self._first_beat_at, first_beat_at)
+        if first_beat_at - self._first_beat_at > self._limits.heartbeat / 2:
+            self._first_beat_at = first_beat_at
+            for connection in self._roster.connections():
+                self._roster.wake(connection)
+
     def _visit(self, bucket: list[Connection], wall_ms: int) -> None:
-        """Reset the rate limit of each connection, and end it if it has timed out or its token is invalid, or else ping
-        it. The slow streams of a bucket take turns, which evens out the work.
+        """End each connection that has timed out or whose token is invalid, and ping the others.
+
+        The slow streams of a bucket take turns, which evens out the work.
         """
-        ping, pong, turn = m.pack(m.Ping(self._beats)), m.pack(m.Pong(self._beats)), self._beats // BUCKETS
+        ping, pong, turn = m.pack(m.Ping(self._beats)), m.pack(m.Pong(self._beats)), self.turn
         expired_at = wall_ms / 1000 - self._limits.leeway
+        to_ping = []
         for connection in bucket:
-            connection.effort = 0
             if connection.closing_since:
                 # The sidecar gets two heartbeats to read its last frame.
                 if self.now - connection.closing_since > self._limits.heartbeat * 2:
@@ -150,10 +176,44 @@ class Heartbeat:
                 connection.abort()
             elif connection.expires <= expired_at:
                 self._refusals.refuse(connection, reasons.TOKEN_EXPIRED, *_EXPIRED)
-            elif self._revoked(connection.token, connection.namespace, connection.serviceaccount):
+            elif connection.watched_token != connection.token and not self._check_token(connection):
                 self._refusals.refuse(connection, reasons.TOKEN_REVOKED, *_REVOKED)
-            elif (turn + connection.number // BUCKETS) % connection.heartbeats_per_ping == 0:
-                connection.ping(ping, pong)
+            else:
+                since_ping = (turn + connection.number // BUCKETS) % connection.heartbeats_per_ping
+                if not since_ping:
+                    to_ping.append(connection)
+                if connection.watched_token is not None:
+                    self._rest(connection, connection.heartbeats_per_ping - since_ping, expired_at)
+        for connection in to_ping:
+            connection.ping(ping, pong)
+
+    def _rest(self, connection: Connection, heartbeats_to_ping: int, expired_at: float) -> None:
+        """Skip a stream's visits until its next PING, or until it could be silent for too long or its token expires."""
+        silent_at = connection.last_active_at + self._timeouts[connection.heartbeats_per_ping]
+        seconds = min(silent_at - self.now, connection.expires - expired_at)
+        # Rounding leaves half a heartbeat for late beats: no skipped visit could have been after the deadline.
+        heartbeats = min(heartbeats_to_ping, round(seconds / self._limits.heartbeat))
+        if heartbeats > 1:
+            self._roster.rest(connection, self._beats, heartbeats)
+
+    def _check_token(self, connection: Connection) -> bool:
+        """Return whether a stream's token is still accepted, and if possible have it watched from now on."""
+        self.unwatch_token(connection)  # the one from before a renewal
+        if self._revoked(connection.token, connection.namespace, connection.serviceaccount):
+            return False
+        notify = functools.partial(self._resume_checks, connection)
+        if self._revocations is not None and self._revocations.watch(connection.token, notify):
+            connection.watched_token = connection.token
+        return True
+
+    def _resume_checks(self, connection: Connection) -> None:
+        connection.watched_token = None
+        self._roster.wake(connection)
+
+    def unwatch_token(self, connection: Connection) -> None:
+        """Stop watching a connection's token. Call it when the connection is lost."""
+        if self._revocations is not None and connection.watched_token is not None:
+            self._revocations.unwatch(connection.watched_token)
 
     def _is_silent(self, connection: Connection) -> bool:
         """Return whether a sidecar has neither sent nor read anything for too long."""

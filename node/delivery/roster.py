@@ -6,7 +6,7 @@ the hub, which decides what it is sent.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import Final
 
 from node.delivery.connection import Connection
@@ -32,7 +32,9 @@ class Roster:
         self.greeting_bytes = 0
         """How much those have sent in total."""
         self._buckets: tuple[set[Connection], ...] = tuple(set() for _ in range(BUCKETS))
-        """All connections, spread evenly by their number."""
+        """The connections that are visited at every heartbeat, spread evenly by their number."""
+        self._resting: defaultdict[int, set[Connection]] = defaultdict(set)
+        """All others, by the beat at which they return to their bucket."""
         self._numbers = 0
         """The number that was assigned to the latest connection."""
         self._pods: dict[tuple[str, str, str], int] = {}
@@ -51,15 +53,35 @@ class Roster:
     def remove(self, connection: Connection) -> None:
         """Remove a lost connection. The caller must also unsubscribe it, because the hub has to be told."""
         self.count -= 1
+        self.wake(connection)
         self._buckets[connection.number % BUCKETS].discard(connection)
         self.leave_greeting(connection)
 
     def connections(self) -> list[Connection]:
-        return [connection for bucket in self._buckets for connection in bucket]
+        return [connection for group in (*self._buckets, *self._resting.values()) for connection in group]
+
+    # -- the timer's visits --------------------------------------------------------------------------------------------
 
     def due_at_beat(self, beat: int) -> list[Connection]:
-        """Return the connections to visit at this beat. Each is due once in BUCKETS beats."""
-        return list(self._buckets[beat % BUCKETS])
+        """Return the connections to visit at this beat. Each is due once in BUCKETS beats, unless it rests."""
+        bucket = self._buckets[beat % BUCKETS]
+        for connection in self._resting.pop(beat, ()):
+            connection.rests_until = 0
+            bucket.add(connection)
+        return list(bucket)
+
+    def rest(self, connection: Connection, beat: int, heartbeats: int) -> None:
+        """Make a connection that is due at `beat` due again only after this many heartbeats."""
+        self._buckets[beat % BUCKETS].remove(connection)
+        connection.rests_until = beat + heartbeats * BUCKETS
+        self._resting[connection.rests_until].add(connection)
+
+    def wake(self, connection: Connection) -> None:
+        """End a connection's rest, so that it is visited within one heartbeat."""
+        if connection.rests_until:
+            self._resting[connection.rests_until].remove(connection)
+            connection.rests_until = 0
+            self._buckets[connection.number % BUCKETS].add(connection)
 
     # -- unauthenticated connections -------------------------------------------------------------------------------
 
@@ -106,6 +128,7 @@ class Roster:
         """Record that a connection is no longer subscribed, and return the subscriber ID that it had, or 0."""
         subscriber_id, connection.subscriber = connection.subscriber, 0
         if subscriber_id:
+            self.wake(connection)  # closing has a timeout
             self.subscribed.pop(subscriber_id, None)
             if connection.is_slow:
                 self.slow_streams -= 1

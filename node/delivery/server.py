@@ -36,6 +36,7 @@ from node.listener.acceptor import Acceptor
 from node.model.answers import Standing
 from node.store.changes import Change
 from node.store.records import Record
+from node.tokens.revocations import Revocations
 from node.tokens.verify import Workload
 from sidecar.wire import messages as m
 from sidecar.wire import reasons
@@ -92,12 +93,13 @@ class DeliveryServer:
         store: Callable[[], str] = lambda: "",
         inherits: Callable[[str], bool] = lambda _: False,
         confirm: Callable[[float], Awaitable[bool]] = always_up_to_date,
+        revocations: Revocations | None = None,
     ) -> None:
         """Assemble the listener. It learns the state of the node through these functions:
 
         - `verify(token)` returns the workload, or raises Rejected (with a token_* code) or Retry.
         - `revoked(token, namespace, serviceaccount)` returns whether a stream must end. It is called at every
-          heartbeat, and must not block.
+          heartbeat unless `revocations` watches the token, and must not block.
         - `applied_index()` returns the log index that this node has applied.
         - `wait_applied(index, timeout)` returns whether that index was applied in time.
         - `stale()` returns whether this node has no quorum or is lagging.
@@ -118,7 +120,9 @@ class DeliveryServer:
             hub, self._roster, self._audit, Trail(node, clock), clock, limits, applied_index, stale
         )
         self._refusals = Refusals(self._audit, clock, limits, self._forget_refused)
-        self._heartbeat = Heartbeat(self._roster, self._refusals, self._runner.tick, revoked, clock, limits)
+        self._heartbeat = Heartbeat(
+            self._roster, self._refusals, self._runner.tick, revoked, clock, limits, revocations
+        )
         self._check = check = HelloCheck(
             node, cluster, verify, self._runner.index, wait_applied, self._is_settled, limits, stale, store, inherits
         )
@@ -278,6 +282,7 @@ class DeliveryServer:
             if connection.greeted:
                 connection.flush()  # GOAWAY may not come before a WELCOME that has been prepared
                 connection.say_goodbye(goaway, self._clock.now())
+                self._roster.wake(connection)  # closing has a timeout
             elif self._drain_reason:
                 self._refusals.unavailable(connection, f"{self._node} is stopping: {self._drain_reason}")
             if not count % group_size:
@@ -335,6 +340,8 @@ class DeliveryServer:
         Unauthenticated connections share one limit, which is doubled for those with a small HELLO. A connection that
         exceeds it is refused.
         """
+        if connection.effort_turn != (turn := self._heartbeat.turn):
+            connection.effort, connection.effort_turn = 0, turn
         connection.effort += size // BYTES_PER_EFFORT
         if connection not in self._roster.greeting:
             return True
@@ -385,6 +392,7 @@ class DeliveryServer:
     def lost(self, connection: Connection) -> None:
         """Clean up after a closed connection, and wake `drain` if it was the last."""
         self._roster.remove(connection)
+        self._heartbeat.unwatch_token(connection)
         if connection.task is not None:
             connection.task.cancel()
         self._runner.unsubscribe(connection)

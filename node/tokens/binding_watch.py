@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from typing import Final
 
 from node.clock import Clock
@@ -78,6 +78,10 @@ class BindingWatch:
         pod = self._pods.presence(binding.pod_uid, binding.issued)
         account = self._accounts.presence(binding.serviceaccount_uid, binding.issued)
         return pod if pod is account else min(pod, account, key=_PRECEDENCE.index)
+
+    def report_to(self, on_not_live: Callable[[Set[str]], None]) -> None:
+        """Have this function called with the UIDs of the objects that are terminating, deleted or forgotten."""
+        self._pods.on_not_live = self._accounts.on_not_live = on_not_live
 
     def start(self, count_streams: Callable[[], int]) -> None:
         """Start in the background. `count_streams()` returns the number of this node's open streams."""

@@ -34,7 +34,7 @@ class TokenChecks:
         self.watch = BindingWatch(KubeApi(settings.api_server, settings.api_ca, settings.api_token), clock)
         """Shows which pods and service accounts exist."""
         # Sidecars and users have separate queues, so that a burst of one kind does not delay the other.
-        self._revocations = Revocations(
+        self.revocations = Revocations(
             self.kube_api.review,
             ApiQueue("workload token reviews", clock, rate=100, max_concurrent=8, max_waiting=64, batch_seconds=0.08),
             settings.audience,
@@ -42,7 +42,8 @@ class TokenChecks:
             settings.review_grace,
             self.watch.presence,
         )
-        self.revoked = self._revocations.revoked
+        self.watch.report_to(self.revocations.unwatch_objects)
+        self.revoked = self.revocations.revoked
         """Takes a token, namespace and service account, and returns whether an open stream must end."""
         self.authorizer = Authorizer(
             self.kube_api,
@@ -69,8 +70,8 @@ class TokenChecks:
                 hint="this store sets SAFE_REQUIRE_POD_TOKENS: use a token from a projected volume of the pod",
             )
         if self._issuers.is_trusted(workload.issuer):
-            await self._revocations.admit(token, workload)
-        elif await self._revocations.confirmed(token, workload):
+            await self.revocations.admit(token, workload)
+        elif await self.revocations.confirmed(token, workload):
             self._issuers.mark_confirmed(workload.issuer)
         else:
             raise issuer_rejection()

@@ -13,7 +13,7 @@ import asyncio
 import enum
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from typing import Final, NoReturn, TypeVar
 from urllib.parse import urlencode
 
@@ -90,6 +90,8 @@ class ResourceWatch:
         """By when a change must arrive, because an object was created after the last one, in monotonic seconds."""
         self.is_throttled = False
         """Whether the API server has throttled a request, and has not accepted it since."""
+        self.on_not_live: Callable[[Set[str]], None] = lambda uids: None
+        """Called with the UIDs of objects that are terminating, deleted or forgotten."""
 
     def __len__(self) -> int:
         return len(self._live) + len(self._terminating)
@@ -118,6 +120,7 @@ class ResourceWatch:
 
     def reset(self) -> None:
         """Forget all objects."""
+        self.on_not_live(self._live)
         self._live, self._terminating = set(), {}
         self._current_until, self._change_due_at = -math.inf, math.inf
         self.is_throttled = False
@@ -231,6 +234,8 @@ class ResourceWatch:
             self._terminating.pop(changed.uid, None)
         else:
             self._store(changed)
+        if changed.uid not in self._live:
+            self.on_not_live({changed.uid})
 
     def _store(self, existing: metadata.ObjectMeta) -> None:
         if existing.deletion_timestamp is None:

@@ -7,7 +7,8 @@ know a new issuer yet, also refuses valid tokens. After `grace` seconds without 
 An outage never ends an open stream.
 
 Every token is reviewed once. Later reviews are skipped while watches show that its pod and service account exist, and
-the API server accepts other tokens of its signer, which is the issuer and the signing key.
+the API server accepts other tokens of its signer, which is the issuer and the signing key. Its stream then
+stops checking it (`watch`), and is notified when one of these conditions ends.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import asyncio
 import dataclasses
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from typing import Final
 
 from node.clock import Clock
@@ -27,6 +28,7 @@ from node.tokens.refused import Refusal, RefusedTokens
 from node.tokens.resource_watch import Presence
 from node.tokens.reviews import TokenReview, Undecided
 from node.tokens.verify import PodBinding, Workload
+from node.tokens.watched import WatchedTokens
 
 REVIEW_INTERVAL_SECONDS: Final = 45.0
 """The interval between reviews of a valid token, so that a deleted pod's token stops working within a minute."""
@@ -39,8 +41,7 @@ SIGNER_REVIEW_SECONDS: Final = 5.0
 SIGNER_TRUST_SECONDS: Final = 12.0
 """For how long after the API server accepted a token, watches replace the reviews of its signer's other tokens."""
 WATCHED_CHECK_SECONDS: Final = 4.0
-"""How often an open stream's token is looked up in the watches. At every heartbeat, that would take 4 % of a CPU for
-10,000 streams."""
+"""Unused, and kept as a released name."""
 BURST_STREAMS_PER_SECOND: Final = 100
 """New streams above this rate are a burst, as after another node has failed. Reviews cannot keep up with it."""
 BURST_DELAY_SECONDS: Final = 10.0
@@ -83,8 +84,6 @@ class _TokenState:
     """When it was last presented or checked, in monotonic seconds."""
     was_listed: bool = False
     """Whether the watches have shown its pod and service account. If one is absent after that, it was deleted."""
-    next_check_at: float = 0.0
-    """Until when an open stream needs no check, because the watches have just shown its pod, in monotonic seconds."""
     valid: bool | None = None
     """Whether the token counts as valid, or None before its first review."""
     doubted: bool = False
@@ -154,7 +153,9 @@ class Revocations:
         """How many reviews are in progress."""
         self._open_reviews_by_namespace: Counter[str] = Counter()
         self._tokens: OrderedDict[str, _TokenState] = OrderedDict()
-        """The state of each token, least recently used first."""
+        """The state of each token that is not watched, least recently used first."""
+        self._watched: WatchedTokens[tuple[_TokenState, Callable[[], None]]] = WatchedTokens()
+        """The state of each other token, and how to notify its stream. A state never changes while it is here."""
         self._refused = RefusedTokens()
         self._backlog: OrderedDict[str, _TokenState] = OrderedDict()
         """The tokens whose reviews wait for room, in the order in which they start. Streams are always checked in the
@@ -220,12 +221,55 @@ class Revocations:
         """Return whether a stream that uses this token must end. It never waits: a review that is due runs in the
         background.
         """
-        entry = self._tokens.get(token)
-        if entry is None or self._clock.now() >= entry.next_check_at:
-            entry = self._state_of(token, namespace, serviceaccount)
-            self._start_backlog()
-            self._update(token, entry)
+        entry = self._state_of(token, namespace, serviceaccount)
+        self._start_backlog()
+        self._update(token, entry)
         return entry.valid is False
+
+    def watch(self, token: str, notify: Callable[[], None]) -> bool:
+        """Return whether a stream that has just called `revoked` need not do so again until `notify` is called.
+
+        The caller must then call `tick` several times a second, and `unwatch` when the stream stops using the token.
+        """
+        entry = self._tokens.get(token)
+        if entry is None or entry.binding is None or entry.review_task is not None or token in self._backlog:
+            return False
+        if not entry.valid or entry.doubted or not self._is_covered_by_watches(entry):
+            return False
+        self._watched.add(token, entry.binding, (self._tokens.pop(token), notify))
+        return True
+
+    def unwatch(self, token: str) -> None:
+        """If the token is watched, end that and notify its stream."""
+        if (watched := self._watched.pop(token)) is not None:
+            entry, notify = watched
+            self._tokens[token], entry.used_at = entry, self._clock.now()
+            notify()
+
+    def unwatch_objects(self, uids: Set[str]) -> None:
+        """Notify the streams of these pods and service accounts, which the watches have stopped showing as live."""
+        for token in self._watched.bound_to(uids):
+            self.unwatch(token)
+
+    def tick(self) -> None:
+        """Handle what depends on time: an overdue watch, and the trust in signers. One token stands for its signer."""
+        self._start_backlog()
+        for token, (entry, _) in self._watched.oldest_of_each_signer():
+            signer = self._trusted_signer(entry)
+            if signer is None or not self._is_covered_by_watches(entry):
+                for affected in self._watched.with_signer_of(token):
+                    self.unwatch(affected)
+            elif self._clock.now() >= signer.next_review_at:
+                self.unwatch(token)
+                self._update(token, entry)
+
+    def _is_covered_by_watches(self, entry: _TokenState) -> bool:
+        """Return whether the token's signer is trusted, and the watches show its pod and service account as live."""
+        return (
+            entry.binding is not None
+            and self._trusted_signer(entry) is not None
+            and self._presence(entry.binding) is Presence.LIVE
+        )
 
     def _update(self, token: str, entry: _TokenState) -> Presence:
         """Apply and return what the watches show about a token. Start its review if that is due and still needed."""
@@ -234,9 +278,7 @@ class Revocations:
             self._start_review_if_due(token, entry)
         elif presence is Presence.LIVE or presence is Presence.TERMINATING:
             entry.was_listed = True
-            if presence is Presence.LIVE and self._may_skip_review(entry):
-                entry.next_check_at = self._clock.now() + WATCHED_CHECK_SECONDS
-            else:
+            if presence is Presence.TERMINATING or not self._may_skip_review(entry):
                 self._start_review_if_due(token, entry)
         elif presence is Presence.DELETED or entry.was_listed:
             entry.valid, entry.doubted = False, False
@@ -273,8 +315,7 @@ class Revocations:
             and entry.valid is None
             and not entry.next_review_at
             and self._clock.wall_ms() / 1000 - entry.binding.issued > NEW_TOKEN_SECONDS
-            and self._trusted_signer(entry) is not None
-            and self._presence(entry.binding) is Presence.LIVE
+            and self._is_covered_by_watches(entry)
         )
 
     def _trusted_signer(self, entry: _TokenState) -> _SignerState | None:
@@ -288,6 +329,7 @@ class Revocations:
 
     def _state_of(self, token: str, namespace: str, serviceaccount: str) -> _TokenState:
         """Return the token's state, and mark it as recently used. A new token first evicts the unused ones."""
+        self.unwatch(token)  # the caller may change the state
         now = self._clock.now()
         entry = self._tokens.get(token)
         if entry is None:

@@ -13,7 +13,7 @@ import pytest
 
 from node.clock import SystemClock
 from node.errors import Rejected, Retry
-from node.tokens import binding_watch, resource_watch, revocations
+from node.tokens import binding_watch, resource_watch
 from node.tokens.binding_watch import MAX_OBJECTS_PER_STREAM, MIN_STREAMS, BindingWatch, WatchState
 from node.tokens.checks import TokenChecks
 from node.tokens.kube_api import KubeApi
@@ -49,7 +49,6 @@ def api(server):
 
 @pytest.fixture(autouse=True)
 def short_intervals(monkeypatch):
-    monkeypatch.setattr(revocations, "WATCHED_CHECK_SECONDS", 0)
     monkeypatch.setattr(resource_watch, "WATCH_SECONDS", 0.02)
     monkeypatch.setattr(resource_watch, "LATE_SECONDS", 600)
     for name in ("CHECK_SECONDS", "INITIAL_BACKOFF_SECONDS", "MAX_BACKOFF_SECONDS"):
@@ -129,8 +128,9 @@ async def test_list_of_a_much_larger_cluster_ends_after_one_page(watch, api):
     await eventually(lambda: watch.presence(WEB) is Presence.LIVE)
 
 
-async def test_deleted_pods_lose_access_while_reviews_fail(server, api):
-    settings = SimpleNamespace(
+@pytest.fixture
+def settings(server):
+    return SimpleNamespace(
         api_server=server.url,
         api_ca=server.ca_file,
         api_token=server.ca_file.with_name(NODE_TOKEN),
@@ -140,6 +140,35 @@ async def test_deleted_pods_lose_access_while_reviews_fail(server, api):
         review_grace=3600,
         require_pod_tokens=False,
     )
+
+
+@pytest.mark.parametrize("event", ["pod deleted", "pod terminating", "account deleted", "watch failed"])
+async def test_stream_with_a_watched_token_is_notified(server, api, settings, event):
+    token, notified = server.token("shop", "web", audience="raftsafe", pod="a"), asyncio.Event()
+    checks = TokenChecks(settings, SystemClock())
+    await checks.start(lambda: MIN_STREAMS)
+    try:
+        binding = (await checks.workload(token)).binding
+        await eventually(
+            lambda: not checks.revoked(token, "shop", "web") and checks.revocations.watch(token, notified.set)
+        )
+        match event:
+            case "pod deleted":
+                api.metadata["pods"].delete(binding.pod_uid)
+            case "pod terminating":
+                api.metadata["pods"].terminate(binding.pod_uid, time.time())
+            case "account deleted":
+                api.metadata["serviceaccounts"].delete(binding.serviceaccount_uid)
+            case "watch failed":
+                api.switches = Switches(status=500)
+        await eventually(notified.is_set)
+        assert checks.revoked(token, "shop", "web") == event.endswith("deleted")
+        assert not checks.revocations.watch(token, notified.set)
+    finally:
+        await checks.close()
+
+
+async def test_deleted_pods_lose_access_while_reviews_fail(server, api, settings):
     connected, stolen, live = (server.token("shop", "web", audience="raftsafe", pod=name) for name in "abc")
     api.switches.review_status = 500
     checks = TokenChecks(settings, SystemClock())
