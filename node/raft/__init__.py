@@ -20,10 +20,11 @@ not in `ready.messages` until `durable` has been called for the operations that 
 other messages are sent immediately, so that the other members work while this one writes.
 
     core.py       handles every event and role change; lists the parts of the core
-    node.py       the production driver: the loop above on asyncio
+    node.py       assembles a member for production; stepper.py runs the loop above on asyncio
     disk.py       reads and writes the log and the snapshots, in threads
     upkeep.py     handles free space and damage at run time; rejoin.py handles damage at startup
     proposer.py   serves writes and reads for the rest of the store node
-    peers.py      decides which peers to dial, accept and add as members; transport.py has the connections
+    peers.py      decides which peers to dial, accept and add as members
+    transport.py  keeps the peers connected; connection.py has the protocol of one connection
     wal.py        stores the log on disk; snapshot.py stores the snapshots
 """

@@ -1,8 +1,7 @@
-"""Drive the Raft core on asyncio, with a real disk (disk.py) and real peers.
+"""Assemble a Raft member from the core, a real disk (disk.py) and real peers, for the rest of the store node.
 
-A step is one pass of the loop in node/raft/__init__.py, implemented by `_step` and `_write_and_apply`. Only the event
-loop's thread uses the core. Operations that arrive while a batch is being written form the next batch. After an
-exception, no further step runs: `failed` is set, and node.app ends the process.
+stepper.py runs the core in steps. After an exception, no further step runs: `failed` is set, and node.app ends the
+process.
 
 A token is the handle of a request: a future for a local caller, or (member, request number) for a request that a peer
 forwarded. A greeting is the first message on a connection, in which a node describes itself. An announcement is state
@@ -28,9 +27,9 @@ from node.raft.interfaces import REGULAR, Decision, FileKeys, Message, StateMach
 from node.raft.membership import MAX_SIZE, Config, name_of
 from node.raft.peers import Peers
 from node.raft.proposer import Proposer
-from node.raft.state import Ready
-from node.raft.status import LeaderChangeLogger, RaftStatus, status_of
-from node.raft.transport import PeerTransport, encode
+from node.raft.status import RaftStatus, status_of
+from node.raft.stepper import Stepper
+from node.raft.transport import PeerTransport
 from node.raft.upkeep import Hooks
 from node.settings import Address, Settings, pod_names
 
@@ -65,8 +64,8 @@ class RaftNode:
         self.prepared = prepared
         self._contexts = contexts
         """Returns the current TLS contexts: (server, client)."""
-        self._loop = asyncio.get_running_loop()
-        self.failed: asyncio.Future[None] = self._loop.create_future()
+        self._stepper = Stepper(settings, clock, self._notify_applied)
+        self.failed: asyncio.Future[None] = self._stepper.failed
         """Completes with the exception that stopped this member."""
         self.disk = Disk(
             settings,
@@ -74,7 +73,7 @@ class RaftNode:
             keys,
             clock,
             hooks or Hooks(),
-            crash=self._crash,
+            crash=self._stepper.crash,
             kick=self.kick,
             applied=self._notify_applied,
             renewed=on_renewed,
@@ -82,18 +81,8 @@ class RaftNode:
         )
         self.write_seconds = Histogram()
         """The time from a proposal to its result."""
-        self._last_quorum_ms = 0
-        """When this node last had a quorum, to about a second; 0 if it has had none since it started."""
-        self._step_due = False
-        """Whether a step is already scheduled on the event loop."""
         self._stopping = False
         """Whether a graceful stop has begun, so that the node reports that it is not ready."""
-        self._closed = False
-        """Whether this member has stopped, so that no further step may run."""
-        self._timer: asyncio.TimerHandle | None = None
-        # When the timer for the next step fires, and when `_run_periodic_work` is due again.
-        self._timer_at = self._periodic_work_at = 0.0
-        self._leader_logger = LeaderChangeLogger(settings.name)
 
     # -- lifecycle -----------------------------------------------------------------------------------------------
     async def start(self) -> None:
@@ -115,6 +104,7 @@ class RaftNode:
         )
         self._proposer = Proposer(self.core, self._transport, self.clock, settings, self.kick, self.write_seconds)
         self._peers = Peers(self.core, self._transport, settings)
+        self._stepper.serve(self.core, self.disk, self._transport, self._proposer, self._peers)
         await self._transport.start(settings.peer_listen)
         log.info(
             "%s starting: term %d, last log index %d", self.core.member, self.core.state.term, self.core.log.last_index
@@ -140,129 +130,14 @@ class RaftNode:
         deadline = self.clock.now() + timeout
         while self.clock.now() < deadline and (self.core.log.needs_rewrite or not self.disk.free):  # noqa: ASYNC110 - bounded
             await asyncio.sleep(0.005)
-        self._closed = True
-        if self._timer is not None:
-            self._timer.cancel()
+        self._stepper.close()
         await self._transport.stop()
         await self.disk.close(timeout)
 
-    # -- the step ------------------------------------------------------------------------------------------------
+    # -- steps and the disk --------------------------------------------------------------------------------------
     def kick(self) -> None:
         """Schedule a step on the event loop. Calls made before that step runs share it."""
-        if not self._step_due and not self._closed and not self.failed.done():
-            self._step_due = True
-            self._loop.call_soon(self._step)
-
-    def _set_timer(self) -> None:
-        """Set the timer that runs the next step if no event does.
-
-        Wake-ups are the main cost of an idle node, so a timer that would fire too early is moved. Moving it in each of
-        the thousands of steps under load would be costly too. An early timer is therefore kept if it is more than a
-        heartbeat away, or if it is less than a heartbeat early.
-        """
-        now, heartbeat = self.clock.now(), self.settings.heartbeat
-        due = self.core.tick_due
-        # The periodic work must run on time while requests can expire, or a membership change is in progress.
-        if self._proposer.waiting or self._peers.changing:
-            due = min(due, now + heartbeat / 2)
-        if self._timer is not None:
-            if self._timer_at <= due and (self._timer_at > now + heartbeat or due < self._timer_at + heartbeat):
-                return
-            self._timer.cancel()
-        self._timer_at = due
-        # The loop's timers have millisecond resolution. Add one, so that the timer does not fire early.
-        self._timer = self._loop.call_later(due - now + 0.001, self._on_timer)
-
-    def _on_timer(self) -> None:
-        self._timer = None
-        self._step()
-
-    def _run_periodic_work(self) -> None:
-        """Run the work that no event triggers: timeouts, membership and upkeep every half heartbeat, and the disk
-        check.
-        """
-        now = self.clock.now()
-        if now >= self._periodic_work_at:
-            self._periodic_work_at = now + self.settings.heartbeat / 2
-            self._proposer.expire()
-            self._peers.tick()
-            self.disk.upkeep.tick()
-        if now >= self.disk.check_at:
-            self._last_quorum_ms = self.clock.wall_ms() if self.core.has_quorum else self._last_quorum_ms
-            self.disk.check_files()
-
-    def _step(self) -> None:
-        """Tick the core and send its messages, and then continue with `_write_and_apply`."""
-        self._step_due = False
-        if self._closed or self.failed.done():
-            return
-        try:
-            self._run_periodic_work()
-            self.core.tick()
-            ready = self.core.take_ready(disk_free=self.disk.free)
-            self._start_io(ready)
-            self._peers.after_step()
-            self._proposer.after_step()
-            self._leader_logger.after_step(self.core)
-            self._set_timer()
-        except Exception as error:
-            self._crash(error)
-            return
-        if ready.messages:
-            # The loop writes to the sockets at the end of this iteration. Continue in the next one, so that the peers
-            # work while this node encrypts, writes and applies.
-            self._loop.call_soon(self._write_and_apply, ready)
-            self._transport.flush()
-        else:
-            self._write_and_apply(ready)
-
-    def _write_and_apply(self, ready: Ready) -> None:
-        """Finish a step: start the write of its log operations, apply committed entries and answer the callers."""
-        if self._closed or self.failed.done():
-            return
-        try:
-            if ready.ops:
-                self.disk.write(ready)
-            before = self.core.state.last_applied
-            for token, outcome, value in self.core.apply():
-                self._proposer.answer(token, outcome, value)
-            if self.core.state.last_applied != before:
-                self._notify_applied()
-            if self.core.more_to_do:
-                self.kick()
-        except Exception as error:
-            self._crash(error)
-
-    def _crash(self, error: BaseException) -> None:
-        """Stop running steps, and report the first error through `failed`."""
-        if not self.failed.done() and not self._closed:
-            self.failed.set_exception(error)
-            if self._timer is not None:
-                self._timer.cancel()
-            self._expire_after_failure()
-
-    def _expire_after_failure(self) -> None:
-        """Keep expiring the waiting requests after a failure, since no step does that any more."""
-        self._timer = self._loop.call_later(self.settings.heartbeat / 2, self._expire_after_failure)
-        self._proposer.expire()
-
-    def _start_io(self, ready: Ready) -> None:
-        """Send a step's messages and start its snapshot work. The disk is only reserved for the log operations."""
-        frames: dict[int, bytes] = {}
-        for member, message in ready.messages:
-            # A message to several followers is one object: encode it once.
-            frame = frames.get(id(message))
-            if frame is None:
-                frame = frames[id(message)] = encode(message)
-            self._transport.send(member, frame)
-        if ready.ops:
-            self.disk.reserve()
-        if ready.capture is not None:
-            self.disk.capture(ready.capture)
-        if ready.install is not None:
-            self.disk.install(ready.install)
-        if ready.erase:
-            self.disk.erase()
+        self._stepper.kick()
 
     def _notify_applied(self) -> None:
         """Notify the waiting readers and the rest of the node of the new applied index."""
@@ -321,7 +196,7 @@ class RaftNode:
             # A malformed message from an authenticated peer comes from an unknown version.
             log.error("message %s from %s dropped: %s", message.get("type"), member, type(error).__name__)
         except Exception as error:
-            self._crash(error)
+            self._stepper.crash(error)
         if self._needs_step(message["type"]):
             self.kick()
 
@@ -445,7 +320,7 @@ class RaftNode:
         `rename` gives the state its new identity. Only `stop` may be called afterward. Raises OSError if the snapshot
         cannot be written, in which case the disk is unchanged.
         """
-        self._closed = True
+        self._stepper.close()
         await self.disk.save(bootstrap.prepare_recovery_snapshot(self.core, rename))
 
     # -- status --------------------------------------------------------------------------------------------------
@@ -487,7 +362,7 @@ class RaftNode:
             tuple(self._peers.level_waits_for()),
             self.disk.upkeep.status(),
             self._peers.emptied(),
-            self._last_quorum_ms,
+            self._stepper.last_quorum_ms,
             may_be_ready=may_be_ready,
             unresolved=self._transport.unresolved(),
         )

@@ -14,6 +14,7 @@ from node.raft.membership import Config
 from node.raft.node import RaftNode
 from node.raft.snapshot import SnapshotFolder
 from node.raft.snapshot_transfer import PIECE_BYTES
+from node.raft.stepper import Stepper
 
 Trio = Any  # conftest.Trio
 
@@ -39,9 +40,9 @@ async def test_write_queued_behind_a_batch_proceeds_without_a_timer(
 ) -> None:
     await trio.start_all()
     await (await trio.leader()).propose(b"first", 5.0)
-    monkeypatch.setattr(RaftNode, "_set_timer", lambda _: None)
+    monkeypatch.setattr(Stepper, "_set_timer", lambda _: None)
     for node in trio.nodes.values():
-        node._timer.cancel()
+        node._stepper._timer.cancel()
 
     async def write(node: RaftNode, number: int) -> None:
         for turn in range(5):
@@ -387,7 +388,7 @@ async def test_request_forwarded_to_a_frozen_leader_is_retried_with_the_next(
     other = next(node for node in trio.nodes.values() if node is not leader)
     await other.propose(b"before", 5.0)
     frozen = trio.nodes.pop(leader.settings.name)
-    monkeypatch.setattr(frozen, "_step", lambda: None)
+    monkeypatch.setattr(frozen._stepper, "_step", lambda: None)
     monkeypatch.setattr(frozen, "peer_message", lambda member, message: None)
     try:
         await other.propose(b"during", 20.0)

@@ -1,0 +1,170 @@
+"""Drive the Raft core on asyncio: decide when a step runs, and carry out its I/O.
+
+A step is one pass of the loop in node/raft/__init__.py, implemented by `_step` and `_write_and_apply`. Only the event
+loop's thread uses the core. Operations that arrive while a batch is being written form the next batch.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from node.clock import Clock
+from node.raft.connection import encode
+from node.raft.core import Core
+from node.raft.disk import Disk
+from node.raft.peers import Peers
+from node.raft.proposer import Proposer
+from node.raft.state import Ready
+from node.raft.status import LeaderChangeLogger
+from node.raft.transport import PeerTransport
+from node.settings import Settings
+
+
+class Stepper:
+    """Runs the steps of one member, until it is closed or a step raises an exception."""
+
+    def __init__(self, settings: Settings, clock: Clock, on_applied: Callable[[], None]) -> None:
+        """`on_applied()` is called after each step that applied entries."""
+        self._heartbeat, self._clock, self._on_applied = settings.heartbeat, clock, on_applied
+        self._loop = asyncio.get_running_loop()
+        self.failed: asyncio.Future[None] = self._loop.create_future()
+        """Completes with the exception that stopped this member."""
+        self.last_quorum_ms = 0
+        """When this node last had a quorum, to about a second; 0 if it has had none since it started."""
+        self._step_due = False
+        """Whether a step is already scheduled on the event loop."""
+        self._closed = False
+        """Whether this member has stopped, so that no further step may run."""
+        self._timer: asyncio.TimerHandle | None = None
+        # When the timer for the next step fires, and when `_run_periodic_work` is due again.
+        self._timer_at = self._periodic_work_at = 0.0
+        self._leader_logger = LeaderChangeLogger(settings.name)
+
+    def serve(self, core: Core, disk: Disk, transport: PeerTransport, proposer: Proposer, peers: Peers) -> None:
+        """Set the parts that a step uses, before the first one. They are created later, because they need `kick`."""
+        self._core, self._disk, self._transport = core, disk, transport
+        self._proposer, self._peers = proposer, peers
+
+    def close(self) -> None:
+        """Run no further step."""
+        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def kick(self) -> None:
+        """Schedule a step on the event loop. Calls made before that step runs share it."""
+        if not self._step_due and not self._closed and not self.failed.done():
+            self._step_due = True
+            self._loop.call_soon(self._step)
+
+    def _set_timer(self) -> None:
+        """Set the timer that runs the next step if no event does.
+
+        Wake-ups are the main cost of an idle node, so a timer that would fire too early is moved. Moving it in each of
+        the thousands of steps under load would be costly too. An early timer is therefore kept if it is more than a
+        heartbeat away, or if it is less than a heartbeat early.
+        """
+        now, heartbeat = self._clock.now(), self._heartbeat
+        due = self._core.tick_due
+        # The periodic work must run on time while requests can expire, or a membership change is in progress.
+        if self._proposer.waiting or self._peers.changing:
+            due = min(due, now + heartbeat / 2)
+        if self._timer is not None:
+            if self._timer_at <= due and (self._timer_at > now + heartbeat or due < self._timer_at + heartbeat):
+                return
+            self._timer.cancel()
+        self._timer_at = due
+        # The loop's timers have millisecond resolution. Add one, so that the timer does not fire early.
+        self._timer = self._loop.call_later(due - now + 0.001, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._step()
+
+    def _run_periodic_work(self) -> None:
+        """Run the work that no event triggers: timeouts, membership and upkeep every half heartbeat, and the disk
+        check.
+        """
+        now = self._clock.now()
+        if now >= self._periodic_work_at:
+            self._periodic_work_at = now + self._heartbeat / 2
+            self._proposer.expire()
+            self._peers.tick()
+            self._disk.upkeep.tick()
+        if now >= self._disk.check_at:
+            self.last_quorum_ms = self._clock.wall_ms() if self._core.has_quorum else self.last_quorum_ms
+            self._disk.check_files()
+
+    def _step(self) -> None:
+        """Tick the core and send its messages, and then continue with `_write_and_apply`."""
+        self._step_due = False
+        if self._closed or self.failed.done():
+            return
+        try:
+            self._run_periodic_work()
+            self._core.tick()
+            ready = self._core.take_ready(disk_free=self._disk.free)
+            self._start_io(ready)
+            self._peers.after_step()
+            self._proposer.after_step()
+            self._leader_logger.after_step(self._core)
+            self._set_timer()
+        except Exception as error:
+            self.crash(error)
+            return
+        if ready.messages:
+            # The loop writes to the sockets at the end of this iteration. Continue in the next one, so that the peers
+            # work while this node encrypts, writes and applies.
+            self._loop.call_soon(self._write_and_apply, ready)
+            self._transport.flush()
+        else:
+            self._write_and_apply(ready)
+
+    def _write_and_apply(self, ready: Ready) -> None:
+        """Finish a step: start the write of its log operations, apply committed entries and answer the callers."""
+        if self._closed or self.failed.done():
+            return
+        try:
+            if ready.ops:
+                self._disk.write(ready)
+            before = self._core.state.last_applied
+            for token, outcome, value in self._core.apply():
+                self._proposer.answer(token, outcome, value)
+            if self._core.state.last_applied != before:
+                self._on_applied()
+            if self._core.more_to_do:
+                self.kick()
+        except Exception as error:
+            self.crash(error)
+
+    def crash(self, error: BaseException) -> None:
+        """Stop running steps, and report the first error through `failed`."""
+        if not self.failed.done() and not self._closed:
+            self.failed.set_exception(error)
+            if self._timer is not None:
+                self._timer.cancel()
+            self._expire_after_failure()
+
+    def _expire_after_failure(self) -> None:
+        """Keep expiring the waiting requests after a failure, since no step does that any more."""
+        self._timer = self._loop.call_later(self._heartbeat / 2, self._expire_after_failure)
+        self._proposer.expire()
+
+    def _start_io(self, ready: Ready) -> None:
+        """Send a step's messages and start its snapshot work. The disk is only reserved for the log operations."""
+        frames: dict[int, bytes] = {}
+        for member, message in ready.messages:
+            # A message to several followers is one object: encode it once.
+            frame = frames.get(id(message))
+            if frame is None:
+                frame = frames[id(message)] = encode(message)
+            self._transport.send(member, frame)
+        if ready.ops:
+            self._disk.reserve()
+        if ready.capture is not None:
+            self._disk.capture(ready.capture)
+        if ready.install is not None:
+            self._disk.install(ready.install)
+        if ready.erase:
+            self._disk.erase()
