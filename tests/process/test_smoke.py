@@ -28,6 +28,7 @@ RUNS = {  # the longest first
     "tests.bench.delivery": "--quick --only thousand",
     "tests.bench.audit": "--quick --only rotation",
     "tests.bench.footprint": "--quick --only node --only version",
+    "tests.bench.aged_node": "--quick",
     "tests.bench.certificates": "",
     "tests.process.product": "--seeds 1 --first 3 --steps 5",
     "tests.model.simulation.mutation": "--only vote_for_anyone",

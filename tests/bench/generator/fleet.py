@@ -86,14 +86,15 @@ class Fleet:
 
 
 @contextlib.contextmanager
-def start(size: int, options: Mapping[str, Any], folder: Path) -> Iterator[Fleet]:
-    """Start `size` pods, which begin to connect at once. generator/__main__.py describes the options."""
+def start(size: int, options: Mapping[str, Any], folder: Path, first: int = 0) -> Iterator[Fleet]:
+    """Start `size` pods from number `first` on, which connect at once. generator/__main__.py describes the options."""
     processes = math.ceil(size / PODS_PER_PROCESS)
     children: dict[str, Child] = {}
     try:
         for position in range(processes):
             file = folder / f"generator-{position}.json"
-            file.write_text(json.dumps({**options, "numbers": list(range(position, size, processes))}), "utf-8")
+            numbers = [number for number in range(first, first + size) if number % processes == position]
+            file.write_text(json.dumps({**options, "numbers": numbers}), "utf-8")
             children[file.stem] = Child("generator", {"file": str(file)}, file.with_suffix(".log"))
         yield Fleet(size, list(children.values()))
     finally:

@@ -88,13 +88,22 @@ class Raftsafe:
         return {name: self.store.node(name).pid for name in self.store.running()}
 
     def generator_options(self, pods: int) -> dict[str, Any]:
-        for number in range(pods):
+        return self.create_pods(range(pods))
+
+    def create_pods(self, numbers: range) -> dict[str, Any]:
+        """Create these pods, and return the options with which the load generator runs them."""
+        for number in numbers:
             self._create_pod(number)
         return {
             "ca_file": str(self.store.folders.ca_file),
             "ports": list(self.stream_ports.values()),
-            "tokens": self.renewed_tokens(range(pods)),
+            "tokens": self.renewed_tokens(numbers),
         }
+
+    def delete_pods(self, numbers: range) -> None:
+        api = self.store.issuer.api
+        for number in numbers:
+            api.delete_pod(api.pods.pop(pod_name(number))["metadata"]["uid"])
 
     def _create_pod(self, number: int) -> None:
         name, account, issuer = pod_name(number), _account(number), self.store.issuer
