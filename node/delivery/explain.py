@@ -161,7 +161,7 @@ class Explainer:
             allowed=False,
             code=reasons.LEFT_OUT,
             detail=f"{verdict.detail}, but {detail}",
-            hint=reasons.REMEDIES[reasons.LEFT_OUT],
+            hint=reasons.REMEDIES[reasons.LEFT_OUT].format(name=name),
             pods=len(pods),
             left_out=len(left_out),
         )

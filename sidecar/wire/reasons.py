@@ -91,21 +91,21 @@ TOKEN_REJECTED: Final = _reason("token_rejected")  # the API server does not acc
 # -- a secret --
 NOT_FOUND: Final = _reason(
     "not_found", 404, "Not found", "check the name",
-    removes=True, denied="there is no such secret", remedy="check the name, or create the secret")
+    removes=True, denied="there is no such secret", remedy="check the name, or create it with `safe put {name}`")
 NOT_GRANTED: Final = _reason(
     "not_granted", 403, "Not granted", "`safe explain NAMESPACE/SERVICEACCOUNT SECRET` shows why",
     removes=True, denied="it is not granted to this service account", remedy="safe grant {name} {workload}",
     rollout="not granted")
 NOT_YET_VALID: Final = _reason(
     "not_yet_valid", 409, "Not valid yet", "wait, or change its validity window",
-    removes=True, denied="it is not valid yet", remedy="wait, or change its not-before",
+    removes=True, denied="it is not valid yet", remedy="wait, or run `safe patch {name} --not-before never`",
     rollout="not valid yet")
 DELETED: Final = _reason(
     "deleted", 410, "The secret is deleted", "undelete it first, or put a new value",
     removes=True, denied="it has been deleted", remedy="safe undelete {name}, or put a new value")
 EXPIRED: Final = _reason(
     "expired", 410, "The secret has expired", "change its validity window, or put a new value",
-    removes=True, denied="it has expired", remedy="put a new value, or change its expiry time",
+    removes=True, denied="it has expired", remedy="put a new value, or run `safe patch {name} --expires TIME`",
     rollout="expired")
 CONFLICT: Final = _reason(
     "conflict", 409, "Conflict with what is stored", "read the current version, then retry if it still applies")
@@ -145,7 +145,7 @@ NOT_CURRENT: Final = _reason(
     "not_current", denied="this pod is its applier, and applications may use other values than this node has")
 LEFT_OUT: Final = _reason(
     "left_out", denied="the pod's own secrets come first, and not all secrets from other namespaces fit",
-    remedy="list it in the pod's annotation raftsafe.io/secrets; if the volume is full, increase raftsafe.io/size",
+    remedy="list {name} in the pod's annotation raftsafe.io/secrets; if the volume is full, increase raftsafe.io/size",
     rollout="left out")
 NOT_PLACED: Final = _reason("not_placed")  # the secret was received, but is not in the files yet
 POD_BEHIND: Final = _reason("behind", rollout="has not received it yet")

@@ -81,6 +81,10 @@ def test_the_row_of_a_code_names_its_event() -> None:
         assert (f"\n| Event `{event}` |" if code == event else f"\n| `{code}`, Event `{event}` |") in page
 
 
+def test_the_row_of_a_denial_names_its_event() -> None:
+    assert {reasons.event(code) for code in reasons.REMEDIES} <= set(names("troubleshooting.md", "Reasons"))
+
+
 def test_every_reason_of_an_event_is_a_row() -> None:
     found = set(re.findall(r'"([A-Z][a-z]+(?:[A-Z][a-z]+)*)"', text(trouble))) - {"SecretMissing"}
     found |= set(re.findall(r'"(Deletion[A-Za-z]+)"', text(secrets))) | set(reasons.EVENTS.values())

@@ -37,6 +37,7 @@ def test_each_denial_reason_is_explained(make_record, grants, more, code, rule, 
     found = told(make_record, grants, **more)
     assert (found.allowed, found.code, found.rule, found.wildcard) == (not code, code, rule, "*" in rule)
     assert says in found.detail and bool(found.hint) == bool(code) and found.version
+    assert not code or "pay/db" in found.hint
 
 
 def test_the_remedy_names_secret_and_workload(make_record):
@@ -64,7 +65,7 @@ def test_both_versions_of_a_canary_are_judged(world, old_ends, new_ends, code, v
 
 def test_missing_secret_is_explained():
     found = explain("pay/no", None, "pay", "api", NOW)
-    assert (found.code, found.version, found.allowed) == ("not_found", 0, False) and found.hint
+    assert (found.code, found.version, found.allowed) == ("not_found", 0, False) and "safe put pay/no" in found.hint
 
 
 def test_many_grants_are_not_all_quoted(make_record):

@@ -129,6 +129,7 @@ def test_a_pod_that_left_a_secret_out_is_explained_and_tries_no_canary(world, fo
     explainer = Explainer(world.source, world.hub, SimpleNamespace(wall_ms=lambda: 0))
     verdict = explainer.explain_secret("shop", "web", "lab/e")
     assert (verdict.allowed, verdict.code, verdict.pods, verdict.left_out) == (False, "left_out", 2, 1)
+    assert verdict.hint.startswith("list lab/e in")
     assert explainer.explain_secret("shop", "web", "lab/a").allowed
     assert "with the default volume" in explainer.explain_secret("shop", "without-pods", "lab/e").detail
 
