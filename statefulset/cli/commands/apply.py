@@ -115,8 +115,9 @@ def apply(
     \b
       kubectl get secrets -n shop -o yaml | safe apply -f -
 
-    Running it again changes nothing and creates no versions. A file with values in it is itself a secret: keep it in
-    memory (/dev/shm), or refer to other files from it.
+    A secret that already matches the file is not changed, and gets no new version. A value whose canary was undone is
+    tried again. A file with values in it is itself a secret: keep it in memory (/dev/shm), or refer to other files
+    from it.
     """
     from statefulset.cli.input import apply_files
 

@@ -79,7 +79,10 @@ def _version_query(names: Sequence[str], if_version: int | None) -> queries.Dele
 @click.option("--ignore-not-found", is_flag=True, help="Succeed if a secret does not exist or is already deleted.")
 @options.name_json_and_timeout
 def delete(names: Sequence[str], if_version: int | None, ignore_not_found: bool, as_json: bool, timeout: float) -> int:
-    """Delete secrets. Workloads lose them immediately. `safe undelete` restores them.
+    """Delete secrets. `safe undelete` restores them.
+
+    Connected pods lose the files at once, and others when they reconnect. Pods in mode init keep theirs, and a running
+    application keeps the values that it has read.
 
     \b
       safe delete payments/db payments/mail
@@ -135,7 +138,10 @@ def undelete(names: Sequence[str], as_json: bool, timeout: float) -> int:
 def purge(
     names: Sequence[str], if_version: int | None, ignore_not_found: bool, yes: bool, as_json: bool, timeout: float
 ) -> int:
-    """Permanently remove secrets with all their versions and grants. To be able to undo it, use `safe delete`."""
+    """Permanently remove secrets with all their versions and grants. To be able to undo it, use `safe delete`.
+
+    Pods lose the files as after `safe delete`. Earlier backups still have the values.
+    """
     query = _version_query(names, if_version)
     if not yes:
         question = f"Permanently remove {', '.join(names)} and all {'its' if len(names) == 1 else 'their'} versions?"

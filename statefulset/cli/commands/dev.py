@@ -68,7 +68,7 @@ def dev(
       safe --context safe-dev-viewer list            as a user with only that role; likewise -editor, -revealer
                                                      and -operator. Without it you have all permissions
     This shell's SAFE_* variables are not passed to the nodes, because they belong to another store; use --set instead.
-    Ctrl-C stops it and removes everything. It is not reachable from other machines.
+    Ctrl-C stops it and removes everything, except the directory of --dir. It is not reachable from other machines.
     """
     require_linux("dev")
     if as_json and not check:

@@ -44,7 +44,8 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
 @workloads_argument
 @options.name_json_and_timeout
 def revoke(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) -> None:
-    """Revoke a secret from workloads. It is removed from their files immediately.
+    """Revoke a secret from workloads. Connected pods lose the files at once, and others when they reconnect. Pods in
+    mode init keep theirs.
 
     Name each grant exactly as it was given. Exit code 0: these grants are removed; a warning names each wildcard that
     still matches one of the workloads. 1: one of the grants did not exist; the others are removed. A pod that has

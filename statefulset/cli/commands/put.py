@@ -237,7 +237,8 @@ def put(
 
     Without --not-before and --expires the new version is always valid; --keep-window keeps the previous validity
     window. An empty value is refused without --allow-empty, because it usually comes from a command that failed.
-    Running workloads that are granted the secret get it moments after this command returns.
+    Connected pods that are granted the secret get it moments after this command returns, unless it waits for a canary,
+    an applier or --not-before. To wait for them, run `safe rollout status NAME --wait`.
     """
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
     client = click.get_current_context().with_resource(options.client(timeout))

@@ -68,7 +68,10 @@ def restore(
 ) -> None:
     """Restore every secret of a backup that the store does not have, with its grants and validity window.
 
-    Existing secrets are unchanged, except for values that a SafeSecret generated before the first restore of a store.
+    The first restore of another store's backup, even an unrelated one, also replaces values that `safe apply` or a
+    SafeSecret generated, and adds the backup's grants to recreated secrets. Read the dry run first. Other existing
+    secrets are unchanged.
+
     Nothing is deleted. --replace makes the store match the backup, and asks before it replaces or deletes anything.
     --secret and --namespace, both repeatable, select a part. A secret that was deleted since the backup is restored
     only with --secret or --replace.

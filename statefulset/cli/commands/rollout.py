@@ -282,9 +282,14 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     The pods of a lost member are waited for until they reconnect. With a kubeconfig it also checks which pods exist.
     Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.
 
-    Exit code 0: every pod that is granted it has it, even if there is none, or none could join a canary; 1: no pod gets
-    it any more, because it has expired or is deleted, or its canary (`safe put --canary`) was undone; 3: not all pods
-    have it yet, it waits for its applier or such a restart, or the pods of a lost member are not accounted for.
+    \b
+    Exit codes:
+      0  Every pod that is waited for has the version. This includes a
+         secret without pods, and a canary that no pod could try.
+      1  No pod gets the version any more: it has expired or is deleted,
+         or its canary (`safe put --canary`) was undone.
+      3  Not all pods have it yet, it waits for its applier or such a
+         restart, or the pods of a lost member are not accounted for.
     """
     from statefulset.client import gather_crashes
 
@@ -342,10 +347,11 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
 )
 @options.name_json_and_timeout
 def undo(name: str, reason: str | None, as_json: bool, timeout: float) -> None:
-    """Undo `safe put --canary`: the pods in the canary go back to the previous version, and no other pod gets the new
+    """Undo `safe put --canary`: the pods in the canary go back to the previous version, and no other pod uses the new
     one.
 
-    For a version that all pods have, use `safe rollback`.
+    With an applier and overlap, the undone value stays valid until its overlap has passed. For a version that all pods
+    have, use `safe rollback`.
     """
     with options.client(timeout) as client:
         answer = client.send(routes.UNDO, name, requests.Undo(why=reason) if reason else None)

@@ -75,7 +75,8 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
       safe rotate web/cookie --now       the value is compromised
 
     With overlap, the store takes the further steps as pods confirm them, and `safe get` shows the progress. After
-    --force, the pods that were not waited for may reject their peers. After --now, all pods may do so briefly.
+    --force, the pods that were not waited for may reject their peers. After --now, each pod may do so, or fail to log
+    in, until it has loaded the new value. --now still waits for an applier, and the old value is valid until then.
     """
     # The option exists only to explain what to use instead.
     if canary:
