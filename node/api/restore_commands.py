@@ -109,7 +109,11 @@ class RestoreCommands:
     def _build_settled(
         self, origin: Origin, step: RestoreStep, saved: BackupEntry, existing: Record | None
     ) -> _SettledPuts:
-        """Return the puts for the backup's settled version, and for the released one if that is another."""
+        """Return the puts for the backup's settled version, and for the released one if that is another.
+
+        The rules are in docs/reference/rotation.md#after-a-total-loss, and for a secret that has a released version, in
+        docs/reference/changes.md#while-a-version-waits-for-its-applier.
+        """
         assert saved.settled is not None and step.after is not None
         content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
         put, notes = self._build_settled_put(origin, step.name, content, step.after)

@@ -4,6 +4,8 @@ An applier is the workload that makes another system accept each new version of 
 "released" version until the applier has confirmed a newer one. `Record.applying` is the state of that wait, or None.
 `Record.trying` is the running canary, or None. It has the number (`before`) and the attributes of the version that pods
 outside the canary keep. From level EVIDENCE, `Record.kept` and `Record.kept_trial` have the same for the wait.
+
+docs/internals/rotation.md#invariants lists what these transitions must preserve.
 """
 
 from __future__ import annotations
@@ -176,6 +178,7 @@ def change_for_older(older: Attributes, record: Record, command: c.PatchMeta) ->
 
     A window applies to all pods at once. But a version that has expired under a window of its own does not return,
     because the applier may have removed its values. And rescheduling the newest version does not withdraw a valid one.
+    docs/reference/changes.md#validity-windows has these rules.
     """
     (begins, ends), (newest_begins, newest_ends) = older.window, record.attributes.window
     if ends is not None and ends <= command.t and ends != newest_ends:
