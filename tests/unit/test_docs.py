@@ -25,6 +25,9 @@ MAX_WORDS = {
     "docs/canary.md": 1200,
     "docs/helm.md": 1200,
     "docs/databases.md": 1200,
+    "docs/rotation.md": 1200,
+    "docs/backup.md": 1200,
+    "docs/recovery.md": 1200,
 }
 FOLDERS = "node|sidecar|statefulset|tests|docs"
 
@@ -157,7 +160,8 @@ def test_the_page_about_testing_has_every_environment() -> None:
 def test_the_architecture_page_has_the_enforced_layers(package: str) -> None:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
     (layers,) = (each["layers"] for each in contracts if each.get("containers") == [package])
-    assert f"\n{package}: {' > '.join(layers)}\n" in (ROOT / "docs/internals/architecture.md").read_text("utf-8")
+    listed = "".join(f"{number}. `{layer.replace(' | ', '`, `')}`\n" for number, layer in enumerate(layers, start=1))
+    assert f"\nIn `{package}`:\n\n{listed}\n" in (ROOT / "docs/internals/architecture.md").read_text("utf-8")
 
 
 def test_the_readme_has_the_command_that_ci_runs() -> None:
