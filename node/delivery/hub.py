@@ -16,15 +16,14 @@ pods in its canary get it. A namespace is flooding while its secrets change hund
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
 from node.crypto.decryptor import Decryptor
 from node.delivery import policy
-from node.delivery.indexes import GrantIndex, MultiMap, ValidityTimers, WideGrants
-from node.delivery.orphans import ServedPod
-from node.delivery.receipts import Departed, Receipt
+from node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
+from node.delivery.registry import SubscriberRegistry
 from node.delivery.secret_frames import SecretFrames
 from node.delivery.shares import Shares
 from node.delivery.subscriber import Action, Close, Subscriber, Subscription
@@ -44,8 +43,8 @@ NAMES_PER_BATCH: Final = 1000
 """How many secrets are listed, or indexed outside a round, in one step."""
 
 
-class Hub:
-    """Tracks this node's subscribers by the ID that `subscribe` returns. Times are milliseconds since the epoch."""
+class Hub(SubscriberRegistry):
+    """Schedules the deliveries to this node's subscribers. Times are milliseconds since the epoch."""
 
     def __init__(
         self,
@@ -56,8 +55,7 @@ class Hub:
         queue_limit: int = MAX_QUEUED_BYTES,
         cache_limit: int = MAX_CACHED_BYTES,
     ) -> None:
-        self._source = source
-        self._node = node
+        super().__init__(source, node)
         self._queue_limit = queue_limit
         self._grants = GrantIndex()  # the grants of every secret, as last indexed
         self._wide = WideGrants()  # long lists of grants, cached as sets
@@ -67,16 +65,6 @@ class Hub:
         """The frames of older versions, for the pods that do not get the newest yet."""
         self._differing_by_pod: set[str] = set()
         """The secrets that may have an entry in `_former_frames`."""
-        self._subscribers: dict[int, Subscriber] = {}
-        self._by_key: dict[tuple[str, str, str, str], int] = {}  # subscriber IDs, by sidecar process
-        self._by_grant: MultiMap[int] = MultiMap()
-        """The subscribers that take all their granted secrets, by each grant that matches them."""
-        self._by_want: MultiMap[int] = MultiMap()
-        """The other subscribers, by each secret that they ask for."""
-        self._by_kept: MultiMap[int] = MultiMap()
-        """The subscribers by each secret that they had from a lost store when they connected."""
-        self._kept_at_start: dict[int, frozenset[str]] = {}
-        """The keys of each subscriber in `_by_kept`."""
         self._ready: deque[Subscriber] = deque()
         """The subscribers that wait for a turn."""
         self._changed: dict[str, None] = {}
@@ -89,8 +77,6 @@ class Hub:
         self._changed_ms = self._round_ms = 0  # when the first change of the next and the current round was seen, or 0
         self._turns_left = 0
         """How many subscribers get a turn before the next round."""
-        self._departed = Departed()  # the last receipts of disconnected sidecars
-        self._last_id = 0
         self._flooding: frozenset[str] = frozenset()
         self._deferred: set[int] = set()
         """The subscribers whose changes come from a flooding namespace, and wait for the next tick."""
@@ -139,68 +125,6 @@ class Hub:
         """Whether sidecars are told that this node has no quorum or is lagging."""
         return self._stale
 
-    def __len__(self) -> int:
-        """Return the number of subscribers."""
-        return len(self._subscribers)
-
-    def subscriber(self, subscriber_id: int) -> Subscriber | None:
-        """Return a subscriber that is still connected, or None. The caller must not modify it."""
-        return self._subscribers.get(subscriber_id)
-
-    def subscriber_ids(self) -> list[int]:
-        return list(self._subscribers)
-
-    @property
-    def turnover(self) -> tuple[int, int]:
-        """A value that changes whenever a subscriber connects or disconnects."""
-        return self._last_id, len(self._subscribers)
-
-    def served_pods(self) -> Iterator[ServedPod]:
-        """Yield the connected pods, and the remembered pods that have only an init container."""
-        for subscriber in self._subscribers.values():
-            if subscriber.mode != "init":
-                yield subscriber.namespace, subscriber.serviceaccount, subscriber.pod, "run"
-        yield from ((*receipt.key, "init") for receipt in self.init_receipts())
-
-    def departed_receipts(self) -> list[Receipt]:
-        """Return the receipts of the sidecars that left within the last ten minutes."""
-        return self._departed.all()
-
-    def init_receipts(self) -> list[Receipt]:
-        """Return the last day's receipts of pods that have only an init container."""
-        return self._departed.init_receipts()
-
-    def affected_subscribers(self, record: Record) -> set[int]:
-        """Return the IDs of the subscribers that a change of the secret may affect."""
-        return self._by_grant.members_of(record.grants) | self._by_want.members_of((record.name,))
-
-    def subscribers_keeping(self, name: str) -> set[int]:
-        """Return the IDs of the subscribers that connected with the secret's file from a lost store."""
-        return self._by_kept.members_of((name,))
-
-    def subscribers_of_pod(self, namespace: str, pod: str) -> list[int]:
-        """Return the IDs of a pod's subscribers. This scans all subscribers."""
-        return [
-            subscriber.id
-            for subscriber in self._subscribers.values()
-            if subscriber.pod == pod and subscriber.namespace == namespace
-        ]
-
-    def receipts_of(self, subscriber_ids: Iterable[int]) -> Iterator[Receipt]:
-        """Yield a receipt for each of these subscribers that is still connected."""
-        for subscriber_id in subscriber_ids:
-            if (subscriber := self._subscribers.get(subscriber_id)) is not None:
-                yield subscriber.receipt(self._node)
-
-    def subscribers_wanting(self, namespace: str, serviceaccount: str, name: str) -> list[Subscriber]:
-        """Return a workload's subscribers that ask for this secret or for all. The caller must not modify them."""
-        ids = (*self._by_want.members_of((name,)), *self._by_grant.members_of((f"{namespace}/{serviceaccount}",)))
-        return [
-            subscriber
-            for subscriber in map(self._subscribers.__getitem__, ids)
-            if (subscriber.namespace, subscriber.serviceaccount) == (namespace, serviceaccount)
-        ]
-
     def is_cleared(self, record: Record) -> bool:
         return self._sync_context.cleared.get(record.name) == record.version
 
@@ -248,17 +172,8 @@ class Hub:
         if replaced_id is not None:  # the sidecar reconnected before its old stream was known to be dead
             self.unsubscribe(replaced_id, wall_ms)
             actions.append(Close(replaced_id, "the same sidecar opened another stream"))
-        self._departed.forget(subscription.namespace, subscription.serviceaccount, subscription.pod)
-        self._subscribers[subscriber.id] = subscriber
-        self._by_key[subscriber.key] = subscriber.id
-        index, keys = self._index_for(subscriber)
-        for key in keys:
-            index.add(key, subscriber.id)
         subscriber.resume(subscription, self._source.get, wall_ms)
-        if subscriber.kept:
-            self._kept_at_start[subscriber.id] = subscriber.kept
-            for name in subscriber.kept:
-                self._by_kept.add(name, subscriber.id)
+        self._register(subscriber)
         self._enqueue(subscriber)
         return subscriber.id, actions
 
@@ -267,22 +182,6 @@ class Hub:
         refused = Subscriber(0, subscription, self._with_shared_names(subscription.have), wall_ms, self._stale)
         refused.index, refused.error = index, code
         self._departed.put(refused.receipt(self._node), wall_ms)
-
-    def unsubscribe(self, subscriber_id: int, wall_ms: int, left: bool = False) -> None:
-        """Remove a subscriber and keep its last receipt. `left` means that it sent BYE. An unknown ID is ignored."""
-        subscriber = self._subscribers.pop(subscriber_id, None)
-        if subscriber is None:
-            return
-        if self._by_key.get(subscriber.key) == subscriber_id:
-            del self._by_key[subscriber.key]
-        index, keys = self._index_for(subscriber)
-        for key in keys:
-            index.remove(key, subscriber_id)
-        for name in self._kept_at_start.pop(subscriber_id, ()):
-            self._by_kept.remove(name, subscriber_id)
-        if subscriber.volume is not None:
-            subscriber.volume.close()
-        self._departed.put(subscriber.receipt(self._node), wall_ms, left)
 
     def rebuild(self, after: str = "") -> str:
         """Mark one page of the store's secrets as changed, and return `after` for the next page, or "" at the end.
@@ -475,19 +374,6 @@ class Hub:
         return budget
 
     # -- indexes ---------------------------------------------------------------------------------------------------
-
-    def _with_shared_names(self, versions: Mapping[str, int]) -> dict[str, int]:
-        """Return a copy that uses the store's own strings as keys, so that each sidecar does not hold another copy of
-        each name.
-        """
-        records = ((name, self._source.get(name), version) for name, version in versions.items())
-        return {name if record is None else record.name: version for name, record, version in records}
-
-    def _index_for(self, subscriber: Subscriber) -> tuple[MultiMap[int], Iterable[str]]:
-        """Return the index in which a subscriber belongs, and its keys there."""
-        if subscriber.want:
-            return self._by_want, subscriber.want
-        return self._by_grant, set(policy.matching_grants(subscriber.namespace, subscriber.serviceaccount))
 
     def _enqueue(self, subscriber: Subscriber) -> None:
         """Give a subscriber a turn, unless it already waits for one or its queue is full."""

@@ -1,9 +1,7 @@
-"""Computes a pod's share: the foreign secrets that fit into its volume beside its own. Pure.
+"""Indexes the sizes of shared secrets, from which it computes the share of each pod (ranking.py). Pure.
 
 A secret is shared if it is granted to another namespace. It is foreign to a pod of such a namespace unless the pod
 names it. Anybody who may write a secret can grant it to every pod, so foreign secrets get only the space that is left.
-If they do not all fit, their namespaces get equal parts, and within a namespace the oldest secret comes first. The
-result depends on the store's state and the pod's volume, not on the order of events or on the node.
 
 No step visits more than a few thousand entries, however many secrets are granted.
 
@@ -16,105 +14,64 @@ loop.
 from __future__ import annotations
 
 import bisect
-import heapq
 import itertools
-import math
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
-from typing import Final, NamedTuple
-
-from msgspec import Struct
-from msgspec.structs import replace
+from collections.abc import Iterable
+from typing import Final
 
 from node.delivery import policy
+from node.delivery.footprints import (
+    DEFAULT_VOLUME_BYTES,
+    PAGE_BYTES,
+    UNLIMITED,
+    Demand,
+    Footprint,
+    Size,
+    footprint_of,
+    volume_bytes,
+)
 from node.delivery.indexes import GrantIndex
+from node.delivery.ranking import (
+    BUFFER_FULL,
+    MAX_CACHE_ENTRIES,
+    MAX_RANKED_SECRETS,
+    MIN_CHARGED_BYTES,
+    NO_SHARE,
+    TOO_MANY_SECRETS,
+    VOLUME_FULL,
+    Allotment,
+    Ranking,
+    Share,
+)
 from node.model.attributes import NONE
 from node.store.records import Record
 from node.store.store import Store
-from sidecar.wire import messages as m
 from sidecar.wire import names
 
-PAGE_BYTES: Final = 4096
-"""A file in a memory volume takes whole pages."""
-DEFAULT_VOLUME_BYTES: Final = 16 << 20
-"""The volume of a pod without the annotation `raftsafe.io/size`."""
-UNLIMITED: Final = 1 << 62
-"""Stands for an unknown number of bytes or inodes."""
-MAX_RANKED_SECRETS: Final = 2 * names.MAX_SECRETS
-"""How many foreign secrets are considered for a pod: more than it can hold, because some may be too large."""
-MIN_CHARGED_BYTES: Final = DEFAULT_VOLUME_BYTES // names.MAX_SECRETS
-"""The least that a secret counts toward its namespace's part: tiny secrets use up the count before the bytes."""
-MAX_CACHE_ENTRIES: Final = 256
-"""How many rankings are cached, and how many shares for each of them."""
+__all__ = [
+    "BUFFER_FULL",
+    "DEFAULT_VOLUME_BYTES",
+    "MAX_CACHE_ENTRIES",
+    "MAX_GROWING_CANARIES",
+    "MAX_RANKED_SECRETS",
+    "MIN_CHARGED_BYTES",
+    "NO_SHARE",
+    "PAGE_BYTES",
+    "TOO_MANY_SECRETS",
+    "UNLIMITED",
+    "VOLUME_FULL",
+    "Allotment",
+    "Demand",
+    "Footprint",
+    "Ranking",
+    "Share",
+    "Shares",
+    "Size",
+    "footprint_of",
+    "volume_bytes",
+]
+
 MAX_GROWING_CANARIES: Final = 64
 """For this many canaries of one namespace, as many as can run at once, a larger version counts only in their pods."""
-
-TOO_MANY_SECRETS: Final = f"a pod holds at most {names.MAX_SECRETS} secrets"
-VOLUME_FULL: Final = "the pod's volume has no room for it"
-BUFFER_FULL: Final = f"a sidecar receives at most {names.MAX_PENDING >> 20} MiB"
-
-
-class Size(NamedTuple):
-    """An amount of each resource that secrets take in a pod."""
-
-    secrets: int = 0
-    bytes: int = 0
-    inodes: int = 0
-
-
-class Footprint(Struct, frozen=True, order=True, gc=False):
-    """The space that a currently valid secret takes in a pod. Footprints sort by age, oldest first."""
-
-    created_ms: int
-    name: str
-    bytes: int
-    inodes: int
-    grants: tuple[str, ...]
-    before_canary: tuple[int, int] | None = None
-    """The bytes and inodes in the pods outside its canary, if the version on trial takes more."""
-
-    def outside_canary(self) -> Footprint:
-        """Return the footprint in a pod that keeps the version from before the canary."""
-        if self.before_canary is None:
-            return self
-        size, inodes = self.before_canary
-        return replace(self, bytes=size, inodes=inodes)
-
-
-def volume_bytes(name: str, fields: Iterable[tuple[str, int]]) -> int:
-    """Return the bytes that a secret with these (key, size) fields takes in a pod's volume.
-
-    That is its files, and its lines in the manifest and the status file, each of which exists twice during a swap.
-    """
-    total = 8 * len(name) + 160
-    for key, size in fields:
-        pages = math.ceil(size / PAGE_BYTES) or 1
-        total += pages * PAGE_BYTES + 2 * len(key) + 6
-    return total
-
-
-def _bytes_and_inodes(record: Record) -> tuple[int, int]:
-    """Return the space that one version takes in a pod's volume.
-
-    The inodes are its files and its directory in two generations, a link, and the directories of its namespace.
-    """
-    return volume_bytes(record.name, record.fields), 2 * len(record.fields) + 5
-
-
-def footprint_of(record: Record | None, wall_ms: int) -> Footprint | None:
-    """Return the space that a secret takes, or None if no pod can get it. During a canary the larger version counts."""
-    if record is None or not record.grants:
-        return None
-    size, inodes = _bytes_and_inodes(record)
-    is_valid, before_canary = policy.is_valid(record, wall_ms), None
-    if record.differs_by_pod:
-        released = record.released()
-        is_valid = is_valid or policy.is_valid(released, wall_ms)
-        old_size, old_inodes = _bytes_and_inodes(released)
-        if size > old_size or inodes > old_inodes:
-            before_canary = old_size, old_inodes
-        size, inodes = max(size, old_size), max(inodes, old_inodes)
-    return Footprint(record.created_ms, record.name, size, inodes, record.grants, before_canary) if is_valid else None
 
 
 def _shape_of(record: Record | None) -> object | None:
@@ -125,134 +82,6 @@ def _shape_of(record: Record | None) -> object | None:
     if record is None or record.attributes is not NONE or record.deleted or record.trying is not None:
         return None
     return record.fields, record.grants, record.created_ms
-
-
-class Allotment(Struct, frozen=True, gc=False):
-    """The space that one foreign secret gets in a pod."""
-
-    rank: int
-    """Its position in the ranking. Lower ranks are sent first."""
-    bytes: int
-
-
-@dataclass(frozen=True, slots=True)
-class Share:
-    """The foreign secrets that fit into one pod."""
-
-    admitted: Mapping[str, Allotment] = field(default_factory=dict)
-    """The secrets that the pod gets, by name."""
-    bytes: int = 0
-    """Their total size."""
-    left_out: m.LeftOut = field(default_factory=m.LeftOut)
-    """How many the pod does not get, the first few of them, and why."""
-
-    def has_space_for(self, record: Record) -> bool:
-        """Return whether this version of a foreign secret fits into the space that was planned for it."""
-        allotment = self.admitted.get(record.name)
-        return allotment is not None and volume_bytes(record.name, record.fields) <= allotment.bytes
-
-
-NO_SHARE: Final = Share()
-"""The share of a pod that no other namespace grants anything."""
-
-
-class Ranking:
-    """The secrets that other namespaces grant to some workloads, in the order in which they get space."""
-
-    __slots__ = ("_footprints", "_shares", "_total")
-
-    def __init__(self, by_namespace: Iterable[list[list[Footprint]]], outside_canaries: frozenset[str]) -> None:
-        """Interleave the namespaces, so that the one that has used the least space so far comes next.
-
-        Each namespace has one list per matching grant, oldest first. The secrets in `outside_canaries` count at their
-        size from before the canary.
-        """
-        # `_total` counts all the secrets, including those that are too far back to be ranked.
-        queues, self._total = [], 0
-        for lists in by_namespace:
-            oldest_first = (
-                footprint.outside_canary() if footprint.name in outside_canaries else footprint
-                for footprint in heapq.merge(*lists)
-            )
-            queues.append(_with_running_total(oldest_first))
-            self._total += _count_distinct(lists)
-        self._footprints = [footprint for _, footprint in itertools.islice(heapq.merge(*queues), MAX_RANKED_SECRETS)]
-        """The first MAX_RANKED_SECRETS secrets, in the order in which they get space."""
-        self._shares: dict[tuple[object, ...], Share] = {}
-        """The cached results of `fit`, by its arguments."""
-
-    def __len__(self) -> int:
-        return len(self._footprints)
-
-    def fit(self, space: Size, buffer_bytes: int, named: frozenset[str]) -> tuple[Share, int]:
-        """Admit each secret in turn if it still fits, and return the share and the number of entries visited.
-
-        `buffer_bytes` is how much foreign data the sidecar can receive. The secrets in `named` are skipped, because
-        they already count as the pod's own.
-        """
-        key = space, buffer_bytes, named
-        if (cached := self._shares.get(key)) is not None:
-            return cached, 0
-        admitted: dict[str, Allotment] = {}
-        examples: list[str] = []
-        size, inodes, first_reason = 0, 0, ""
-        for rank, footprint in enumerate(self._footprints):
-            if footprint.name in named:
-                continue
-            if len(admitted) >= space.secrets:
-                reason = TOO_MANY_SECRETS
-            elif size + footprint.bytes > space.bytes or inodes + footprint.inodes > space.inodes:
-                reason = VOLUME_FULL
-            elif size + footprint.bytes > buffer_bytes:
-                reason = BUFFER_FULL
-            else:
-                admitted[footprint.name] = Allotment(rank, footprint.bytes)
-                size, inodes = size + footprint.bytes, inodes + footprint.inodes
-                continue
-            first_reason = first_reason or reason
-            if len(examples) < m.MAX_EXAMPLES:
-                examples.append(footprint.name)
-            elif len(admitted) >= space.secrets:
-                break
-        # The secrets beyond MAX_RANKED_SECRETS were not visited, and count as left out too.
-        count = self._total - len(named) - len(admitted)
-        if len(self._shares) >= MAX_CACHE_ENTRIES:
-            self._shares.clear()
-        left_out = m.LeftOut(count, tuple(examples), first_reason or TOO_MANY_SECRETS) if count else m.LeftOut()
-        share = self._shares[key] = Share(admitted, size, left_out)
-        return share, len(self._footprints)
-
-
-def _count_distinct(lists: list[list[Footprint]]) -> int:
-    """Count the secrets in these lists. One with several matching grants is in several of them."""
-    if len(lists) == 1:
-        return len(lists[0])
-    return len({footprint.name for footprints in lists for footprint in footprints})
-
-
-def _with_running_total(footprints: Iterable[Footprint]) -> Iterator[tuple[int, Footprint]]:
-    """Yield each of a namespace's sorted secrets once, with the bytes that the namespace has used up to it."""
-    used_bytes = 0
-    for footprint, _duplicates in itertools.groupby(footprints):
-        used_bytes += max(footprint.bytes, MIN_CHARGED_BYTES)
-        yield used_bytes, footprint
-
-
-class Demand(NamedTuple):
-    """The space that a pod's own and named secrets take."""
-
-    size: Size
-    largest_bytes: int
-    """The size of the largest of them."""
-    named: frozenset[str] = frozenset()
-    """Those of them that belong to other namespaces."""
-
-    def plus(self, footprints: list[Footprint]) -> Demand:
-        """Return this demand with these secrets added, and with `named` empty."""
-        sizes = [footprint.bytes for footprint in footprints]
-        inodes = sum(footprint.inodes for footprint in footprints)
-        total = Size(self.size.secrets + len(footprints), self.size.bytes + sum(sizes), self.size.inodes + inodes)
-        return Demand(total, max([self.largest_bytes, *sizes]))
 
 
 class Shares:

@@ -17,7 +17,15 @@ import functools
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from node.delivery.shares import DEFAULT_VOLUME_BYTES, NO_SHARE, UNLIMITED, Shares, Size
+from node.delivery.footprints import (
+    DEFAULT_VOLUME_BYTES,
+    UNLIMITED,
+    Size,
+)
+from node.delivery.ranking import (
+    NO_SHARE,
+)
+from node.delivery.shares import Shares
 from sidecar.wire import names
 
 SHRINK_INTERVAL_MS: Final = 3_000
