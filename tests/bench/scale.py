@@ -1,6 +1,6 @@
 """Measures a large cluster: this checkout, release 0.3.0 and etcd, one after another, each with three members.
 
-    python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations] [--json FILE]
+    python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations | --no-kill] [--json FILE]
 
 The pods are simulated (generator/). Each result is printed as soon as it is known, and a table follows at the end. Run
 it on an idle host. The exit code is 0 whatever the figures are, 1 if something could not be measured, and 3 if no
@@ -51,7 +51,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--only", action="append", choices=list(SYSTEMS), help="run only these systems")
     parser.add_argument("--rest", type=positive, default=REST_SECONDS, help="seconds to measure at rest")
     parser.add_argument("--changes", type=positive, default=5, help="the number of changes to time")
-    parser.add_argument(
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--no-kill", action="store_true", help="stop after the changes, without killing a member")
+    scope.add_argument(
         "--operations",
         action="store_true",
         help="for this checkout, also measure a canary, a rotation, rollout status, doctor and the return of a node",
@@ -94,6 +96,8 @@ class Run:
         phases.connect()
         phases.rest(min(options.rest, ETCD_REST_SECONDS) if self._name == ETCD else options.rest, empty_kib)
         phases.changes(options.changes)
+        if options.no_kill:
+            return
         if not options.operations or self._name != CHECKOUT:
             phases.kill_follower()
             return

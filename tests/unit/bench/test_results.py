@@ -11,9 +11,9 @@ from ...bench.large.results import CHANGE, CHECKOUT, ELECTIONS, ETCD, RELEASE, R
 @pytest.mark.parametrize(
     ("figure", "results", "pods", "expected"),
     [
-        (CHANGE, {CHECKOUT: 1.0, ETCD: 0.5}, 10_000, "2.5: met"),
-        (CHANGE, {CHECKOUT: 2.0, ETCD: 0.5}, 10_000, "2.5: MISSED"),
-        (CHANGE, {CHECKOUT: 1.0, RELEASE: 4.0}, 10_000, "2.5: not measured"),
+        (CHANGE, {CHECKOUT: 1.0, ETCD: 0.5}, 10_000, "2: met"),
+        (CHANGE, {CHECKOUT: 2.0, ETCD: 0.5}, 10_000, "2: MISSED"),
+        (CHANGE, {CHECKOUT: 1.0, RELEASE: 4.0}, 10_000, "2: not measured"),
         (CHANGE, {CHECKOUT: 1.0, ETCD: 4.0}, 1000, ""),
         (ELECTIONS, {CHECKOUT: 0, RELEASE: 2}, 1000, "0: met"),
         (ELECTIONS, {CHECKOUT: 1}, 1000, "0: MISSED"),
