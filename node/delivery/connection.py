@@ -13,9 +13,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol, cast
 
+from node.delivery.receipt_frames import decode_receipt
 from sidecar.wire import messages as m
 from sidecar.wire.frames import ProtocolError
 from sidecar.wire.protocol import ServerProtocol, State
@@ -214,15 +216,20 @@ class Connection(asyncio.Protocol):
             self.parse_postponed()
         if data == self._expected_pong and self.protocol.is_between_frames:
             self._expected_pong = b""
-        elif self.protocol.is_one_frame(data, m.Receipt.TYPE) and self._owner.postpone_receipt(self):
+        elif not self.protocol.is_one_frame(data, m.Receipt.TYPE):
+            self._parse(data)
+        elif self._owner.postpone_receipt(self):
             self._postponed = data
         else:
-            self._parse(data)
+            self._parse(data, is_receipt=True)
 
-    def _parse(self, data: bytes) -> None:
+    def _parse(self, data: bytes, *, is_receipt: bool = False) -> None:
         """Parse bytes if the owner's limits allow it, and pass each complete message to the owner."""
         try:
             if not self._owner.allowed(self, len(data)):
+                return
+            if is_receipt and self.greeted:
+                self._owner.received(self, decode_receipt(data, self.protocol.version))
                 return
             for message in self.protocol.receive_data(data):
                 self._owner.received(self, message)
@@ -256,14 +263,23 @@ class Connection(asyncio.Protocol):
         """Handle the postponed receipt, if there still is one."""
         data, self._postponed = self._postponed, b""
         if data:
-            self._parse(data)
+            self._parse(data, is_receipt=True)
 
     def ping(self, ping: bytes, pong: bytes) -> None:
         """Send an encoded PING, unless other frames are waiting. `pong` is its encoded answer."""
         if not self._outbox:
             self._expected_pong = pong
-            self.queue(ping)
-            self.flush()
+            self.send_frames((ping,))
+
+    def send_frames(self, frames: Sequence[bytes]) -> None:
+        """Send encoded frames that neither open nor end the stream. Usually they are one write, and need no queue."""
+        is_writable = self._outbox is None and not self._paused and self.greeted
+        if is_writable and self._transport is not None and sum(map(len, frames)) <= WRITE_CHUNK_BYTES:
+            self._transport.write(b"".join(frames))
+            return
+        for frame in frames:
+            self.queue(frame)
+        self.flush()
 
     def queue(self, frame: bytes) -> None:
         """Append an encoded frame, which other streams may share, for `flush` to send. Do nothing if the stream has

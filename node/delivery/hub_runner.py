@@ -12,7 +12,7 @@ import asyncio
 import itertools
 import logging
 import math
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from typing import Final
 
@@ -196,18 +196,15 @@ class HubRunner:
             self._postponed.popleft()[1].parse_postponed()
 
     def _perform(self, actions: list[Action]) -> None:
-        """Carry out the hub's actions, and then flush each affected connection once. A value is audited before it is
-        queued.
-        """
-        to_flush: dict[int, Connection] = {}
+        """Carry out the hub's actions, with one write for each connection. A value is audited before it is sent."""
+        batches: defaultdict[Connection, list[bytes]] = defaultdict(list)
         wall_ms = self._clock.wall_ms()
         for action in actions:
             if isinstance(action, Send):  # tested first, because nearly all actions are
                 if (connection := self._roster.subscribed.get(action.subscriber)) is not None:
                     if action.record is not None:
                         self.trail.sent(action.subscriber, action.record, wall_ms)
-                    connection.queue(action.frame)
-                    to_flush[action.subscriber] = connection
+                    batches[connection].append(action.frame)
             elif isinstance(action, DecryptionFailed):
                 log.error("%s version %d cannot be decrypted: %s", action.name, action.version, action.error)
             elif (connection := self._roster.subscribed.get(action.subscriber)) is not None:
@@ -218,6 +215,6 @@ class HubRunner:
                     log.info("stream of pod %s closed: %s", connection.pod, action.reason)
                     self.unsubscribe(connection)
                     connection.abort()
-        for subscriber_id, connection in to_flush.items():
-            connection.flush()
-            self._hub.drained(subscriber_id, connection.queued_bytes)
+        for connection, frames in batches.items():
+            connection.send_frames(frames)
+            self._hub.drained(connection.subscriber, connection.queued_bytes)
