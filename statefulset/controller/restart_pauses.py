@@ -4,7 +4,7 @@ A secret that changes constantly must not keep pods from working. So the pause b
 doubles each time.
 
 A canary, a rotation step and a change that waits for its applier are *paced*: the next one starts only when the pods
-have the previous one. Each paced version may skip the pause once.
+have the previous one. Each paced version may skip the pause once, and so may a rotation without overlap.
 """
 
 from __future__ import annotations

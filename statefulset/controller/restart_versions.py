@@ -9,14 +9,15 @@ reported.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from node.model import grants, routes
-from node.model.answers import Canary, Secret, Sidecar
+from node.model.answers import Canary, Secret, Sidecar, Version
 from statefulset.client.errors import ClientError
+from statefulset.controller.restart_pauses import MAX_PAUSE_SECONDS
 from statefulset.controller.store import Store
 
 NEVER_PASSED: Final = ("undone", "superseded")
@@ -28,9 +29,9 @@ class Versions:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        # By name: each secret that has been read (None if it does not exist), and its versions that never passed.
+        # By name: each secret that has been read (None if it does not exist), and its history.
         self._secrets: dict[str, Secret | None] = {}
-        self._rejected: dict[str, set[int]] = {}
+        self._histories: dict[str, Sequence[Version]] = {}
         self._ended: dict[str, set[int]] = {}  # secret -> the versions in use whose login has ended
         self._ending: dict[str, int] = {}  # secret -> the version with which its canary or rotation ends
 
@@ -38,7 +39,7 @@ class Versions:
         """Forget the store's responses, and return the running canaries by secret, or {} if listing them is
         forbidden.
         """
-        self._secrets, self._rejected, self._ended = {}, {}, {}
+        self._secrets, self._histories, self._ended = {}, {}, {}
         try:
             canaries = self._store.canaries()
         except ClientError as error:
@@ -100,6 +101,13 @@ class Versions:
         is_applying = bool(secret.applying) and secret.applier == account
         return step != "idle" or is_applying or self._ending.get(name) == version
 
+    def rotated_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
+        """Return the secrets that were rotated in one step since a pod's application started, with the versions in the
+        pod's files. The old value may have leaked, and other pods reject it, so a restart may skip the pause.
+        """
+        started = (receipt.started or {}).items()
+        return {(name, receipt.placed.get(name, 0)) for name, version in started if version < self._rotated_at(name)}
+
     def rejected_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets and versions that a pod's application started with, and that never passed their canary."""
         started = (receipt.started or {}).items()
@@ -151,10 +159,25 @@ class Versions:
 
     def _rejected_versions(self, name: str) -> set[int]:
         """Return the secret's versions whose canary ended without passing."""
-        if name not in self._rejected:
-            history = () if self._secret(name) is None else self._store.get(routes.HISTORY, name).versions
-            self._rejected[name] = {entry.version for entry in history if entry.mark in NEVER_PASSED}
-        return self._rejected[name]
+        return {entry.version for entry in self._history(name) if entry.mark in NEVER_PASSED}
+
+    def _rotated_at(self, name: str) -> int:
+        """Return the version that last rotated a secret without applier or overlap, or 0.
+
+        A schedule that is faster than the longest pause does not count, because the pause exists to limit it.
+        """
+        secret = self._secret(name)
+        if secret is None or not secret.rotation or secret.applier or secret.overlap:
+            return 0
+        if 0 < secret.period_ms < MAX_PAUSE_SECONDS * 1000:
+            return 0
+        rotated_ms = secret.rotation.rotated_ms
+        return min((entry.version for entry in self._history(name) if entry.created_ms == rotated_ms), default=0)
+
+    def _history(self, name: str) -> Sequence[Version]:
+        if name not in self._histories:
+            self._histories[name] = () if self._secret(name) is None else self._store.get(routes.HISTORY, name).versions
+        return self._histories[name]
 
 
 def _before_trial(secret: Secret) -> int | None:

@@ -247,6 +247,7 @@ class Restarts:
         # `started` names the secrets that have changed since startup, and `placed` has their versions in the files.
         changed = {(name, receipt.placed.get(name, 0)) for receipt in asking for name in receipt.started or ()}
         paced = {(name, version) for name, version in changed if self._versions.is_paced(name, version, account)}
+        paced = paced.union(*map(self._versions.rotated_in, asking))
         path = namespace.path(workload)
         if not self._pauses.is_over(path, self._clock()) and not self._pauses.may_skip(path, paced):
             return

@@ -97,6 +97,19 @@ def test_change_that_keeps_the_login_waits_for_the_pause(shop):
     assert not shop.restarts()
 
 
+@pytest.mark.parametrize(("period", "restarts"), [(None, True), ("30d", True), ("5m", False)])
+def test_rotation_without_applier_or_overlap_skips_the_pause_unless_it_is_frequent(shop, period, restarts):
+    shop.write("PUT", OTHER, generate={"token": "bytes:16"}, rotate_every=period)
+    shop.web.roll_out(1)
+    shop.start(0, 1)
+    shop.write("PATCH", OTHER, fields={"host": "ZGI="})
+    assert not shop.restarts()
+    shop.write("POST", f"{OTHER}/rotate", now=True)
+    shop.write("PATCH", OTHER, fields={"host": "ZGIy"})
+    assert shop.restarts() == restarts
+    assert not shop.restarts()
+
+
 def test_ended_login_restarts_nothing_if_new_pods_could_not_start(shop):
     shop.end_login()
     shop.write("DELETE", OTHER)
