@@ -318,6 +318,17 @@ def test_status_does_not_name_the_restarting_account_of_another_namespace(look: 
     assert "new pods of a service account in another namespace" in look()
 
 
+def test_only_a_password_that_comes_back_gets_the_event_old_password(look: Any, api: Any) -> None:
+    def events_after(password: bytes) -> list[Any]:
+        look(password, canary=False, applier="shop/applier")
+        return [each for each in api.cluster.list("", "events", "shop") if each["reason"] == "OldPassword"]
+
+    assert not events_after(b"hunter2") and not events_after(b"hunter3")
+    (event,) = events_after(b"hunter2")
+    assert (event["type"], event["involvedObject"]["name"]) == ("Warning", "db")
+    assert "brings back a retired or replaced value in pw" in event["message"] and "hunter" not in str(event)
+
+
 def test_change_that_can_end_a_login_gets_an_event(look: Any, api: Any) -> None:
     look(b"three", canary=False, applier="shop/applier")
     (message,) = [each["message"] for each in api.cluster.list("", "events", "") if each["reason"] == "LoginsAtRisk"]
