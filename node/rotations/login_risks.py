@@ -39,11 +39,11 @@ def pods_at_risk(record: Record, users: Iterable[Pod]) -> list[str]:
 
 
 def _is_at_risk(record: Record, pod: Pod) -> bool:
+    """A health check is left out of the facts, because it also passes with the old login during the overlap."""
     if pod.rereads or pod.account == record.attributes.applier or (pod.status is not None and pod.status.leaving):
         return False
     facts = PodFacts(
         notify=pod.notify_kind,
-        verifies=pod.verifies,
         pinned=pod.restarts or record.name in pod.variables,
         init=pods.mode_for(pod.sidecars, record.name) == "init",
         kind=pod.kind,
@@ -51,12 +51,14 @@ def _is_at_risk(record: Record, pod: Pod) -> bool:
     return proof_of(facts).gap is Gap.FILE_ONLY
 
 
-def embedding_fields(record: Record, values: Mapping[str, bytes]) -> tuple[str, ...]:
-    """Return the fields that do not rotate, and contain a password that does.
+def embedding_fields(
+    record: Record, values: Mapping[str, bytes], older: Iterable[Mapping[str, bytes]] = ()
+) -> tuple[str, ...]:
+    """Return the fields that do not rotate, and contain a password that does, or that an `older` version had.
 
     Whoever can write one field could use the result to guess another, piece by piece.
     """
-    passwords = {values[field] for field in _password_fields(record) if values.get(field)}
+    passwords = {each[field] for each in (values, *older) for field in _password_fields(record) if each.get(field)}
     return tuple(field for field in _fixed_fields(record) if _contains_any(values[field], passwords))
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -63,8 +64,16 @@ class LoginWatch:
                 values = self._decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
             except NotAuthentic:
                 return replace(risks, error="its value cannot be decrypted")
-            fields = login_risks.embedding_fields(record, values) if compares else None
-            return replace(risks, fields=fields, suspected_fields=login_risks.suspected_fields(record, values))
+            suspected = login_risks.suspected_fields(record, values)
+            older = self._open_history(record) if suspected else ()
+            fields = login_risks.embedding_fields(record, values, older) if compares else None
+            return replace(risks, fields=fields, suspected_fields=suspected)
+
+    def _open_history(self, record: Record) -> Iterator[Mapping[str, bytes]]:
+        """Yield the values of the older versions that can be decrypted."""
+        for old in record.history:
+            with contextlib.suppress(NotAuthentic):
+                yield self._decryptor.open_value(record.name, old.generation, old.write_id, old.sealed)
 
     async def _find_pods(self, record: Record, seconds: float) -> LoginRisks:
         try:

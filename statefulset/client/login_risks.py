@@ -37,8 +37,17 @@ def describe(name: str, risks: LoginRisks, namespace: str = "") -> Iterator[Conf
     if risks.fields:
         yield Conflict(f"{ends} in fields that contain its password: {_few(risks.fields)}", _FIELD_REMEDY)
     if suspected := [field for field in risks.suspected_fields if field not in (risks.fields or ())]:
-        remedy = f"{_FIELD_REMEDY}; if it has another login, move it to another secret"
-        yield Conflict(f"{ends} in fields that appear to contain its password: {_few(suspected)}", remedy)
+        yield _describe_suspected(name, _few(suspected), is_compared=risks.fields is not None)
+
+
+def _describe_suspected(name: str, fields: str, *, is_compared: bool) -> Conflict:
+    """Even after a comparison, such a field can have a password that has left the history, and it raises the alert."""
+    otherwise = "otherwise move it to another secret, because Events and the alert compare only lengths"
+    if is_compared:
+        problem = f"fields of {name} have a password that differs from the one that rotates, but is as long: {fields}"
+        return Conflict(problem, f"if it is a retired one, {_FIELD_REMEDY}; {otherwise}")
+    problem = f"a rotation of {name} may end the login in fields that have a password as long as its password: {fields}"
+    return Conflict(problem, f"if it is the same, {_FIELD_REMEDY}; {otherwise}")
 
 
 def _name_pods(risks: LoginRisks, namespace: str) -> str:

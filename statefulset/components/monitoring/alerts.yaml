@@ -192,7 +192,7 @@ spec:
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} will end logins that may still be in use.
+            summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} may end logins that are still in use.
             remedy: safe doctor names the pods and fields. Set raftsafe.io/notify on the pods, and build connection URLs in the pod.
         - alert: RaftsafeSecretExpires
           expr: max by (namespace, kind) (sum without (state) (raftsafe_expiries)) > 0

@@ -72,7 +72,8 @@ def test_commands_name_the_pod_and_the_field(safe, cluster):
 def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster):
     for notify in ("none", "http", "signal", "restart"):
         cluster.add(notify=notify)
-    for pod in ({"kind": "Job"}, {"kind": "Job", "name": "report-29000000"}, {"mode": "init"}, {"verify": True}, {}):
+    cluster.add(notify="none", verify=True)
+    for pod in ({"kind": "Job"}, {"kind": "Job", "name": "report-29000000"}, {"mode": "init"}, {"verify": True}):
         cluster.add(notify="", **pod)
     cluster.lists["pods"][-1]["spec"]["serviceAccountName"] = "applier"
     safe("grant", NAME, "payments/applier")
@@ -82,6 +83,12 @@ def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster
     cluster.status = 500
     assert "it is unknown which logins" in safe("grant", NAME, "payments/api").error and alerts(server)
     assert "a rotation of" not in safe("patch", NAME, "--applier", "never").error and not alerts(server)
+
+
+def test_health_check_does_not_show_that_a_pod_reloads(safe, server, cluster):
+    """It also passes with the old login, until the overlap ends."""
+    cluster.add(notify="", verify=True)
+    assert "not known to reload it: payments/web-0" in set_up(safe) and alerts(server)
 
 
 def test_grant_before_the_first_pod_says_what_it_needs(safe, cluster):
@@ -96,10 +103,16 @@ def test_user_name_and_other_logins_are_no_risk(safe, cluster):
     assert "a rotation of" not in set_up(safe, "--generate", "user=[a-z]{16}", **fields)
 
 
+def test_reader_learns_that_a_password_of_the_same_length_is_another(safe, cluster):
+    said = set_up(safe, cache=URL.replace("2019", "2020"))
+    assert "differs from the one that rotates, but is as long: cache;" in said and "ends the login" not in said
+
+
 def test_editor_cannot_tell_a_right_guess_from_a_wrong_one(safe, server, cluster):
     server.node.authorizer.rights[ADMIN] = {("*", kind, "*", "*") for kind in ("safesecrets", "safesecrets/grant")}
     said = set_up(safe, right=URL, wrong=URL.replace("2019", "2020"), many=f"one {PASSWORD} two")
-    assert "appear to contain its password: right, wrong;" in said and "many" not in said
+    assert "as long as its password: right, wrong;" in said and "many" not in said
+    assert "may end the login" in said and "ends the login" not in said
 
 
 def test_pods_of_other_namespaces_are_hidden(safe, server, cluster):
