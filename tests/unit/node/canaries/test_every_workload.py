@@ -119,6 +119,18 @@ def test_late_crash_in_the_last_workload_undoes_the_value(level: int, accounts: 
     assert shop.finish().startswith(f"undone: shop/{last.name}-1")
 
 
+@pytest.mark.parametrize(("first_crashes_after", "reached"), [(10, "a"), (None, "abc")])
+def test_wrong_value_reaches_other_accounts_only_if_the_first_workload_passes(
+    first_crashes_after: int | None, reached: str
+) -> None:
+    shop = Shop()
+    for account, crashes_after in {"a": first_crashes_after, "b": 10, "c": 10}.items():
+        Workload(shop, f"app{account}", account).crashes_after = crashes_after
+    shop.begin()
+    assert shop.finish().startswith("undone")
+    assert {each.account for each in shop.all for pod in each.pods if 2 in pod.versions} == set(reached)
+
+
 def test_min_ready_seconds_lengthens_the_observation_which_is_reported() -> None:
     shop = Shop()
     web = Workload(shop, "web", minReadySeconds=400)
