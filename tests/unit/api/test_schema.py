@@ -69,6 +69,7 @@ BEYOND = (
     "for overlap",
     "force and now",
     "promote cannot be combined",
+    "a canary needs a field",
     "blank_fields names a field",
     "secret must be namespace/name, and namespace a single namespace",
 )
