@@ -15,7 +15,7 @@ are then restarted to try the version at startup. A secret is pinned in a pod th
 from __future__ import annotations
 
 import functools
-from collections.abc import Collection, Container, Iterable
+from collections.abc import Collection, Container, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, NoReturn, final
 
@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from node.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
 from node.store import records
 from node.store.canary import admission_index
-from node.store.records import Record
+from node.store.records import Record, Version
 from sidecar.wire import names, reasons
 
 
@@ -117,39 +117,34 @@ def withdraws_kept_value(record: Record, namespace: str, serviceaccount: str, wa
     return not is_allowed(record, namespace, serviceaccount, wall_ms)
 
 
-def missed_withdrawal(newest: Record, due: Record, held: int) -> Denied | None:
-    """Return why the version `held` was withdrawn before the secret was written again, or None if nothing shows that.
+def missed_withdrawal(newest: Record, due: Record, passed: Sequence[Version]) -> Denied | None:
+    """Return why a pod must not keep its older version, or None if it may until it has written the version `due`.
 
-    `due` is the version that is meant for the pod. After a purge, the numbers continue with a new history.
+    `passed` is the history from the pod's version on. If that version has left the history, it is empty: nothing then
+    proves that the version was not purged or deleted.
     """
-    if held >= (due.version or newest.version):
-        return None
-    for old in reversed(newest.history):
-        if old.version >= held and old.mark == records.DELETED:
-            return DELETED
-        if old.version <= held:
-            break
-    else:
-        oldest_ms = newest.history[0].created_ms if newest.history else newest.written_ms
-        if oldest_ms == newest.created_ms:  # the history is complete, and begins after the pod's version
-            return NOT_FOUND
-    return None if due.version else NOT_FOUND  # no version is released to applications
+    if any(old.mark == records.DELETED for old in passed):
+        return DELETED
+    if not passed or not due.version:
+        return NOT_FOUND
+    # The sidecar sees for itself which fields `due` lacks, but not that one was removed and has been added again.
+    has_returned = len(passed) > 1 and not removed_fields(newest, passed).isdisjoint(dict(due.fields))
+    return NOT_FOUND if has_returned else None
 
 
-def has_removed_field(newest: Record, held: int) -> bool:
-    """Return whether the history shows that a released version has removed a field of the version `held`.
+def removed_fields(newest: Record, passed: Sequence[Version]) -> set[str]:
+    """Return the fields of a pod's version that a released version has removed. `passed` begins with the pod's.
 
     The fields of an overlap do not count, because their values move to other fields.
     """
-    if (in_pod := newest.find(held)) is None:
-        return False
+    in_pod, *later_versions = *passed, newest.content()
     fields = {field for field, _ in in_pod.fields if not field.endswith((NEXT_SUFFIX, PREVIOUS_SUFFIX))}
     released = newest.released().version
-    return any(
-        fields.difference(field for field, _ in later.fields)
-        for later in (*newest.history, newest.content())
-        if held < later.version <= released and later.mark not in (records.UNDONE, records.SUPERSEDED)
-    )
+    removed: set[str] = set()
+    for later in later_versions:
+        if later.version <= released and later.mark not in (records.UNDONE, records.SUPERSEDED):
+            removed |= fields.difference(dict(later.fields))
+    return removed
 
 
 def version_for(

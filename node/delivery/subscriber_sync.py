@@ -284,18 +284,18 @@ class SubscriberSync:
         if not isinstance(access, policy.Allowed):
             return self._withhold(subscriber, name, access.code)
         assert due is not None and newest is not None  # a missing secret is never allowed
-        held_version = subscriber.held.get(name, 0)
-        # The removal is sent even if the new version follows in this batch, because the pod may fail to write that.
-        if held_version and (missed := policy.missed_withdrawal(newest, due, held_version)) is not None:
-            self._withhold(subscriber, name, missed.code)
         return self._offer_allowed(subscriber, due, newest)
 
     def _offer_allowed(self, subscriber: Subscriber, due: Record, newest: Record) -> int | None:
         """Continue `_offer` for a secret that the subscriber may have: send the version `due`, or why it must wait."""
         name = due.name
         held_version = subscriber.held.get(name, 0)
-        if not held_version and not due.version:
-            return self._deny(subscriber, name, reasons.APPLIER)  # the applier has not confirmed any version yet
+        missed = None
+        if 0 < held_version < (due.version or newest.version):
+            missed = policy.missed_withdrawal(newest, due, self._context.source.history_from(newest, held_version))
+        has_none_to_keep = not held_version or missed is not None
+        if has_none_to_keep and not due.version:  # the applier has not confirmed any version yet
+            return self._deny_version(subscriber, newest, missed, reasons.APPLIER)
         if held_version >= due.version:
             # The pod has a version that this node does not know.
             if held_version > newest.version:
@@ -303,28 +303,27 @@ class SubscriberSync:
             return CHECK_COST
         if not held_version and name in subscriber.kept and _awaits_restore(due, newest):
             return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST
-        if self._is_unsafe_to_apply(subscriber, newest):
-            return self._deny(subscriber, name, reasons.NOT_CURRENT)
+        if has_none_to_keep and self._is_unsafe_to_apply(subscriber, newest):
+            return self._deny_version(subscriber, newest, missed, reasons.NOT_CURRENT)
         # An older sidecar would close the stream on a field name that it does not allow.
         if not carries(subscriber.protocol, due.fields):
-            return self._deny_version(subscriber, newest, reasons.VERSION)
-        return self._deliver(subscriber, due, newest, held_version)
+            return self._deny_version(subscriber, newest, missed, reasons.VERSION)
+        return self._deliver(subscriber, due, newest, missed)
 
     def _is_unsafe_to_apply(self, subscriber: Subscriber, record: Record) -> bool:
-        """Return whether this would be an applier pod's first version, and applications may use another one."""
-        if record.name in subscriber.held or not policy.is_applier(
-            record, subscriber.namespace, subscriber.serviceaccount
-        ):
+        """Return whether an applier's pod must wait for its first version, as applications may use another one."""
+        if not policy.is_applier(record, subscriber.namespace, subscriber.serviceaccount):
             return False
         is_cleared = self._context.cleared.get(record.name) == record.version
         return self._now.stale or (record.needs_clearance and not is_cleared)
 
-    def _deliver(self, subscriber: Subscriber, due: Record, newest: Record, held_version: int) -> int | None:
+    def _deliver(self, subscriber: Subscriber, due: Record, newest: Record, missed: policy.Denied | None) -> int | None:
         """Send the version `due` if it fits into the pod and can be decrypted. The caller must have checked access.
 
-        Return the cost, or None if the subscriber's queue is full.
+        `missed` is why the pod must not keep its version. Return the cost, or None if the subscriber's queue is full.
         """
         context, name, volume = self._context, due.name, subscriber.volume
+        held_version = subscriber.held.get(name, 0)
         is_foreign = volume is not None and volume.is_foreign(name)
         if volume is not None and is_foreign and not volume.share.has_space_for(due):
             return CHECK_COST  # it has no space, or has grown since the pass began and is part of the next one
@@ -335,12 +334,14 @@ class SubscriberSync:
         if isinstance(frame, FrameFailure):
             if frame.new_error is not None:
                 self.actions.append(DecryptionFailed(name, due.version, frame.new_error))
-            return self._deny_version(subscriber, newest, reasons.SEALED)
+            return self._deny_version(subscriber, newest, missed, reasons.SEALED)
         # An empty queue takes a frame of any size, so that the pass always makes progress.
         if subscriber.queued_bytes and subscriber.queued_bytes + len(frame) > context.queue_limit:
             return None
         if volume is not None and is_foreign:
             self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, held_version), len(frame))
+        if missed is not None:  # this takes effect only if the pod fails to write the new version
+            self._send(subscriber, m.pack(m.Gone(name, missed.code)))
         subscriber.record_delivery(name, due.version)
         context.counters["secrets_sent"] += 1
         self._send(subscriber, frame, due)
@@ -421,9 +422,15 @@ class SubscriberSync:
         self.actions.append(Withheld(subscriber.id, name, code))
         return SEND_COST
 
-    def _deny_version(self, subscriber: Subscriber, newest: Record, code: str) -> int:
-        """Deny a version that cannot be sent. No message removes one field, so a pod with a removed one loses all."""
-        if policy.has_removed_field(newest, subscriber.held.get(newest.name, 0)):
+    def _deny_version(self, subscriber: Subscriber, newest: Record, missed: policy.Denied | None, code: str) -> int:
+        """Deny a version that cannot be sent, and remove the pod's own if it has `missed` a withdrawal.
+
+        No message removes one field, so a pod with a removed field loses the whole secret.
+        """
+        passed = self._context.source.history_from(newest, subscriber.held.get(newest.name, 0))
+        if missed is not None:
+            self._withhold(subscriber, newest.name, missed.code)
+        elif passed and policy.removed_fields(newest, passed):
             self._withhold(subscriber, newest.name, reasons.NOT_FOUND)
         return self._deny(subscriber, newest.name, code)
 

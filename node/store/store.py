@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from node.errors import NEW_VOLUME, NEWER, Fatal, Rejected
 from node.store import levels, snapshot
 from node.store.applier_transitions import after_recovery
@@ -22,7 +24,7 @@ from node.store.command_bytes import decode
 from node.store.commands import Batch, Command, Purge, Put, ReplaceKey, Reseal, Single
 from node.store.outcomes import Outcome
 from node.store.quotas import Quotas, Usage
-from node.store.records import Limits, Record
+from node.store.records import Limits, Record, Version
 from node.store.state import Draft, Page, State
 from node.store.transitions import decide, predicted_effects, rehearse
 
@@ -66,6 +68,8 @@ class Store:
         self._state = State()
         self._changes = Changes(self._limits.secrets + self._limits.tombstones)
         """The names that have changed since the last call to `drain_changes`."""
+        self._pruned: dict[str, Version] = {}
+        """The previous version, without its value, of each secret whose quota leaves it no history. Not replicated."""
         self.erased = 0
         """Log entries and snapshots up to this index may hold a value or key that the state no longer has, and must be
         erased. Not replicated. After a snapshot is adopted, it is that snapshot's index."""
@@ -129,15 +133,24 @@ class Store:
             return any(name in self._state.tombstones for name, *_ in command.values)
         return isinstance(command, Put | Purge) and command.name in self._state.tombstones
 
+    def _note_pruned(self, new: Record) -> None:
+        """Remember the version that `new` replaces without keeping it, so that delivery knows it was not withdrawn."""
+        old = self._state.records.get(new.name)
+        if old is not None and not old.deleted and old.version < new.version:
+            self._pruned[new.name] = replace(old.content(), sealed=b"")
+
     def _apply_outcome(self, outcome: Outcome, index: int) -> None:
         """Write the outcome of a command into the state, and note the changed names."""
         for record in outcome.records:
+            if not record.history:
+                self._note_pruned(record)
             self._state.put(record)
             self._changes.changed(record.name, index)
         for record in outcome.resealed:
             self._state.put(record)
         if outcome.purged is not None:
             self._state.purge(outcome.purged, self._limits.tombstones)
+            self._pruned.pop(outcome.purged, None)
             self._changes.gone(outcome.purged, index)
         elif outcome.key is not None:
             generation, wrapped = outcome.key
@@ -180,7 +193,7 @@ class Store:
             if name not in state.records:
                 self._changes.gone(name, state.index)
         self._changes.reset(state.names, state.index)
-        self._state = state
+        self._state, self._pruned = state, {}
         self.erased = self.key_erased = state.index
 
     @property
@@ -257,6 +270,15 @@ class Store:
     def get(self, name: str) -> Record | None:
         """Return the record of a secret, even a deleted one, or None."""
         return self._state.records.get(name)
+
+    def history_from(self, record: Record, version: int) -> tuple[Version, ...]:
+        """Return a secret's older versions from `version` on, or none if this node no longer knows that one."""
+        history = record.history
+        for position in reversed(range(len(history))):
+            if history[position].version == version:
+                return history[position:]
+        pruned = self._pruned.get(record.name)
+        return (pruned,) if pruned is not None and pruned.version == version == record.version - 1 else ()
 
     def was_purged(self, name: str) -> bool:
         """Return whether the name has a tombstone: it was purged, and has not been put since."""

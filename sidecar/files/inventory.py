@@ -71,6 +71,11 @@ class SavedState:
     fields: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
+def _missing_fields(fields: Iterable[str], new: m.Secret) -> frozenset[str]:
+    """Return those of `fields` that `new` lacks. The fields of an overlap do not count: other pods may use them."""
+    return frozenset(each for each in fields if each not in new.fields and not each.endswith(names.OVERLAP_SUFFIXES))
+
+
 class Inventory:
     """The secrets of one sidecar. An empty `want` requests everything that is granted to the pod."""
 
@@ -118,6 +123,8 @@ class Inventory:
         """The version that each GONE since the last SYNC removes, even if a new version has followed it."""
         self._committed_removals: dict[str, int] = {}
         """The same for committed changes."""
+        self._last_with_field: dict[tuple[str, str], int] = {}
+        """By secret and field, for the fields that unwritten changes have removed: the last version that had it."""
 
     @property
     def pending(self) -> bool:
@@ -303,6 +310,8 @@ class Inventory:
             for name, change in self._staged.items()
             if change is None
         ]
+        for secret in filter(None, self._staged.values()):
+            self._track_fields(secret)
         self._committed.update(self._staged)
         self._commit_removals()
         self._clear_staged()
@@ -310,6 +319,25 @@ class Inventory:
         self.index = sync.index
         self.full = self.full or sync.full
         return log_lines + removed
+
+    def _track_fields(self, new: m.Secret) -> None:
+        """Note the fields that `new` removes. If it brings one back, withdraw the versions with its earlier value."""
+        name, previous = new.name, self._committed.get(new.name)
+        if name in self.former:
+            return
+        version = previous.version if previous else self.held.get(name, 0)
+        for each in _missing_fields(previous.fields if previous else self._fields.get(name, ()), new):
+            self._last_with_field[name, each] = version
+        if withdrawn := max((self._last_with_field.pop((name, each), 0) for each in new.fields), default=0):
+            self._committed_removals[name] = max(withdrawn, self._committed_removals.get(name, 0))
+
+    def forget_absent_fields(self) -> None:
+        """Stop tracking the removed fields that the files do not have. Call it when no write is in progress."""
+        self._last_with_field = {
+            (name, each): version
+            for (name, each), version in self._last_with_field.items()
+            if each in self._fields.get(name, ())
+        }
 
     def _commit_removals(self) -> None:
         """Remember the removed versions, but not those that are written, or that the node has sent again."""
@@ -333,12 +361,11 @@ class Inventory:
         return {name: None for name, change in self._committed.items() if change is None or name in replaced}
 
     def _removed_fields(self, name: str) -> frozenset[str]:
-        """Return the fields in the files that the committed version lacks. Other pods may use those of an overlap."""
+        """Return the fields in the files that the committed version lacks."""
         change = self._committed[name]
         if change is None or name in self.former:
             return frozenset()
-        missing = self._fields.get(name, ()) - change.fields.keys()
-        return frozenset(each for each in missing if not each.endswith(names.OVERLAP_SUFFIXES))
+        return _missing_fields(self._fields.get(name, ()), change)
 
     def _adopt_store(self) -> list[str]:
         """Switch to the awaited store on its first SYNC, and reset the floors. Return lines for the log.
@@ -352,6 +379,7 @@ class Inventory:
         self.former = {name for name in self.held if not self._is_restored or name in delayed}
         self.written_index, self._floors = 0, {}
         self._committed, self._committed_removals = self._pending_removals(), {}
+        self._last_with_field.clear()
         kept = sorted(self.former - self._staged.keys() - self._committed.keys())
         how = "restored" if self._is_restored else "recreated"
         log_lines = [
@@ -376,14 +404,14 @@ class Inventory:
             withdrawn=self._replaced_withdrawals(),
         )
 
-    def removals(self, with_fields: bool = False) -> FilesUpdate | None:
+    def removals(self, has_failed: bool = False) -> FilesUpdate | None:
         """Return a partial update with only the committed removals, or None if there are none.
 
         It is used when the rest cannot be written. It does not complete a SYNC, so it keeps the written index.
-        With `with_fields`, the removals of single fields count too.
+        What a new version would replace or remove counts only once a write `has_failed`, not while it is slow.
         """
-        removals = self._pending_removals()
-        changed = self._committed.keys() - removals.keys() if with_fields else ()
+        removals = {name: None for name in self._pending_removals() if has_failed or self._committed[name] is None}
+        changed = self._committed.keys() - removals.keys() if has_failed else ()
         fields = {name: removed for name in changed if (removed := self._removed_fields(name))}
         if not removals and not fields:
             return None

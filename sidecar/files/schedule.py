@@ -116,7 +116,7 @@ class WriteSchedule:
         if code == reasons.NO_SPACE:
             # Make room by removing other namespaces' secrets that are left from a store that was replaced.
             self._inventory.evict_former_secrets()
-        removals = None if update.partial else self._inventory.removals(with_fields=True)
+        removals = None if update.partial else self._inventory.removals(has_failed=True)
         if removals is not None:
             return self._start(now, removals)
         next_writes = self._start_queued(now)
@@ -127,6 +127,7 @@ class WriteSchedule:
     def _start_queued(self, now: float) -> list[FilesUpdate]:
         """End the write in progress, and start the queued one, if any."""
         self._in_progress = self._removal_at = None
+        self._inventory.forget_absent_fields()
         return self._start(now, self._inventory.update()) if self._is_queued else []
 
     def _start(self, now: float, update: FilesUpdate) -> list[FilesUpdate]:
@@ -136,6 +137,6 @@ class WriteSchedule:
             self._removal_at = None
         else:
             self._is_queued = False  # a full update includes every committed change
-            has_removals = update.withdrawn or None in update.changes.values()
+            has_removals = None in update.changes.values()
             self._removal_at = now + REMOVAL_DELAY_SECONDS if has_removals else None
         return [update]

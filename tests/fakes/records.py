@@ -88,6 +88,10 @@ class DictSource:
     def get(self, name: str) -> Record | None:
         return self.records.get(name)
 
+    def history_from(self, record: Record, version: int) -> tuple[Record, ...]:
+        """No version leaves this history, and none was withdrawn."""
+        return (dataclasses.replace(record, version=version),)
+
     def was_purged(self, name: str) -> bool:
         return name in self.purged and name not in self.records
 

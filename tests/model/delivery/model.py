@@ -69,6 +69,8 @@ class Store:
     def list(self, namespace=None, prefix="", after="", limit=100):
         return [self.records[name] for name in sorted(self.records) if name > after][:limit]
 
+    history_from = records.DictSource.history_from
+
     def drain_changes(self):
         taken, self.changes = self.changes, []
         return taken

@@ -14,6 +14,7 @@ import pytest
 
 from node.delivery.hub import Hub
 from node.store import commands as c
+from node.store.records import Limits
 from sidecar.file_writer import FileWriter
 from sidecar.files import tree
 from sidecar.files.inventory import Inventory
@@ -26,6 +27,7 @@ from ...unit.node.delivery.conftest import World
 from ...unit.node.store.conftest import Log
 
 GRANTS = ("shop/web",)
+HISTORY = Limits().history
 OBSTACLES = ("", "applier", "no key", "old sidecar", "not renderable", "not writable")
 
 
@@ -37,6 +39,7 @@ class Pod:
         rules = (render_rules.RenderRule("all.json", "json", (name,) if is_named else ()),)
         self.settings = Settings("run", str(root), secrets=(name,) if is_named else (), render=rules)
         self.unwritable = set()
+        self.is_slow, self.unfinished = False, []
 
     def start(self):
         self.writer = FileWriter(self, self.settings, lambda: 0.5)
@@ -67,10 +70,16 @@ class Pod:
 
     def write(self, updates):
         for update in updates:
-            if any(secret and secret.version in self.unwritable for secret in update.changes.values()):
+            if self.is_slow and not update.partial:
+                self.unfinished.append(update)
+            elif any(secret and secret.version in self.unwritable for secret in update.changes.values()):
                 self.write(self.schedule.on_failed(0, update, "no_space"))
             else:
                 self.writer.write(update, "shop")
+
+    def finish_writing(self):
+        self.is_slow = False
+        self.write([self.unfinished.pop()])
 
     def on_written(self, update, dropped, swapped, failed, *_):
         self.write(self.schedule.on_written(0, update, dropped, failed))
@@ -128,7 +137,7 @@ async def test_a_value_stays_until_it_is_withdrawn(history, obstacle):
         history.check()
     value = history.put()
     history.check()
-    for _ in range(12):  # more than the history keeps
+    for _ in range(HISTORY):
         history.put(obstacle)
     is_omitted = (history.name, obstacle) == ("other/db", "not renderable")
     assert is_omitted or value in history.check()
@@ -190,6 +199,76 @@ async def test_a_removal_arrives_without_its_version(history, obstacle):
     assert b"<token>" not in history.check()
     assert (value in history.check()) == (obstacle == "not writable")
     assert history.put() in history.check()
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+@pytest.mark.parametrize("command", [c.Purge, c.Delete, None], ids=["purge", "delete", "removed key"])
+async def test_a_withdrawal_arrives_after_it_has_left_the_history(history, command, obstacle):
+    history.put(extra=KEY)
+    assert b"<token>" in history.check()
+    history.pod.stop()
+    history.withdraw(command) if command else history.put()
+    for _ in range(HISTORY + 2):
+        history.put(obstacle, {"token": b"<another>"})
+    assert b"<token>" not in history.check()
+    assert history.put() in history.check()
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES[2:])
+@pytest.mark.parametrize("is_connected", [True, False])
+async def test_a_removed_value_leaves_although_its_key_is_back(history, obstacle, is_connected):
+    history.put()
+    history.check()
+    history.pod.is_slow = is_connected
+    history.put(extra=KEY)
+    history.check()
+    history.put()
+    history.check() if is_connected else history.pod.stop()
+    history.put(obstacle, {"token": b"<another>"})
+    if is_connected:
+        history.check()
+        history.pod.finish_writing()
+    assert b"<token>" not in history.check()
+
+
+async def test_a_key_that_returns_after_its_removal_was_written_withdraws_nothing(history):
+    history.put(extra=KEY)
+    history.check()
+    history.pod.is_slow = True
+    value = history.put()
+    history.check()
+    history.put("not writable", KEY)
+    history.check()
+    history.pod.finish_writing()
+    assert value in history.check()
+
+
+async def test_a_pod_far_behind_keeps_its_files_during_a_slow_write(history):
+    pod, old = history.pod, history.put()
+    history.check()
+    pod.is_slow = True
+    for _ in range(HISTORY + 2):
+        new = history.put()
+    history.check()
+    pod.write(pod.schedule.on_timer(60))
+    assert old in history.check()
+    pod.finish_writing()
+    assert new in history.check()
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES[2:])
+@pytest.mark.parametrize("command", [c.Purge, c.Delete, None], ids=["purge", "delete", "no withdrawal"])
+async def test_a_quota_that_leaves_no_history(tmp_path, obstacle, command):
+    history = History(tmp_path, "shop/db", True)
+    log, large = history.log, {"large": b"x" * 2000}
+    log.do(c.SetQuota(limits=(("shop", "bytes", 3000),), **log.common()))
+    value = history.put(extra=large)
+    history.check()
+    if command:
+        history.withdraw(command)
+    history.put(obstacle, large, **({"sealed": b"\xc1" * 2000} if obstacle == "no key" else {}))
+    assert not log.store.get("shop/db").history
+    assert (value in history.check()) == (command is None)
 
 
 @pytest.mark.parametrize("room", [100_000, 20_000, 0])
