@@ -129,7 +129,8 @@ class MemoryPressure(Crowding):
     def begin(self) -> None:
         self.start(pod("bystander", pod_spec(IDLE, {}, **on(self.machine.name))))
         script = f"exec python3 -c 'import time; held = b\"x\" * {self.ALLOCATABLE}; time.sleep(900)'"
-        requests = {"cpu": "200m", "memory": "16Mi"}
+        # With a memory request, outdated statistics could show it within that, and the kubelet would evict the twins.
+        requests = {"cpu": "200m"}
         self.add(pod("greedy", pod_spec(script, requests, **on(self.machine.name), **self.scene.priority(1000))))
         # The kubelet evicts pods without statistics first, so no twin starts until it is done. The condition stays.
         until(self.evidence, "the kubelet evicts the greedy pod")
