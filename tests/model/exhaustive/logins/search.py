@@ -90,10 +90,12 @@ class State(NamedTuple):
 
 
 class Search:
-    def __init__(self) -> None:
+    def __init__(self, required: str = "") -> None:
         self.findings = Findings()
-        self._reached: set[int] = set()
-        """By `Shape.whole`. The other sets are by `Shape.present`."""
+        self._required = required
+        """If set, the longest sequences are tried only if they have this event."""
+        self._reached: set[tuple[int, bool]] = set()
+        """By `Shape.whole`, and whether the required event has happened. The other sets are by `Shape.present`."""
         self._checked: set[int] = set()
         self._recovered: set[int] = set()
         self._continued: set[int] = set()
@@ -103,8 +105,11 @@ class Search:
 
         As the last event, one that does not go back to the past is tried once for all states with the same present.
         """
-        names = GOING_BACK if is_last and state.present in self._continued else EVENTS
-        self._continued.add(state.present)
+        if is_last and self._required and self._required not in state.path:
+            names = [self._required]
+        else:
+            names = GOING_BACK if is_last and state.present in self._continued else EVENTS
+            self._continued.add(state.present)
         is_loaded = False
         for name in names:
             if not is_loaded:
@@ -125,8 +130,8 @@ class Search:
     def visit(self, world: World, path: tuple[str, ...]) -> Iterator[State]:
         """Check the world's state, and yield it if it is new and keeps the invariants."""
         shape = Shape(world)
-        if not world.violations and shape.whole not in self._reached:
-            self._reached.add(shape.whole)
+        if not world.violations and (reached := (shape.whole, self._required in path)) not in self._reached:
+            self._reached.add(reached)
             state = State(path, world.save(), shape.present)
             if shape.present not in self._checked:
                 self._checked.add(shape.present)
@@ -147,9 +152,9 @@ class Search:
             self.findings.note(kind, path)
 
 
-def search(states: Iterable[str], depth: int) -> Findings:
+def search(states: Iterable[str], depth: int, required: str = "") -> Findings:
     """Each kind of violation is printed when it is first found, with its shortest sequence."""
-    run = Search()
+    run = Search(required)
     with new_worlds() as loop:
         level = [state for name in states for state in run.visit(reach(loop, name), (name,))]
         world = World(loop)
