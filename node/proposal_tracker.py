@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-import msgpack
+import msgspec
 
 from node.errors import NO_ANSWER, Retry
 from node.raft.node import RaftNode
@@ -41,7 +41,7 @@ class ProposalTracker:
 
         If this raises Retry or is canceled, and the command is applied anyway, `on_applied` is called once."""
         try:
-            result: dict[str, Any] = msgpack.unpackb(await self._raft.propose(command, timeout))
+            result: dict[str, Any] = msgspec.msgpack.decode(await self._raft.propose(command, timeout))
         except Retry as error:
             if NO_ANSWER in error.message:  # after any other error, the command is in no log
                 self.track(rid, on_applied)
@@ -74,6 +74,6 @@ class ProposalTracker:
 
 def _report(packed: bytes, on_applied: OnApplied) -> None:
     """Pass a packed result to `on_applied` if its command succeeded."""
-    result = msgpack.unpackb(packed)
+    result = msgspec.msgpack.decode(packed)
     if result["ok"]:
         on_applied(result)

@@ -46,7 +46,9 @@ class PutBuilder:
         write_id = self._clock.token(WRITE_ID_BYTES)
         generation, sealed = self._encryptor.seal_value(name, write_id, fields)
         return Put(
-            **origin,
+            rid=origin["rid"],  # `**origin` would pass all arguments through a dictionary
+            t=origin["t"],
+            actor=origin["actor"],
             name=name,
             fields=tuple((field, len(value)) for field, value in fields.items()),
             generation=generation,

@@ -15,7 +15,6 @@ A *token* is one unit of the rate limit, not a bearer token. A team's *window* (
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -72,8 +71,8 @@ class RequestLimits:
         self._bytes_by_subject = ConcurrencyQuota(
             MAX_TOTAL_BODY_BYTES // SUBJECT_LIMIT_DIVISOR, "bytes of request bodies"
         )
-        self._requests_by_team: Counter[str] = Counter()
-        self._bytes_by_team: Counter[str] = Counter()
+        self._requests_by_team: dict[str, int] = {}
+        self._bytes_by_team: dict[str, int] = {}
         self._backups = ConcurrencyQuota(MAX_BACKUPS, "backups")
         """The backup streams in progress. All are counted under the subject "", so the limit is shared."""
         self._windows = Windows()
@@ -156,7 +155,7 @@ class RequestLimits:
 
     def requests_of_team(self, team: str) -> int:
         """Return the number of requests that `team` has in progress."""
-        return self._requests_by_team[team]
+        return self._requests_by_team.get(team, 0)
 
     def is_only_request_of_caller(self) -> bool:
         """Return whether the current request is its caller's only one in progress."""
@@ -164,7 +163,7 @@ class RequestLimits:
 
     def _check_requests(self, team: str) -> None:
         """Raise Retry if the node is over its request limit and `team` has used up its part of the reserve."""
-        if self._requests > MAX_REQUESTS and self._requests_by_team[team] >= RESERVE_REQUESTS_PER_TEAM:
+        if self._requests > MAX_REQUESTS and self._requests_by_team.get(team, 0) >= RESERVE_REQUESTS_PER_TEAM:
             raise _too_many_requests_error()
 
     def _check_bytes(self, team: str, size: int, total: int) -> None:
@@ -174,7 +173,7 @@ class RequestLimits:
         because the limit on requests bounds those.
         """
         if total > MAX_TOTAL_BODY_BYTES and (
-            self._bytes_by_team[team] + size > MAX_BODY_BYTES
+            self._bytes_by_team.get(team, 0) + size > MAX_BODY_BYTES
             or (size > READ_CHUNK_BYTES and total > MAX_TOTAL_BODY_BYTES + RESERVE_BODY_BYTES)
         ):
             raise Retry(
@@ -243,7 +242,7 @@ class RequestLimits:
         _add_count(self._bytes_by_team, ctx.team, -size)
 
 
-def _add_count(counts: Counter[str], team: str, amount: int) -> None:
+def _add_count(counts: dict[str, int], team: str, amount: int) -> None:
     """Add `amount` to a team's count, and drop the entry when it reaches zero."""
     if total := counts.pop(team, 0) + amount:
         counts[team] = total

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from node.api import auth, blank_fields, content_checks, context
 from node.api.admin_api import AdminApi, Call
-from node.api.logins import Logins
+from node.api.logins import Logins, password_fields
 from node.certificates import checks
 from node.crypto.primitives import NotAuthentic
 from node.editor import Edit, Edited, Editor, Fields
@@ -54,7 +54,7 @@ def logins_of(api: AdminApi, record: Record) -> Logins:
 def check_passwords(api: AdminApi, name: str, supplied: Fields) -> list[checks.Finding]:
     """Return a warning if the values that a caller has `supplied` bring back a replaced password."""
     record = api.services.store.get(name)
-    return [] if record is None else logins_of(api, record).check_write(supplied)
+    return logins_of(api, record).check_write(supplied) if record is not None and password_fields(record) else []
 
 
 def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str, ...]]:

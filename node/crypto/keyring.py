@@ -20,7 +20,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-import msgpack
+import msgspec
 
 from node.crypto.primitives import KEY_BYTES, NONCE_BYTES, Aead, Derivation, NotAuthentic, derive
 from node.crypto.rootkey import WRAPPED_KEY_BYTES, RootKey, wrapped_by
@@ -261,7 +261,7 @@ class Keyring:
                 "this node has no data key yet", code="unavailable", hint="the first leader creates one; try again"
             )
         nonce = os.urandom(NONCE_BYTES)
-        plain = msgpack.packb(dict(sorted(fields.items())))
+        plain = msgspec.msgpack.encode(dict(sorted(fields.items())))
         sealed = self._write_cipher(generation, write_id).seal(
             nonce, plain, self._value_aad(name, generation, write_id)
         )
@@ -276,7 +276,7 @@ class Keyring:
             raise NotAuthentic(f"data key generation {generation} is unknown on this node")
         aead = self._write_cipher(generation, write_id)
         plain = aead.open(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], self._value_aad(name, generation, write_id))
-        fields: dict[str, bytes] = msgpack.unpackb(plain)
+        fields: dict[str, bytes] = msgspec.msgpack.decode(plain)
         return fields
 
     def __repr__(self) -> str:
