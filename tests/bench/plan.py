@@ -91,14 +91,17 @@ FOOTPRINT_QUICK = FootprintPlan(put=QUICK, settle=3.0, idle=3.0, commands=3)
 @dataclasses.dataclass(frozen=True)
 class VaultPlan:
     """Counts, and times in seconds. `settle`: how long nodes are idle before their memory is read; `sidecars`: how many
-    run on each side; `changes`: how many are followed to the file."""
+    run on each side; `changes`: how many are followed to the file; `existing`: the secrets that the clients change."""
 
-    put: Plan = Plan(repetitions=3, singles=100)
+    put: Plan = Plan(repetitions=3, seconds=4.0, singles=100)
     settle: float = 15.0
     sidecars: int = 10
     changes: int = 10
     kills: int = 3
+    existing: int = 2000
 
 
 VAULT = VaultPlan()
-VAULT_QUICK = VaultPlan(put=Plan(repetitions=1, seconds=2.0, singles=50), settle=3.0, sidecars=3, changes=4, kills=1)
+VAULT_QUICK = VaultPlan(
+    put=Plan(repetitions=1, seconds=2.0, singles=50), settle=3.0, sidecars=3, changes=4, kills=1, existing=100
+)

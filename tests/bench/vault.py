@@ -13,11 +13,11 @@ import sys
 
 from .peers import vault
 from .plan import VAULT, VAULT_QUICK
-from .rows import beside_vault
+from .rows import beside_vault, vault_puts
 from .runner import run_rows
 
 ROWS = {
-    "put": beside_vault.puts,
+    "put": vault_puts.run,
     "memory": beside_vault.memory,
     "kill": beside_vault.kill,
     "change": beside_vault.change,
@@ -28,8 +28,9 @@ BOTH = (
 )
 DIFFERENCES = (
     "differences: Vault audits the request and the response, and fails a request that it cannot audit; we write one "
-    "line per change. Vault's token has a policy for one path; ours is a service account token, and a stand-in for "
-    "the API server answers the reviews, which nodes cache. The Agent reads its token from a file instead of logging in"
+    "line per change. Vault's token has a policy for one path, unless a line says otherwise; ours is a service "
+    "account token, and a stand-in for the API server answers the reviews, which nodes cache. "
+    "The Agent reads its token from a file instead of logging in"
 )
 
 

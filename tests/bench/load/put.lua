@@ -1,6 +1,7 @@
 -- Requests for wrk: PUTs with distinct keys and bodies. Arguments: kind (safe, vault, etcd or kube), bytes of a value,
--- a word that no other wrk of this run has, how many keys to go through. The token is in BENCH_TOKEN.
-local first, second, third, body_head, body_tail, filler
+-- a word that no other wrk of this run has, how many keys to go through, and how their names begin (safe and vault).
+-- The token is in BENCH_TOKEN.
+local first, second, third, body_head, body_tail, filler, stem
 local word, keys, count, kind = "", 1, 0, "safe"
 
 local function base64_length(size)
@@ -10,7 +11,7 @@ end
 function init(args)
   kind = args[1]
   local size = tonumber(args[2])
-  word, keys = args[3], tonumber(args[4])
+  word, keys, stem = args[3], tonumber(args[4]), args[5]
   -- 12 hexadecimal digits are valid base64 themselves: they make each value another one.
   local padding = ({ [0] = "", [1] = "==", [2] = "=" })[size % 3]
   filler = string.rep("A", base64_length(size) - 12 - #padding) .. padding
@@ -43,12 +44,12 @@ function request()
   count = count + 1
   local value = string.format("%012x", count) .. filler
   if kind == "safe" then
-    local name = word .. "-" .. (count % keys)
+    local name = stem .. "-" .. (count % keys)
     local id = word .. string.format("-%016x", count)
     return first .. name .. second .. id .. "\r\n\r\n" .. body_head .. value .. body_tail
   end
   if kind == "vault" then
-    return first .. word .. "-" .. (count % keys) .. second .. body_head .. value .. body_tail
+    return first .. stem .. "-" .. (count % keys) .. second .. body_head .. value .. body_tail
   end
   if kind == "kube" then
     local name = string.format("bench-%06d", count % keys)

@@ -18,6 +18,8 @@ SCRIPT = Path(__file__).with_name("put.lua")
 MARK = "BENCH "
 KEYS = 5_000
 """Keys each wrk goes through: below the store's limit however fast it is."""
+PRESENT = "present"
+"""The keys that exist before the load (Api.present) are present-0, present-1 and so on."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -68,7 +70,8 @@ def _spent(pids: Sequence[int]) -> list[float]:
 
 def _start(wrk: str, api: Api, port: int, clients: int, size: int, seconds: float) -> subprocess.Popen[str]:
     command = [wrk, "-t1", f"-c{clients}", f"-d{max(1, round(seconds))}s", "--timeout", "10s", "-s", str(SCRIPT)]
-    arguments = ["--", api.kind, str(size), secrets.token_hex(4), str(api.present or KEYS)]
+    word = secrets.token_hex(4)
+    arguments = ["--", api.kind, str(size), word, str(api.present or KEYS), PRESENT if api.present else word]
     env = {**os.environ, "BENCH_TOKEN": api.token}
     url = f"https://{HOST}:{port}/"
     return subprocess.Popen(

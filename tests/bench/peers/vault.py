@@ -108,7 +108,7 @@ class Cluster:
             (self.folder / name).mkdir()
             self.nodes[name] = Process("server", self.folder / name, self._config(name, peer_port))
             stack.callback(self.nodes[name].stop)
-        self._key = self._root = self.token = ""
+        self._key = self.root_token = self.token = ""
 
     def url(self, name: str) -> str:
         return f"https://{HOST}:{self.ports[name]}"
@@ -130,7 +130,7 @@ class Cluster:
 
     def _ask(self, name: str, path: str, **body: Any) -> Any:
         """A GET, or a POST if there is a body, with the root token. Raises httpx.HTTPError."""
-        url, headers = f"{self.url(name)}/v1/{path}", {"X-Vault-Token": self._root}
+        url, headers = f"{self.url(name)}/v1/{path}", {"X-Vault-Token": self.root_token}
         answer = self._http.request("POST" if body else "GET", url, json=body or None, headers=headers)
         return answer.raise_for_status().json() if answer.status_code != httpx.codes.NO_CONTENT else None
 
@@ -139,7 +139,7 @@ class Cluster:
         for name in NAMES:
             self._wait_listening(name)
         keys = self._ask(first, "sys/init", secret_shares=1, secret_threshold=1)
-        self._key, self._root = keys["keys"][0], keys["root_token"]
+        self._key, self.root_token = keys["keys"][0], keys["root_token"]
         self._ask(first, "sys/unseal", key=self._key)
         self.leader()
         self._ask(first, "sys/storage/raft/autopilot/configuration", **AUTOPILOT)

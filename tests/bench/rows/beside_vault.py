@@ -1,8 +1,7 @@
-"""The rows of vault.py. Each measures new clusters of both stores with the same code."""
+"""The rows of vault.py other than `put`. Each measures new clusters of both stores with the same code."""
 
 from __future__ import annotations
 
-import collections
 import dataclasses
 import os
 import time
@@ -13,58 +12,19 @@ import uvloop
 from ...fakes.sidecars import start_sidecars
 from ..idle_nodes import sizes
 from ..load import files, outage, pods
-from ..load.api import Api, Safe, Vault
+from ..load.api import Api
 from ..load.files import Place
 from ..load.wire import Wire
 from ..peers import vault, vault_agent
-from ..plan import CALLERS, SIZES, Plan, VaultPlan
+from ..plan import VaultPlan
 from ..runner import LeftOut
 from ..table import Line, Sample
-from ..tools import need
-from . import cluster, outages, put, sidecars
+from . import cluster, outages, sidecars
 
 VAULT, AGENT = "Vault", "Vault Agent"
 KEY = "changed"
 INTERVAL = 1
 """Seconds between an Agent's reads in the row `change`."""
-RATE_LIMIT = "100000"
-SPREAD, AT_LEADER = "over all nodes", "at the leader"
-
-
-def puts(plan: VaultPlan, said: Callable[[str], None]) -> list[Line]:
-    ours: dict[str, put.Figures] = {where: collections.defaultdict(list) for where in (SPREAD, AT_LEADER)}
-    theirs: dict[str, put.Figures] = {where: collections.defaultdict(list) for where in ours}
-    for repetition in range(plan.put.repetitions):
-        said(f"put: repetition {repetition + 1} of {plan.put.repetitions}")
-        with vault.cluster() as peer:
-            _puts(need("wrk", "wrk", said), peer.api(), peer.leader(), plan.put, theirs)
-        with cluster.three(SAFE_ADMIN_RATE=RATE_LIMIT) as made:
-            _puts(need("wrk", "wrk", said), cluster.api(made), made.leader(), plan.put, ours)
-
-    def line(what: str, unit: str, where: str, key: str, *notes: str) -> Line:
-        return Line("put", what, unit, Sample.of(ours[where][key]), Sample.of(theirs[where][key]), VAULT, notes)
-
-    many = [
-        line(f"{CALLERS} clients {where}, {size} B{what}", unit, where, f"{size} {part}")
-        for part, what, unit in (("rate", "", "/s"), ("cpu", ", CPU of all nodes per PUT", "us"))
-        for where in ours
-        for size in SIZES
-    ]
-    notes = (
-        f"wrk for {plan.put.seconds:g} s after {plan.put.warm_up:g} s of warm-up; the same base64 values, which Vault "
-        f"stores as text; SAFE_ADMIN_RATE={RATE_LIMIT}, because Vault has no rate limit by default",
-        "Vault's standby nodes forward to the active one, so both placements of the clients are measured",
-    )
-    return [
-        *many,
-        line(f"1 client at the leader, {put.SINGLE} B, median", "ms", SPREAD, "single leader", *notes),
-        line(f"1 client at a follower, {put.SINGLE} B, median", "ms", SPREAD, "single follower"),
-    ]
-
-
-def _puts(generator: str, api: Safe | Vault, leader: str, plan: Plan, out: dict[str, put.Figures]) -> None:
-    put.measure(generator, api, leader, plan, out[SPREAD])
-    put.rates(generator, dataclasses.replace(api, ports={leader: api.ports[leader]}), plan, out[AT_LEADER])
 
 
 def memory(plan: VaultPlan, said: Callable[[str], None]) -> list[Line]:
