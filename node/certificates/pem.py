@@ -16,6 +16,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from node.certificates import lengths
+
 DASHES: Final = b"-----"
 _MARKER: Final = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 ]{1,40})-----")
 _CUT_MARKER: Final = re.compile(rb"\n-----B[A-Z0-9 ]{0,45}-{0,4}\s*\Z")
@@ -51,6 +53,15 @@ CERTIFICATES: Final = frozenset({"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CER
 PRIVATE_KEYS: Final = frozenset(
     {"PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "DSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY"}
 )
+_OTHER_DER: Final = frozenset(
+    {"PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST", "X509 CRL", "PKCS7", "CMS"}
+    | {"DH PARAMETERS", "DSA PARAMETERS"}
+)
+_OPENSSH_KEY: Final = "OPENSSH PRIVATE KEY"
+_WITH_LENGTH: Final = CERTIFICATES | PRIVATE_KEYS | _OTHER_DER | {_OPENSSH_KEY}
+"""The labels whose content states its own length."""
+_MIN_REMAINDER_BYTES: Final = 21
+"""What is left of an Ed448 public key without its first line. Anything shorter counts as a placeholder."""
 BINARY: Final = "DER"
 """The label given to a value that is one DER structure, without PEM around it."""
 
@@ -103,21 +114,39 @@ def blocks(value: bytes) -> Iterator[Block]:
 
 
 def _closed_block(label: str, text: bytes, is_embedded: bool) -> Block:
-    """Decode the text between a BEGIN and an END line. It is truncated if it is empty or shorter than its DER header
-    states.
-    """
-    if (label not in CERTIFICATES and label not in PRIVATE_KEYS) or len(text) > MAX_BLOCK_BYTES:
+    """Decode the text between a BEGIN and an END line."""
+    if label not in _WITH_LENGTH or len(text) > MAX_BLOCK_BYTES:
         return Block(label)
     data = text.translate(None, PADDING)
+    content = _decoded(data)
+    if not data or (content and _lacks_lines(label, content, text)):
+        return Block(label, is_truncated=True)
+    if label not in CERTIFICATES and label not in PRIVATE_KEYS:
+        return Block(label)
+    size = declared_size(content)
+    if size > len(data) // 4 * 3:  # only the base64 padding is missing
+        return Block(label)
+    return Block(label, content[:size], is_embedded=is_embedded)
+
+
+def _decoded(data: bytes) -> bytes:
+    """Decode base64 that may end anywhere. Return nothing for a placeholder, or the headers of an encrypted key."""
+    data = data.rstrip(b"=")
+    if len(data) % 4 == 1:
+        data = data[:-1]
     try:
-        der = binascii.a2b_base64(data[: len(data) // 4 * 4], strict_mode=True)
-    except binascii.Error:  # a placeholder, or the headers of an encrypted key
-        return Block(label, is_embedded=is_embedded)
-    size = declared_size(der)
-    # If only the base64 padding is missing, up to 2 bytes were not decoded above. That is not a truncation.
-    if not data or size > len(der):
-        return Block(label, is_truncated=not data or len(data) % 4 == 0 or size > len(der) + 2)
-    return Block(label, der[:size], is_embedded=is_embedded)
+        return binascii.a2b_base64(data + b"=" * (-len(data) % 4), strict_mode=True)
+    except binascii.Error:
+        return b""
+
+
+def _lacks_lines(label: str, content: bytes, text: bytes) -> bool:
+    """Return whether a part of `content`, which was decoded from `text`, is missing."""
+    is_data = len(content) >= _MIN_REMAINDER_BYTES and _starts_with_data(text)
+    if label == _OPENSSH_KEY:
+        return is_data and not lengths.is_whole_openssh_key(content)
+    size = declared_size(content)
+    return lengths.is_partial_der(content, size) if is_data else size > len(content)
 
 
 def _unescaped(text: bytes) -> bytes:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import textwrap
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
+from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, PublicFormat
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -39,7 +40,34 @@ def without_line(block: bytes, number: int) -> bytes:
     return b"".join(lines)
 
 
+def armored(label: bytes, content: bytes) -> bytes:
+    return b"-----BEGIN %s-----\n%s-----END %s-----\n" % (label, base64.encodebytes(content), label)
+
+
+def rewrapped(block: bytes, width: int) -> bytes:
+    begin, *data, end = block.decode().splitlines()
+    return "\n".join([begin, *textwrap.wrap("".join(data), width), end, ""]).encode()
+
+
+BLOCKS = {
+    "certificate": WEB.crt,
+    "rsa certificate": RSA.crt,
+    "pkcs8": WEB.key,
+    "pkcs1": RSA.key_as(PKCS1),
+    "sec1": WEB.key_as(PKCS1),
+    "encrypted pkcs8": WEB.key_as(PrivateFormat.PKCS8, b"pw"),
+    "public key": WEB.certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo),
+    "rsa public key": RSA.certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.PKCS1),
+    "ssh key": RSA.key_as(PrivateFormat.OpenSSH),
+    "ssh key as ssh-keygen wraps it": rewrapped(ED25519.key_as(PrivateFormat.OpenSSH), 70),
+}
 ORDINARY = {
+    "raw keys": {"a": armored(b"PUBLIC KEY", bytes(range(32))), "b": armored(b"PRIVATE KEY", bytes(range(64)))},
+    "unknown label": {"value": armored(b"LICENSE", bytes(range(200)))},
+    "trust settings": {"value": armored(b"TRUSTED CERTIFICATE", ROOT.certificate.public_bytes(Encoding.DER) + b"0\0")},
+    "instruction": {
+        "value": b"-----BEGIN PUBLIC KEY-----\nPaste the lines of your public key here\n-----END PUBLIC KEY-----"
+    },
     "kubernetes": {"tls.crt": CHAIN, "tls.key": WEB.key, "ca.crt": ROOT.crt},
     "certbot": {"cert.pem": WEB.crt, "chain.pem": MIDDLE.crt, "fullchain.pem": CHAIN, "privkey.pem": WEB.key},
     "key before its chain": {"value": WEB.key + CHAIN},
@@ -130,6 +158,20 @@ def test_certificate_with_another_key_is_a_defect(case):
 @pytest.mark.parametrize("case", TRUNCATED)
 def test_truncated_block_is_a_defect(case):
     assert found({"value": TRUNCATED[case]}) == [("pem_truncated", True)]
+
+
+@pytest.mark.parametrize("case", BLOCKS)
+def test_block_without_any_one_of_its_lines_is_truncated(case):
+    block = BLOCKS[case]
+    assert found({"value": block}) == []
+    for number in range(block.count(b"\n")):
+        assert found({"value": without_line(block, number)}) == [("pem_truncated", True)], number
+
+
+@settings(derandomize=True, max_examples=100, deadline=None)
+@given(st.binary(min_size=9, max_size=60).filter(lambda rest: not rest.startswith(b"\0")))
+def test_ssh_key_with_impossible_lengths_is_truncated(rest):
+    assert found({"value": armored(b"OPENSSH PRIVATE KEY", b"openssh-key-v1\0" + rest)}) == [("pem_truncated", True)]
 
 
 @pytest.mark.parametrize("case", GUESSED)
