@@ -1,9 +1,7 @@
 """Lists objects from the API server, and keeps the list current without reading it again.
 
-A list *catches up* with a short watch. A watch without events proves nothing by itself, so it counts only if the
-API server has just answered a consistent read, and then ends the watch on time. Otherwise everything is listed again.
-
-https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes
+A list *catches up* with a short watch. A consistent read gives the newest resourceVersion, and the watch counts only if
+an event or a bookmark reaches it, because the API server's cache can lag. Otherwise everything is listed again.
 """
 
 from __future__ import annotations
@@ -18,24 +16,28 @@ from urllib.parse import urlencode
 import msgspec
 
 from node.clock import Clock
-from node.tokens import metadata
+from node.tokens import list_watch, metadata
 from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
-from node.tokens.resource_watch import EARLY_SECONDS
+from node.tokens.list_watch import Query, error_for
 
-MAX_PAGE_BYTES: Final = 32 << 20
-"""A pod usually has 10 to 20 KiB."""
+MAX_PAGE_BYTES: Final = list_watch.MAX_PAGE_BYTES
 MAX_RELISTED_OBJECTS: Final = 20
 """A list is read again, which is quicker than a watch, until more than this many objects have been read in total."""
 MAX_WATCHES: Final = 32
 """As many as there are active canaries, so that none waits for the watch of another."""
-WATCH_SECONDS: Final = 1
 BOOKMARK_WATCH_SECONDS: Final = 3
 """The API server sends a bookmark two seconds before a watch ends, so a shorter one gets none."""
+
+# Names from 0.5.0.
+WATCH_SECONDS: Final = 1
 BOOKMARK_AFTER_SECONDS: Final = 30.0
-"""A resourceVersion of this age needs a bookmark. The API server keeps the events after it for as little as 75 s."""
 
 Item = TypeVar("Item")
 Object = Mapping[str, Any]
+
+
+class _CaughtUp(Exception):
+    """Ends a watch that has reached its resourceVersion."""
 
 
 class Turns:
@@ -83,8 +85,6 @@ class ObjectList(Generic[Item]):
         """By namespace and name."""
         self._version = ""
         """The resourceVersion from which a watch can continue, or "" if there is none."""
-        self._advanced_at = 0.0
-        """When that last changed, in monotonic seconds."""
         self._objects_read = 0
 
     @property
@@ -101,62 +101,57 @@ class ObjectList(Generic[Item]):
         if self.can_catch_up and self._objects_read > MAX_RELISTED_OBJECTS:
             async with turns.watching:
                 with turns.unless_throttled(clock):
-                    if await self._catch_up(clock):
+                    if await self._catch_up():
                         return
         async with turns.listing(clock):
             await self.read()
-            self._advanced_at = clock.now()
 
     async def read(self) -> None:
         """List the objects, page by page. Raises ApiUnavailable."""
         self._version = ""
-        query: dict[str, object] = {"limit": self._page_size}
         items: dict[tuple[str, str], Item | None] = {}
-        while True:
+
+        async def read_page(query: Query) -> tuple[str, str | None]:
             with self._expecting("list"):
                 page = await self._get(self._url(query))
                 items.update((_key(each), self._parse(each)) for each in page["items"] or ())
-                query["continue"] = page["metadata"].get("continue")
-            if not query["continue"]:
-                self._items, self._version = items, page["metadata"].get("resourceVersion") or ""
-                self._objects_read += len(items)
-                return
+                return page["metadata"].get("resourceVersion") or "", page["metadata"].get("continue")
 
-    async def _catch_up(self, clock: Clock) -> bool:
+        self._version = await list_watch.read_pages(read_page, self._page_size)
+        self._items = items
+        self._objects_read += len(items)
+
+    async def _catch_up(self) -> bool:
         """Apply the changes since the last call, and return whether none can be missing. Raises ApiUnavailable."""
         with self._expecting("list"):
             newest = (await self._get(self._empty_list_url))["metadata"]["resourceVersion"]
-            if newest == self._version:
-                return True
-            if (len(newest), newest) < (len(self._version), self._version):
+            if _is_older(newest, self._version):
                 return False  # etcd was restored from a backup
-        began, version_before = clock.now(), self._version
-        seconds = BOOKMARK_WATCH_SECONDS if began - self._advanced_at > BOOKMARK_AFTER_SECONDS else WATCH_SECONDS
-        is_complete = await self._watch(seconds) and clock.now() - began >= seconds - EARLY_SECONDS
-        if self._version != version_before:
-            self._advanced_at = clock.now()
-        return is_complete
+        return newest == self._version or await self._watch_until(newest)
 
-    async def _watch(self, seconds: int) -> bool:
-        """Apply the events of one watch, and return whether it ended without an error. Raises ApiUnavailable."""
+    async def _watch_until(self, newest: str) -> bool:
+        """Apply the events of one watch, and return whether they reached a resourceVersion. Raises ApiUnavailable."""
         lines = metadata.EventLines()
 
         def receive(chunk: bytes) -> None:
             with self._expecting("watch"):
                 for line in lines.split(chunk):
                     self._apply(msgspec.json.decode(line))
+                if not _is_older(self._version, newest):
+                    raise _CaughtUp
 
-        query = {"watch": "true", "resourceVersion": self._version, "allowWatchBookmarks": "true"}
-        url = self._url({**query, "timeoutSeconds": seconds})
-        status = await self._api.stream(url, "application/json", receive, seconds + REQUEST_TIMEOUT_SECONDS)
-        if status == 429:
-            raise ApiUnavailable("it returned 429")  # a list would add to its load
-        return status == 200 and lines.is_between_events and bool(self._version)
+        url = self._url(list_watch.watch_query(self._version, BOOKMARK_WATCH_SECONDS))
+        timeout = BOOKMARK_WATCH_SECONDS + REQUEST_TIMEOUT_SECONDS
+        try:
+            _raise_if_overloaded(await self._api.stream(url, "application/json", receive, timeout))
+        except _CaughtUp:
+            return True
+        return False
 
     def _apply(self, event: Object) -> None:
         kind, changed = event["type"], event["object"]
-        if kind == "ERROR" and changed.get("code") == 429:
-            raise Throttled("it returned 429")
+        if kind == "ERROR":
+            _raise_if_overloaded(changed.get("code"))
         if kind == "ERROR" or not self._version:  # usually, the API server no longer has the events
             self._version = ""
             return
@@ -171,10 +166,10 @@ class ObjectList(Generic[Item]):
         raise_if_throttled(status, headers)
         if status != 200:
             hint = f"; apply the manifests of this release, which let store nodes list {self._plural}"
-            raise ApiUnavailable(f"it returned {status}{hint if status == 403 else ''}")
+            raise error_for(status, f"it returned {status}{hint if status == 403 else ''}")
         return msgspec.json.decode(body)
 
-    def _url(self, query: Mapping[str, object]) -> str:
+    def _url(self, query: Query) -> str:
         return f"{self._path}?{urlencode({**query, 'fieldSelector': self._selector})}"
 
     @property
@@ -201,6 +196,17 @@ class ObjectList(Generic[Item]):
 def path_of(group: str, plural: str, namespace: str) -> str:
     """Return the path of a list, in all namespaces for *."""
     return f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
+
+
+def _raise_if_overloaded(status: int) -> None:
+    """Raise Throttled if a watch was throttled. After any other failure, a list helps."""
+    if isinstance(error := error_for(status, f"it returned {status}"), Throttled):
+        raise error
+
+
+def _is_older(version: str, other: str) -> bool:
+    """Compare two resourceVersions of one resource, which are decimal numbers."""
+    return (len(version), version) < (len(other), other)
 
 
 def _key(listed: Object) -> tuple[str, str]:

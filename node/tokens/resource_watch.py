@@ -18,8 +18,9 @@ from typing import Final, NoReturn, TypeVar
 from urllib.parse import urlencode
 
 from node.clock import Clock
-from node.tokens import metadata
+from node.tokens import list_watch, metadata
 from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled
+from node.tokens.list_watch import Query, error_for
 from node.tokens.reviews import Malformed
 
 Result = TypeVar("Result")
@@ -33,8 +34,7 @@ EARLY_SECONDS: Final = 0.1
 REQUEST_TIMEOUT_SECONDS: Final = 20.0
 """The time after which a request is abandoned. It is long, because every failure causes a new list."""
 OBJECTS_PER_PAGE: Final = 500
-MAX_PAGE_BYTES: Final = 32 << 20
-"""The size limit of one page. A pod's metadata usually has 2 to 5 KiB."""
+MAX_PAGE_BYTES: Final = list_watch.MAX_PAGE_BYTES
 CLOCK_SKEW_SECONDS: Final = 10.0
 """How far the clocks of this node and the API server may differ."""
 DELETION_LEEWAY_SECONDS: Final = 60.0 + CLOCK_SKEW_SECONDS
@@ -126,24 +126,20 @@ class ResourceWatch:
         self.is_throttled = False
 
     async def list(self, max_objects: int) -> None:
-        """Read all objects, one page at a time. Raises ApiUnavailable or TooManyObjects.
-
-        The request names no resourceVersion, so the list is never older than an earlier list or event.
-        """
+        """Read all objects, one page at a time. Raises ApiUnavailable or TooManyObjects."""
         self.reset()
         self._changed_at = self._clock.wall_ms() / 1000
-        query: dict[str, object] = {"limit": OBJECTS_PER_PAGE}
-        while True:
+
+        async def read_page(query: Query) -> tuple[str, str | None]:
             page = await self._repeat_while_throttled(lambda: self._get_page(query))
             for item in page.items or ():
                 self._store(item.metadata)
             count = len(self) + (page.metadata.remaining_item_count or 0)
             if count > max_objects:
                 raise TooManyObjects(count)
-            if not page.metadata.continue_token:
-                self._version = page.metadata.resource_version
-                return
-            query["continue"] = page.metadata.continue_token
+            return page.metadata.resource_version, page.metadata.continue_token
+
+        self._version = await list_watch.read_pages(read_page, OBJECTS_PER_PAGE)
 
     async def follow(self) -> NoReturn:
         """Apply changes until cancelled. Raises ApiUnavailable, after which only a new list helps."""
@@ -159,7 +155,7 @@ class ResourceWatch:
                 await asyncio.sleep(WATCH_SECONDS / 10)
 
     async def _repeat_while_throttled(self, request: Callable[[], Awaitable[Result]]) -> Result:
-        """Send a request until the API server accepts it. Starting over with a list would add to its load."""
+        """Send a request until the API server accepts it."""
         backoff, max_backoff = THROTTLE_BACKOFF_SECONDS
         while True:
             try:
@@ -175,7 +171,7 @@ class ResourceWatch:
             await asyncio.sleep(self._clock.uniform(pause, 1.5 * pause))
             backoff = min(max_backoff, 2 * backoff)
 
-    async def _get_page(self, query: dict[str, object]) -> metadata.Page:
+    async def _get_page(self, query: Query) -> metadata.Page:
         body = bytearray()
 
         def receive(chunk: bytes) -> None:
@@ -198,32 +194,25 @@ class ResourceWatch:
             for event in parser.feed(chunk):
                 self._apply(event)
 
-        query = {
-            "watch": "true",
-            "resourceVersion": self._version,
-            "allowWatchBookmarks": "true",
-            "timeoutSeconds": WATCH_SECONDS,
-        }
+        query = list_watch.watch_query(self._version, WATCH_SECONDS)
         await self._get("watch", query, metadata.WATCH_MEDIA_TYPE, receive)
         if not parser.is_between_events:
             raise ApiUnavailable(f"its watch of {self._resource} ended within an event")
         return due_at
 
-    async def _get(
-        self, verb: str, query: dict[str, object], media_type: str, receive: Callable[[bytes], None]
-    ) -> None:
+    async def _get(self, verb: str, query: Query, media_type: str, receive: Callable[[bytes], None]) -> None:
         """Send a request for the resource, and pass the body to `receive`. `verb` names it in errors."""
         path = f"/api/v1/{self._resource}?{urlencode(query)}"
         status = await self._api.stream(path, media_type, receive, REQUEST_TIMEOUT_SECONDS)
         if status == 403:
             raise ApiUnavailable(f"this node may not {verb} {self._resource}; apply the manifests of this release")
         if status != 200:
-            raise _error(status, f"it returned {status} for a {verb} of {self._resource}")
+            raise error_for(status, f"it returned {status} for a {verb} of {self._resource}")
 
     def _apply(self, event: metadata.Event) -> None:
         """Apply one event. Raises ApiUnavailable for an error, such as 410 Gone."""
         if event.type == "ERROR":
-            raise _error(event.object.code, f"it ended a watch of {self._resource} with status {event.object.code}")
+            raise error_for(event.object.code, f"it ended a watch of {self._resource} with status {event.object.code}")
         changed = event.object.metadata
         self._version = changed.resource_version
         if event.type == "BOOKMARK":
@@ -243,7 +232,3 @@ class ResourceWatch:
         else:
             self._live.discard(existing.uid)
             self._terminating[existing.uid] = existing.deletion_timestamp.timestamp()
-
-
-def _error(status: int, reason: str) -> ApiUnavailable:
-    return Throttled(reason) if status == 429 else ApiUnavailable(reason)

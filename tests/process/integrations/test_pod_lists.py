@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from node.canaries.workloads import WorkloadLists
 from node.clock import SystemClock
-from node.rotations import object_list
 from node.rotations.census import Pod
 from node.rotations.object_list import ObjectList, Turns
 from node.tokens.kube_api import KubeApi
@@ -14,7 +13,7 @@ from .control_plane import control_plane
 PODS = "/api/v1/namespaces/shop/pods"
 
 
-async def test_a_long_list_reads_only_changes(tmp_path, monkeypatch):
+async def test_a_long_list_reads_only_changes(tmp_path):
     def create(name, account="web"):
         spec = {"serviceAccountName": account, "containers": [{"name": "web", "image": "web"}]}
         plane.create(PODS, metadata={"name": name, "annotations": {"large": "x" * 8000}}, spec=spec)
@@ -48,7 +47,9 @@ async def test_a_long_list_reads_only_changes(tmp_path, monkeypatch):
             assert len(found) == 30 and set(parsed) <= {"added", "web-1", "web-2"}
 
             create("another-of-that-account", "other")
-            monkeypatch.setattr(object_list, "BOOKMARK_AFTER_SECONDS", 0)
+            assert (await refresh(), parsed) == (found, [])
+
+            plane.create("/api/v1/namespaces/shop/configmaps", metadata={"name": "of-another-resource"})
             assert (await refresh(), parsed) == (found, [])
         finally:
             await api.close()

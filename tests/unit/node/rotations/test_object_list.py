@@ -15,7 +15,7 @@ from node.tokens.kube_api import ApiUnavailable, Throttled
 from ....fakes.manual_clock import ManualClock
 
 LONG = MAX_RELISTED_OBJECTS + 10
-FAULTS = ["expired", "ends early", "cut in an event", "forbidden", "restored"]
+FAULTS = ["expired", "ends early", "cut in an event", "forbidden", "restored", "lagging"]
 
 
 class Server:
@@ -66,7 +66,12 @@ class Server:
         events = [event for version, event in self.events if version > int(query["resourceVersion"])]
         if self.fault in ("expired", "throttled in an event"):
             events = [{"type": "ERROR", "object": {"code": 410 if self.fault == "expired" else 429}}]
+        reached = self.version
+        if self.fault == "lagging":
+            events, reached = events[:-1], self.version - 1
         self.objects_sent += len(events)
+        if self.watch_seconds[-1] > 2 and self.fault != "cut in an event":
+            events.append({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": str(reached)}}})
         body = "".join(f"{json.dumps(event)}\n" for event in events).encode()
         receive(b"" if self.fault == "ends early" else body[:-9] if self.fault == "cut in an event" else body)
         self.clock.seconds += 0 if self.fault == "ends early" else self.watch_seconds[-1]
@@ -106,17 +111,23 @@ async def test_a_short_list_needs_no_watch_until_it_has_been_read_often():
     for _ in range(5):
         server.put(3)
         sent.append(await server.refresh())
-    assert (sent, server.watch_seconds) == ([short, short, short, 1, 1], [1, 1])
+    assert (sent, len(server.watch_seconds)) == ([short, short, short, 1, 1], 2)
 
 
-async def test_a_list_without_changes_gets_a_watch_that_is_long_enough_for_a_bookmark():
+async def test_a_bookmark_shows_that_nothing_changed_without_waiting_for_the_end_of_the_watch():
     server = Server(LONG)
     await server.refresh()
-    for pause in (1, 60):
-        server.version += 1
-        server.clock.seconds += pause
-        await server.refresh()
-    assert server.watch_seconds == [1, 3]
+    server.version += 1
+    began = server.clock.seconds
+    assert (await server.refresh(), server.clock.seconds) == (0, began)
+
+
+async def test_a_lagging_watch_that_ends_on_time_hides_no_new_pod():
+    server = Server(LONG)
+    await server.refresh()
+    server.put(LONG, "ADDED")
+    server.fault = "lagging"
+    assert await server.refresh() == LONG + 1
 
 
 @pytest.mark.parametrize("fault", ["throttled", "throttled in an event"])
