@@ -153,11 +153,12 @@ class Endpoint:
         while True:
             try:
                 response = send(method, current_target, self._request_headers(), body)
-            except ConnectionResetError:
-                # Only a read is repeated, after one second. A write may already have been applied.
-                if method != "GET" or retries == MAX_RETRIES or max_wait < 1:
+            except (ConnectionResetError, BrokenPipeError):
+                # A server or a load balancer may close an idle connection just as it is reused, so the first retry
+                # does not wait. Only a read is repeated, because a write may already have been applied.
+                pause = 1 if retries else 0
+                if method != "GET" or retries == MAX_RETRIES or pause > max_wait:
                     raise
-                pause = 1
             else:
                 self._observe(response)
                 if response.status in (301, 302, 303, 307, 308) and (location := response.headers.get("location")):

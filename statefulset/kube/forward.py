@@ -86,14 +86,6 @@ class PodPort:
 
     def _upgrade(self, _method: str, target: str, headers: Headers, _body: bytes | None) -> Response:
         """Make the WebSocket handshake, for Endpoint.exchange(). Status 101 means success."""
-        try:
-            return self._handshake(target, headers)
-        except (ConnectionResetError, BrokenPipeError):
-            # A server or a load balancer may close an idle connection just as it is reused.
-            return self._handshake(target, headers)
-
-    def _handshake(self, target: str, headers: Headers) -> Response:
-        """Request the WebSocket on an idle connection or a new one."""
         link = self._session.take(self._session.endpoint.tls(), self._seconds)
         self._stream, self._connected = link.stream, True
         self._socket = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)

@@ -70,3 +70,19 @@ def test_retries_wait_as_asked_and_within_the_limit(patience, pauses, monkeypatc
     busy = types.SimpleNamespace(status=429, headers={"retry-after": "4"}, close=lambda: None)
     assert Endpoint("https://localhost").exchange(lambda *_: busy, "GET", "/", None, patience) is busy
     assert slept == pauses
+
+
+@pytest.mark.parametrize("error", [ConnectionResetError, BrokenPipeError])
+@pytest.mark.parametrize(("method", "max_wait", "expected"), [("GET", 0, [0]), ("GET", 2, [0, 1, 1]), ("POST", 2, [])])
+def test_only_a_read_is_repeated_on_a_closed_connection_and_first_at_once(
+    monkeypatch, error, method, max_wait, expected
+):
+    def send(*request):
+        requests.append(request)
+        raise error
+
+    requests, pauses = [], []
+    monkeypatch.setattr(endpoint, "time", types.SimpleNamespace(sleep=pauses.append))
+    with pytest.raises(error):
+        Endpoint("http://127.0.0.1:1").exchange(send, method, "/api", None, max_wait)
+    assert (pauses, len(requests)) == (expected, 1 + len(expected))
