@@ -84,6 +84,10 @@ def recent_events(facts: Facts, events: Sequence[Document] | Unknown, max_age_ms
             yield event
 
 
+def namespaced_name(resource: Any) -> str:
+    return f"{resource['metadata']['namespace']}/{resource['metadata']['name']}"
+
+
 def account_of(sidecar: Sidecar) -> str:
     return f"{sidecar.namespace}/{sidecar.serviceaccount}"
 

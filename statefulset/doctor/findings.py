@@ -8,6 +8,7 @@ from typing import Final
 from statefulset import output
 from statefulset.doctor import (
     appliers,
+    canaries,
     capacity,
     crashes,
     dns,
@@ -22,6 +23,7 @@ from statefulset.doctor import (
     quotas,
     readers,
     rotations,
+    safesecrets,
     storage,
     updates,
     workloads,
@@ -50,10 +52,10 @@ CHECKS: Final[tuple[Check, ...]] = (
     updates.updates,
     nodes.versions,
     installation.webhook,
-    workloads.safesecrets,
+    safesecrets.safesecrets,
     crashes.crashes,
     workloads.sidecars,
-    workloads.canaries,
+    canaries.canaries,
     rotations.rotations,
     appliers.appliers,
     appliers.logins_at_risk,

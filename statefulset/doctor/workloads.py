@@ -1,10 +1,10 @@
-"""Checks the sidecars, canaries and SafeSecrets.
+"""Checks the sidecars.
 
 A `Sidecar` is what a store node reports about one pod. `present` holds the sidecars whose pods may still be running.
 
 A *former store* is one that was lost and that this store replaces; pods keep its files. The *census* is what Kubernetes
 knows about the pods whose sidecar is disconnected. An *applier* is a workload that installs new values in an external
-system. A *canary* tries a new version on some pods first, and is *undone* if they fail with it.
+system.
 """
 
 from __future__ import annotations
@@ -12,29 +12,29 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.model.answers import Canary, Sidecar
+from node.model.answers import Sidecar
 from sidecar.wire import reasons
 from statefulset import DOCS, output
 from statefulset.client import merge, notify_checks
-from statefulset.client.canaries import describe_canary, describe_later_start, pending_hint
 from statefulset.client.census import Census, is_lost, name_of
 from statefulset.client.merge import full_name
 from statefulset.doctor import appliers, commands, crashes, network, old_sidecars, outages
+from statefulset.doctor.canaries import SLOW_RESTART_MS, canaries
 from statefulset.doctor.facts import Facts, Installed, Unknown
-from statefulset.doctor.finding import DAY_MS, MAX_NAMED, Finding, account_of, few, installation_check, missing_secrets
+from statefulset.doctor.finding import MAX_NAMED, Finding, account_of, few, missing_secrets, namespaced_name
+from statefulset.doctor.safesecrets import DELETION_GRACE_MS, safesecrets
 from statefulset.injector.pods import INIT, SIDECAR
 from statefulset.kube import pod_status
+
+# All but `sidecars` are defined elsewhere, and were released under this module's name.
+__all__ = ["DELETION_GRACE_MS", "SLOW_RESTART_MS", "canaries", "safesecrets", "sidecars"]
 
 DELIVERY_GRACE_MS: Final = 10_000
 """How long a delivery may take before a missing secret or version is reported."""
 STARTUP_GRACE_MS: Final = 30_000
 """How long a pod may take to start before the delay counts as a problem."""
-SLOW_RESTART_MS: Final = 360_000
-"""How long a canary may restart pods without a warning. If no pod is restarted, it is undone before that."""
 MAX_MISSING_FINDINGS: Final = 5
 """The most findings about secrets that pods lack."""
-DELETION_GRACE_MS: Final = 300_000
-"""How long the deletion of a SafeSecret may take. The controller normally needs seconds."""
 DETAILS_HINT: Final = "`safe sidecars` and `safe rollout status NAMESPACE/NAME` show the details"
 
 
@@ -331,7 +331,7 @@ def _check_notification_targets(facts: Facts, present: Sequence[Sidecar]) -> Ite
     Otherwise such a report is shown as uncertain, once the pod has had time to start.
     """
     listed = facts.installed.injected_pods if isinstance(facts.installed, Installed) else {}
-    pods = {_namespaced_name(pod): pod for namespace_pods in listed.values() for pod in namespace_pods}
+    pods = {namespaced_name(pod): pod for namespace_pods in listed.values() for pod in namespace_pods}
     certain, uncertain = {}, {}
     for receipt in notify_checks.failing(present):
         name, problem = full_name(receipt), receipt.notify_check or ""
@@ -372,94 +372,3 @@ def _outdated_secrets(sidecar: Sidecar, versions: Mapping[str, tuple[int, int]],
         for name, version in sidecar.placed.items()
         if name in versions and version < versions[name][0] and now_ms - versions[name][1] > DELIVERY_GRACE_MS
     )
-
-
-@installation_check("safesecrets")
-def safesecrets(facts: Facts, installed: Installed) -> Iterator[Finding]:
-    """Report SafeSecrets that are stuck terminating, not ready, or not reconciled yet."""
-    if isinstance(installed.safesecrets, Unknown):
-        yield Finding("safesecrets", "skipped", installed.safesecrets.why)
-        return
-    not_ready, not_reconciled, terminating = [], [], []
-    for item in installed.safesecrets:
-        conditions = {entry["type"]: entry for entry in (item.get("status") or {}).get("conditions") or ()}
-        ready, name = conditions.get("Ready"), _namespaced_name(item)
-        if facts.now_ms - _deleted_ms(item, facts.now_ms) > DELETION_GRACE_MS:
-            terminating.append(name)
-        elif ready is None:
-            not_reconciled.append(name)
-        elif ready["status"] == "False":  # "Unknown" means that the controller is still trying
-            detail = f": {ready['message']}" if ready.get("message") else ""
-            not_ready.append(f"{name} ({ready.get('reason') or 'no reason'}{detail})")
-    if terminating:
-        remedy = (
-            "they block namespace deletion. See `kubectl describe safesecret`; to release one and keep its "
-            "secret in the store, set its spec.deletionPolicy to Retain"
-        )
-        minutes = DELETION_GRACE_MS // 60_000
-        what = f"{len(terminating)} terminating for more than {minutes} minutes: {few(sorted(terminating))}"
-        yield Finding("safesecrets", "FAIL", what, remedy)
-    remedy = "correct its file and apply it again; `kubectl get safesecrets -A` shows all"
-    if not_ready:
-        yield Finding("safesecrets", "FAIL", f"{len(not_ready)} not ready: {few(sorted(not_ready))}", remedy)
-    if not_reconciled:
-        remedy = "safe-control normally reconciles them within seconds; check that it is running"
-        yield Finding(
-            "safesecrets", "warn", f"{len(not_reconciled)} not reconciled yet: {few(sorted(not_reconciled))}", remedy
-        )
-    if not not_ready and not not_reconciled and not terminating:
-        yield Finding("safesecrets", "ok", f"{output.counted(len(installed.safesecrets), 'is', 'are')} in the store")
-
-
-def _deleted_ms(resource: Any, now_ms: int) -> int:
-    """Return when an object was deleted, or `now_ms` if it was not."""
-    moment = resource["metadata"].get("deletionTimestamp")
-    return now_ms if not moment else pod_status.ms(moment)
-
-
-def _namespaced_name(resource: Any) -> str:
-    return f"{resource['metadata']['namespace']}/{resource['metadata']['name']}"
-
-
-def _canary_gaps(facts: Facts) -> Iterator[Finding]:
-    """Warn about workloads in which a wrong value could pass a canary that is in progress."""
-    for name, gaps in () if isinstance(facts.canary_gaps, Unknown) else facts.canary_gaps.items():
-        for gap in gaps:
-            problem, _, remedy = gap.partition("; ")
-            yield Finding("canaries", "warn", f"{name}: {problem}", remedy or "keep the old value valid")
-
-
-def canaries(facts: Facts) -> Iterator[Finding]:
-    """Warn about canaries that were undone recently, or that have waited long for pods to restart."""
-    if isinstance(facts.canaries, Unknown):
-        yield Finding("canaries", "skipped", facts.canaries.why)
-        return
-    yield from _canary_gaps(facts)
-    # Warn for one day only, because the user may have decided to keep the old value.
-    undone = [
-        (name, canary)
-        for name, canary in facts.canaries.items()
-        if canary.state == "undone" and facts.now_ms - canary.since_ms < DAY_MS
-    ]
-    for name, canary in undone[:MAX_NAMED]:
-        remedy = "pods have the old value; correct the new one, and repeat the command or update the SafeSecret"
-        yield Finding("canaries", "warn", f"{name}: {describe_canary(canary)}", remedy)
-    if more := [name for name, _ in undone[MAX_NAMED:]]:
-        yield Finding("canaries", "warn", f"also undone: {few(more)}", "`safe get NAME` shows why")
-    slow = [
-        (name, canary)
-        for name, canary in facts.canaries.items()
-        if canary.restarting and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
-    ]
-    for name, canary in slow[:MAX_NAMED]:
-        minutes = (facts.now_ms - canary.since_ms) // 60_000
-        text = f"{name}: the canary has waited {minutes} minutes for new pods of {canary.restarting}"
-        yield Finding("canaries", "warn", text, pending_hint(name, canary))
-    if not undone and not slow:
-        yield Finding("canaries", "ok", _describe_running(facts.canaries))
-
-
-def _describe_running(listed: Mapping[str, Canary]) -> str:
-    starts = {name: describe_later_start(canary) for name, canary in listed.items() if canary.state == "running"}
-    running = [f"{name} ({later})" if later else name for name, later in starts.items()]
-    return f"in progress: {few(running)}" if running else "none in progress"
