@@ -20,6 +20,7 @@ from node.model.answers import HIDDEN, Applying, Canary, CanaryWorkload, LostMem
 from node.model.answers import Rollout as NodeRollout
 from sidecar.wire import reasons
 from statefulset import output
+from statefulset.client import appliers
 from statefulset.client.decoding import amended, to_json
 from statefulset.client.failures import unavailable
 from statefulset.client.http import Answer
@@ -28,7 +29,7 @@ from statefulset.client.retries import Failure, Stop
 Data = TypeVar("Data")
 Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
-OUTSIDE_WINDOW: Final = "the applier does not get it outside its validity window"
+OUTSIDE_WINDOW: Final = f"the applier {appliers.OUTSIDE_WINDOW}"
 
 
 def key(pod: Pod) -> Key:
