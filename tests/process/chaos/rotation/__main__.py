@@ -24,13 +24,13 @@ from statefulset.chaos.links import LinkedCluster
 from statefulset.dev.harness import Options
 
 from .... import waiting
+from ....fakes.sidecars import start_sidecars
 
 HERE = Path(__file__).parent
 NAME = "demo/signing"
 OVERLAP = 2
 """Seconds, which is also how long a signature is valid."""
 RELEASED = "da1cc55"
-STARTING = 6
 PATIENCE = 120.0
 FAULTS = ("kill_leader", "kill_majority", "cut_off_leader", "cut_off_follower", "hang_sidecar")
 """Methods of Run."""
@@ -63,13 +63,20 @@ class Cluster(LinkedCluster):
                 argv, cwd, self.released = (sys.executable, "-m", "sidecar", "run"), self._old, self.released + 1
         return super()._program(name, argv, env, cwd)
 
-    def add_pods(self, count):
-        """Returns their names."""
-        names = [f"pod-{next(self._numbers):03}" for _ in range(count)]
-        for name in names:
-            words = (HERE / "application.py", self.add_workload(name).mount, self.shared, name, OVERLAP)
-            self.supervisor.start(self._program(name, (sys.executable, "-S", *map(str, words)), {}, self.shared))
-        return names
+    def add_workload(self, name, **options):
+        """Start a sidecar and its application."""
+        workload = super().add_workload(name, **options)
+        words = (HERE / "application.py", workload.mount, self.shared, name, OVERLAP)
+        self.supervisor.start(self._program(name, (sys.executable, "-S", *map(str, words)), {}, self.shared))
+        return workload
+
+    def new_names(self, count):
+        return [f"pod-{next(self._numbers):03}" for _ in range(count)]
+
+    def start_pods(self, count):
+        names = self.new_names(count)
+        start_sidecars(self, names, "demo")
+        self.wait_started(names)
 
     def wait_started(self, names):
         until(lambda: all((self.shared / f"{name}.sock").exists() for name in names), lambda: f"{names} to start")
@@ -114,7 +121,9 @@ class Run:
 
     def _replace_pods(self):
         old = self._rng.sample(sorted(self._cluster.workloads), 3)
-        new = self._cluster.add_pods(len(old))
+        new = self._cluster.new_names(len(old))
+        for name in new:
+            self._cluster.add_workload(name)
         for name in old:
             self._cluster.end_pod(name)
         self._cluster.wait_started(new)
@@ -174,8 +183,7 @@ def main():
     with Cluster() as cluster:
         for word, overlap in (("with", f"{OVERLAP}s"), ("without", None)):
             run = Run(cluster, random.Random(options.seed), overlap)
-            while missing := options.pods - len(cluster.workloads):
-                cluster.wait_started(cluster.add_pods(min(STARTING, missing)))
+            cluster.start_pods(options.pods - len(cluster.workloads))
             print(f"rotations    s  fault, {word} overlap", flush=True)
             done[word] = run.play(options.rotations, options.only or FAULTS)
         wrong = [f"{name} has ended by itself" for name in cluster.supervisor.deaths()]
