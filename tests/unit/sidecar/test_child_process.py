@@ -43,11 +43,16 @@ async def test_failed_child_reports_its_exit_status_but_not_its_output(module):
             await child_process.run(module(code), b"", 30.0)
 
 
-async def test_child_is_killed_at_the_timeout(module, tmp_path):
-    name = module(f"import os, time\nopen({str(tmp_path / 'pid')!r}, 'w').write(str(os.getpid()))\ntime.sleep(60)")
-    with pytest.raises(ChildError, match="longer than 1 s"):
-        await child_process.run(name, b"", 1.0)
-    await gone(int((tmp_path / "pid").read_text()))
+async def test_child_is_killed_at_the_timeout(module, tmp_path, monkeypatch):
+    path, loop = tmp_path / "pid", asyncio.get_running_loop()
+    name = module(f"import os, time\nopen({str(path)!r}, 'w').write(str(os.getpid()))\ntime.sleep(600)")
+    task = asyncio.create_task(child_process.run(name, b"", 500.0))
+    await eventually(lambda: path.exists() and path.read_text())
+    clock = loop.time
+    monkeypatch.setattr(loop, "time", lambda: clock() + 500)
+    with pytest.raises(ChildError, match="longer than 500 s"):
+        await task
+    await gone(int(path.read_text()))
 
 
 async def test_child_is_killed_on_cancellation(module, tmp_path):

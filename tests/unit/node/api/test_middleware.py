@@ -11,6 +11,8 @@ from node.api.middleware import Deadlines
 from node.audit.quota import MAX_LINES_PER_WINDOW
 from node.errors import Fatal, Retry
 
+from ....fakes.virtual_time import use_virtual_time
+
 SECRET_TEXT = "hunter2-in-a-message"
 
 
@@ -141,6 +143,7 @@ async def within(deadlines: Deadlines, work) -> None:
 
 
 async def test_slow_work_times_out_at_its_deadline():
+    use_virtual_time()
     loop = asyncio.get_running_loop()
     begin = loop.time()
     with pytest.raises(TimeoutError):
@@ -149,6 +152,7 @@ async def test_slow_work_times_out_at_its_deadline():
 
 
 async def test_later_scope_keeps_its_own_deadline():
+    use_virtual_time()
     deadlines = Deadlines(0.2)
     first = asyncio.ensure_future(within(deadlines, asyncio.sleep(0.02)))
     await asyncio.sleep(0.1)

@@ -27,6 +27,6 @@ async def test_cancellations_neither_exceed_nor_leak_slots(seed):
     for _ in range(60):
         await asyncio.sleep(0)
         chance.choice(tasks).cancel()
-    ends = await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), 5)
+    ends = await asyncio.gather(*tasks, return_exceptions=True)
     assert not any(isinstance(end, Exception) for end in ends) and order == sorted(order)
     assert windows.enter("lab", WINDOW_SLOTS) and not windows.enter("lab", 1) and windows.enter("shop", 1)

@@ -10,6 +10,8 @@ import pytest
 from node.listener import acceptor as module
 from node.listener.acceptor import MAX_HANDSHAKES, MIN_HANDSHAKES, Acceptor, TimedHandshake, handshake_limit
 
+NEVER = 3600.0
+
 
 class Echo(asyncio.Protocol):
     def connection_made(self, transport):
@@ -18,7 +20,11 @@ class Echo(asyncio.Protocol):
 
 
 @pytest.fixture
-def start(contexts):
+def start(contexts, monkeypatch):
+    """Starts acceptors whose timeouts do not pass, however slow the host is, unless a test shortens them."""
+    monkeypatch.setattr(module, "HANDSHAKE_TIMEOUT_SECONDS", NEVER)
+    monkeypatch.setattr(module, "SHUTDOWN_TIMEOUT_SECONDS", NEVER)
+    monkeypatch.setattr("node.listener.waiting_room.FIRST_BYTE_TIMEOUT_SECONDS", NEVER)
     acceptors = []
 
     def start(full=lambda shaking: False):
@@ -33,7 +39,9 @@ def start(contexts):
 
 
 async def greeting(port, context):
-    reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="127.0.0.1")
+    reader, writer = await asyncio.open_connection(
+        "127.0.0.1", port, ssl=context, server_hostname="127.0.0.1", ssl_handshake_timeout=NEVER
+    )
     data = await reader.read()
     writer.close()
     return data
@@ -64,7 +72,7 @@ async def test_stalled_handshakes_release_their_slots(start, contexts, eventuall
 
 async def test_silent_connections_do_not_delay_others(start, contexts, monkeypatch, eventually):
     """A crowd that says nothing, and another after it, cost a real one not one turn of those that are aged away."""
-    monkeypatch.setattr(module, "FRESH_SECONDS", 3600.0)
+    monkeypatch.setattr(module, "FRESH_SECONDS", NEVER)
     acceptor = start()
     silent = [await asyncio.open_connection("127.0.0.1", acceptor.port) for _ in range(4 * MAX_HANDSHAKES)]
     assert await greeting(acceptor.port, contexts[1]) == b"hello"
@@ -80,7 +88,7 @@ async def test_silent_connections_time_out(start, contexts, monkeypatch):
     acceptor = start()
     silent = [await asyncio.open_connection("127.0.0.1", acceptor.port) for _ in range(5)]
     for reader, writer in silent:
-        assert await asyncio.wait_for(reader.read(), 20) == b""
+        assert await reader.read() == b""
         writer.close()
     assert acceptor.pending_handshakes == 0 and acceptor.failed == 5
 
@@ -102,9 +110,8 @@ async def test_client_that_left_while_waiting_gets_no_handshake(start, contexts,
 
 
 @pytest.mark.slow
-async def test_concurrent_handshakes_are_limited(start, contexts, monkeypatch):
+async def test_concurrent_handshakes_are_limited(start, contexts):
     """Never more than MAX_HANDSHAKES at once, the rest waits; and the loop serves others in between."""
-    monkeypatch.setattr(module, "HANDSHAKE_TIMEOUT_SECONDS", 200.0)  # on a busy host, the crowd takes longer
     acceptor = start()
     crowd = [asyncio.create_task(greeting(acceptor.port, contexts[1])) for _ in range(8 * MAX_HANDSHAKES)]
     most, turns = 0, 0
@@ -173,13 +180,16 @@ async def test_accepting_resumes_after_running_out_of_descriptors(start, context
     assert next(failures, None) is None
 
 
-async def test_closing_refuses_new_ones_and_ends_handshakes(start, eventually):
+async def test_closing_refuses_new_ones_and_ends_handshakes(start, eventually, monkeypatch):
+    steps, step = [], TimedHandshake.do_handshake
+    monkeypatch.setattr(TimedHandshake, "do_handshake", lambda self: (steps.append(self), step(self))[1])
     acceptor = start()
     port = acceptor.port
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     other, shaking = await asyncio.open_connection("127.0.0.1", port)
     shaking.write(b"\x16")
     await eventually(lambda: (acceptor.pending_handshakes, len(acceptor._tasks)) == (2, 1))
+    await eventually(lambda: len(steps) == 2)  # the byte was read; otherwise, closing would reset the connection
     acceptor.close()
     acceptor.close()
     assert await reader.read() == b"" and await other.read() == b""

@@ -142,7 +142,8 @@ async def test_refused_peer_redials_with_a_growing_backoff(
     await trio.start("safe-1")
     await trio.eventually(lambda: came)
     await asyncio.sleep(3)
-    assert 1 < len(came) < 25
+    assert len(came) < 25
+    await trio.eventually(lambda: len(came) > 1)
     assert [line for line in caplog.messages if "removed" in line] == ["disconnecting peer safe-1: removed, 1 times"]
 
 
@@ -202,7 +203,7 @@ async def test_stop_during_a_connection_attempt_ends_the_dialing(monkeypatch: py
     transport = PeerTransport("b", "test", {"a": Address("127.0.0.1", 1)}, lambda: (None, None), None, SystemClock())  # type: ignore[arg-type, return-value]
     monkeypatch.setattr(transport, "loop", Loop())
     task = asyncio.create_task(transport._dial("a"))
-    await asyncio.wait_for(asked.wait(), 5)
+    await asked.wait()
     loop.call_soon(task.cancel)  # runs when what was awaited has its result and its waiter has not run
     made.set_exception(OSError("refused"))
     done, _ = await asyncio.wait({task}, timeout=5)

@@ -16,6 +16,7 @@ from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.reviews import Right, TokenReview, User
 from node.tokens.verify import Issuers, Verifier, parse_unverified
 
+from ....fakes.virtual_time import use_virtual_time
 from ....waiting import eventually
 
 AUDIENCE = "raftsafe-admin"
@@ -305,6 +306,7 @@ def teammates(count):
 @pytest.mark.parametrize("users", [[SA] * 6, teammates(20)], ids=["own reviews", "reviews of the namespace"])
 @pytest.mark.parametrize("still_allowed", [False, True])
 async def test_expired_right_is_reviewed_behind_open_reviews(authorizer, api, clock, monkeypatch, users, still_allowed):
+    use_virtual_time()
     monkeypatch.setattr("node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
     api.rights.add((SA.name, access()))
     assert await authorizer.may(SA, access())

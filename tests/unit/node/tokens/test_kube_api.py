@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import logging
 import random
-import time
 
 import pytest
 import trustme
@@ -122,12 +122,14 @@ async def test_client_recovers_after_dropped_connections(kube, server):
     assert await kube.review("nonsense", "raftsafe") is None
 
 
-async def test_request_to_a_slow_server_times_out(kube, server, monkeypatch):
-    monkeypatch.setattr(module, "REQUEST_TIMEOUT_SECONDS", 0.2)
-    server.api.switches.slow = 1.0
-    began = time.monotonic()
-    assert "no response within 0.2 s" in (await away(kube)).reason
-    assert time.monotonic() - began < 1.0
+async def test_request_to_a_slow_server_times_out(kube, server, monkeypatch, eventually):
+    monkeypatch.setattr(module, "REQUEST_TIMEOUT_SECONDS", 250)
+    server.api.switches.slow = 3600.0
+    request, loop = asyncio.create_task(away(kube)), asyncio.get_running_loop()
+    await eventually(lambda: server.api.requests)
+    clock = loop.time
+    monkeypatch.setattr(loop, "time", lambda: clock() + 250)
+    assert "no response within 250 s" in (await request).reason
 
 
 async def test_unreachable_or_untrusted_server_gets_no_request(server, tmp_path):

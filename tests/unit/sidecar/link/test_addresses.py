@@ -11,6 +11,8 @@ from sidecar.link.dialer import DNS_WAIT_SECONDS, AddressCache
 from sidecar.link.schedule import Route
 from sidecar.settings.environment import Node
 
+from ....fakes.virtual_time import use_virtual_time
+
 ONE, TWO = Node("safe-0.safe", 8400), Node("safe-1.safe", 8400)
 
 
@@ -34,6 +36,7 @@ class Resolver:
 
 @pytest.fixture
 async def resolver():
+    use_virtual_time()
     return Resolver(asyncio.get_running_loop(), safe_0=["10.0.0.2", "10.0.0.1", "10.0.0.1"], safe_1=["10.0.0.3"])
 
 

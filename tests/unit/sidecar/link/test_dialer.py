@@ -10,6 +10,8 @@ from sidecar.link.dialer import TCP_HEAD_START_SECONDS, TLS_HEAD_START_SECONDS, 
 from sidecar.link.schedule import Route
 from sidecar.settings.environment import Node
 
+from ....fakes.virtual_time import use_virtual_time
+
 ROUTES = [Route(Node(f"safe-{n}", 1), f"10.0.0.{n}") for n in range(3)]
 
 
@@ -50,30 +52,15 @@ class Net:
 def run(net, busy=TLS_HEAD_START_SECONDS):
     """(winner, virtual seconds it took)."""
 
-    class Loop(asyncio.SelectorEventLoop):
-        skipped = 0.0
+    async def main():
+        use_virtual_time()
+        route, stream = await race(ROUTES, net.attempt, busy)
+        took = asyncio.get_running_loop().time()
+        assert stream is net.streams[ROUTES.index(route)]
+        await asyncio.sleep(0.01)
+        return ROUTES.index(route), took
 
-        def time(self):
-            return self.skipped
-
-        def _run_once(self):
-            if not self._ready and self._scheduled:
-                self.skipped = max(self.skipped, self._scheduled[0].when())
-            super()._run_once()
-
-    loop = Loop()
-    try:
-
-        async def main():
-            route, stream = await race(ROUTES, net.attempt, busy)
-            took = loop.time()
-            assert stream is net.streams[ROUTES.index(route)]
-            await asyncio.sleep(0.01)
-            return ROUTES.index(route), took
-
-        return loop.run_until_complete(main())
-    finally:
-        loop.close()
+    return asyncio.run(main())
 
 
 def test_a_live_first_choice_is_the_only_one_dialled():

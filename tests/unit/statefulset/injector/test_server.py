@@ -30,7 +30,7 @@ IDLE = 90
 def test_the_api_server_is_the_first_to_close_an_idle_connection():
     """It does not repeat a POST that met the end of a connection: a pod would be denied."""
 
-    async def closed_after(seconds: float) -> bool:
+    async def closed_after(seconds: float, patience: float) -> bool:
         authority = trustme.CA()
         served, asked = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
         authority.issue_cert("127.0.0.1").configure_cert(served)
@@ -46,15 +46,15 @@ def test_the_api_server_is_the_first_to_close_an_idle_connection():
             clock = loop.time
             loop.time = lambda: clock() + seconds  # type: ignore[method-assign]
             try:
-                return await asyncio.wait_for(reader.read(), 1.0) == b""
+                return await asyncio.wait_for(reader.read(), patience) == b""
             except TimeoutError:
                 return False
         finally:
             writer.transport.abort()
             await server.stop()
 
-    assert not asyncio.run(closed_after(IDLE + 10))
-    assert asyncio.run(closed_after(1000))
+    assert not asyncio.run(closed_after(IDLE + 10, patience=1.0))
+    assert asyncio.run(closed_after(1000, patience=60.0))
 
 
 async def test_the_connection_of_a_second_attempt_is_not_kept():
