@@ -2,6 +2,9 @@
 
 A list *catches up* with a short watch. A consistent read gives the newest resourceVersion, and the watch counts only if
 an event or a bookmark reaches it, because the API server's cache can lag. Otherwise everything is listed again.
+
+Before Kubernetes 1.31 and etcd 3.4.31 or 3.5.13, a consistent read does not advance that cache. A resource in which
+nothing changes then looks like one that lags.
 """
 
 from __future__ import annotations
@@ -27,6 +30,10 @@ MAX_WATCHES: Final = 32
 """As many as there are active canaries, so that none waits for the watch of another."""
 BOOKMARK_WATCH_SECONDS: Final = 3
 """The API server sends a bookmark two seconds before a watch ends, so a shorter one gets none."""
+_MAX_WATCHES_IN_A_ROW: Final = 3
+"""A cache that advances gets this many watches to reach the newest resourceVersion."""
+_RELISTED_AFTER_FAILURE: Final = 200
+"""After watches that proved nothing, this many more objects are listed before the next one."""
 
 # Names from 0.5.0.
 WATCH_SECONDS: Final = 1
@@ -36,8 +43,8 @@ Item = TypeVar("Item")
 Object = Mapping[str, Any]
 
 
-class _CaughtUp(Exception):
-    """Ends a watch that has reached its resourceVersion."""
+class _EndWatch(Exception):
+    """Ends a watch early."""
 
 
 class Turns:
@@ -85,7 +92,7 @@ class ObjectList(Generic[Item]):
         """By namespace and name."""
         self._version = ""
         """The resourceVersion from which a watch can continue, or "" if there is none."""
-        self._objects_read = 0
+        self._objects_until_watch = MAX_RELISTED_OBJECTS
 
     @property
     def items(self) -> list[Item]:
@@ -98,11 +105,12 @@ class ObjectList(Generic[Item]):
 
     async def refresh(self, clock: Clock, turns: Turns) -> None:
         """Include every change from before this call. Raises ApiUnavailable."""
-        if self.can_catch_up and self._objects_read > MAX_RELISTED_OBJECTS:
+        if self.can_catch_up and self._objects_until_watch < 0:
             async with turns.watching:
                 with turns.unless_throttled(clock):
                     if await self._catch_up():
                         return
+            self._objects_until_watch = _RELISTED_AFTER_FAILURE
         async with turns.listing(clock):
             await self.read()
 
@@ -119,7 +127,7 @@ class ObjectList(Generic[Item]):
 
         self._version = await list_watch.read_pages(read_page, self._page_size)
         self._items = items
-        self._objects_read += len(items)
+        self._objects_until_watch -= len(items)
 
     async def _catch_up(self) -> bool:
         """Apply the changes since the last call, and return whether none can be missing. Raises ApiUnavailable."""
@@ -127,26 +135,30 @@ class ObjectList(Generic[Item]):
             newest = (await self._get(self._empty_list_url))["metadata"]["resourceVersion"]
             if _is_older(newest, self._version):
                 return False  # etcd was restored from a backup
-        return newest == self._version or await self._watch_until(newest)
+        for _ in range(_MAX_WATCHES_IN_A_ROW):
+            before = self._version
+            if _is_older(before, newest):
+                await self._watch(newest)
+            if self._version in (before, ""):
+                break
+        return not _is_older(self._version, newest)
 
-    async def _watch_until(self, newest: str) -> bool:
-        """Apply the events of one watch, and return whether they reached a resourceVersion. Raises ApiUnavailable."""
+    async def _watch(self, newest: str) -> None:
+        """Apply events until they reach a resourceVersion, or the watch's only bookmark. Raises ApiUnavailable."""
         lines = metadata.EventLines()
 
         def receive(chunk: bytes) -> None:
             with self._expecting("watch"):
-                for line in lines.split(chunk):
-                    self._apply(msgspec.json.decode(line))
-                if not _is_older(self._version, newest):
-                    raise _CaughtUp
+                events = [msgspec.json.decode(line) for line in lines.split(chunk)]
+                for event in events:
+                    self._apply(event)
+                if not _is_older(self._version, newest) or any(event["type"] == "BOOKMARK" for event in events):
+                    raise _EndWatch
 
         url = self._url(list_watch.watch_query(self._version, BOOKMARK_WATCH_SECONDS))
         timeout = BOOKMARK_WATCH_SECONDS + REQUEST_TIMEOUT_SECONDS
-        try:
+        with contextlib.suppress(_EndWatch):
             _raise_if_overloaded(await self._api.stream(url, "application/json", receive, timeout))
-        except _CaughtUp:
-            return True
-        return False
 
     def _apply(self, event: Object) -> None:
         kind, changed = event["type"], event["object"]

@@ -67,7 +67,7 @@ class Server:
         if self.fault in ("expired", "throttled in an event"):
             events = [{"type": "ERROR", "object": {"code": 410 if self.fault == "expired" else 429}}]
         reached = self.version
-        if self.fault == "lagging":
+        if self.fault == "lagging" or (self.fault == "lagging once" and len(self.watch_seconds) == 1):
             events, reached = events[:-1], self.version - 1
         self.objects_sent += len(events)
         if self.watch_seconds[-1] > 2 and self.fault != "cut in an event":
@@ -128,6 +128,24 @@ async def test_a_lagging_watch_that_ends_on_time_hides_no_new_pod():
     server.put(LONG, "ADDED")
     server.fault = "lagging"
     assert await server.refresh() == LONG + 1
+
+
+async def test_a_cache_that_never_advances_is_seldom_watched():
+    server = Server(LONG)
+    server.fault = "lagging"
+    for _ in range(10):
+        server.version += 1
+        await server.refresh()
+    assert len(server.watch_seconds) == 2
+
+
+async def test_a_cache_that_advances_gets_another_watch_instead_of_a_list():
+    server = Server(LONG)
+    await server.refresh()
+    server.put(3)
+    server.put(4)
+    server.fault = "lagging once"
+    assert await server.refresh() == 2
 
 
 @pytest.mark.parametrize("fault", ["throttled", "throttled in an event"])
