@@ -13,6 +13,7 @@ respond, and has not reconnected.
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter
 from typing import TYPE_CHECKING
@@ -52,9 +53,13 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
     """
     from statefulset.client import rollouts
 
-    last_printed, patience = "", Patience(deadline)
+    last_printed, patience, undo_due = "", Patience(deadline), math.inf
     while True:
-        progress, pause = _after_undo(client, rollouts.ask(client, name), deadline), POLL_INTERVAL_SECONDS
+        progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
+        undo_due = min(undo_due, deadline, time.monotonic() + UNDO_DELIVERY_SECONDS) if progress.undone else math.inf
+        if _is_undo_on_its_way(progress) and time.monotonic() < undo_due:
+            time.sleep(pause)
+            continue
         if not last_printed and (later := canaries.describe_later_start(progress.canary)):
             output.note(later)
         if follows_canary:
@@ -74,17 +79,8 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
         time.sleep(min(pause, seconds_left))
 
 
-def _after_undo(client: Client, progress: Rollout, deadline: float) -> Rollout:
-    """Return `progress`, or for an undone canary the state once the undo has had time to arrive."""
-    from statefulset.client import rollouts
-
-    deadline = min(deadline, time.monotonic() + UNDO_DELIVERY_SECONDS)
-    while progress.undone and time.monotonic() < deadline:
-        if not any(pod.reason == reasons.POD_BEHIND for pod in progress.counted):
-            break
-        time.sleep(POLL_INTERVAL_SECONDS)
-        progress = rollouts.ask(client, progress.name)
-    return progress
+def _is_undo_on_its_way(progress: Rollout) -> bool:
+    return progress.undone and any(pod.reason == reasons.POD_BEHIND for pod in progress.counted)
 
 
 def _summarize(progress: Rollout) -> str:

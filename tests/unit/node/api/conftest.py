@@ -194,6 +194,8 @@ class Connected:
 
     def __init__(self) -> None:
         self.all: list[Receipt] = []
+        self.arriving: dict[str, int] = {}
+        """The versions that every pod gets just after the next request for a rollout."""
         self.lag = Histogram()
 
     def add(self, pod: str, placed: dict[str, int], **more: Any) -> None:
@@ -238,6 +240,7 @@ class Connected:
         for receipt in self.all:
             if is_listed(record, receipt):
                 yield standing_of(record, receipt, receipt.since_ms + 1, stale=False, applied=0)
+            receipt.placed.update(self.arriving)
 
 
 class Keys:

@@ -125,6 +125,7 @@ async def test_client_recovers_after_dropped_connections(kube, server):
 async def test_request_to_a_slow_server_times_out(kube, server, monkeypatch, eventually):
     monkeypatch.setattr(module, "REQUEST_TIMEOUT_SECONDS", 250)
     server.api.switches.slow = 3600.0
+    server.api.requests.clear()
     request, loop = asyncio.create_task(away(kube)), asyncio.get_running_loop()
     await eventually(lambda: server.api.requests)
     clock = loop.time

@@ -99,6 +99,16 @@ def test_undone_canary_is_reported(safe, tried):
     assert result.code == 1 and "safe rollback" in result.error
 
 
+@pytest.mark.parametrize(("version", "summary"), [(3, "1 of 1"), pytest.param(2, "0 of 1", marks=pytest.mark.slow)])
+def test_wait_gives_an_undo_a_few_seconds_to_arrive(safe, tried, version, summary):
+    assert safe("rollout", "undo", "payments/db").code == 0
+    tried.node.sidecars.all.clear()
+    tried.node.sidecars.add("api-0", {"payments/db": 2})
+    tried.node.sidecars.arriving = {"payments/db": version}
+    result = safe("rollout", "status", "payments/db", "--wait", "--timeout", "3600")
+    assert result.code == 1 and f"{summary} pod has it" in result.text
+
+
 def test_apply_starts_a_canary_that_the_file_requests(safe, tried):
     file = "secrets: {payments/db: {value: three, canary: true}, payments/other: {value: x, canary: false}}"
     assert safe("apply", "-f", "-", stdin=file.encode()).code == 0

@@ -9,7 +9,6 @@ import pytest
 
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire.messages import Report
-from statefulset import output
 
 from .....fakes.records import built
 
@@ -60,17 +59,10 @@ def test_status_succeeds_when_all_pods_are_current(safe, stored):
     assert (result.code, result.text) == (0, "payments/db version 2: 1 of 1 pod has it\n")
 
 
-def test_wait_returns_when_the_version_arrives(safe, stored, monkeypatch):
+def test_wait_returns_when_the_version_arrives(safe, stored):
     sidecars = stored.node.sidecars
     sidecars.add("api-0", {"payments/db": 1})
-
-    def note_and_deliver(line):
-        note(line)
-        sidecars.all.clear()
-        sidecars.add("api-0", {"payments/db": 2})
-
-    note = output.note
-    monkeypatch.setattr(output, "note", note_and_deliver)
+    sidecars.arriving = {"payments/db": 2}
     result = safe("rollout", "status", "payments/db", "--wait", "--timeout", "60")
     assert result.code == 0 and "1 of 1" in result.text
     assert "0 of 1" in result.error, "it said so while it waited"
