@@ -158,7 +158,7 @@ class RestoreCommands:
         assert released is not None
         grants, fields = put.grants or (), self._open(released)
         # Applications cannot have had a recreated version that is not valid yet, or whose values a user has replaced.
-        starts_later = (put.attributes.window[0] or 0) > self._api.services.clock.wall_ms()
+        starts_later = put.attributes.starts_after(self._api.services.clock.wall_ms())
         is_new = recreated is not None and (starts_later or _has_own_values(recreated))
         pending = [self._open(each) for each in (saved.settled, saved.trial) if each and each is not released]
         changing = {name for each in pending for name in _given_differences(fields, each, put.attributes)}
@@ -187,8 +187,7 @@ class RestoreCommands:
         return is_unrecorded and overlap.drops_login(released, had.fields, put.attributes, content.fields)
 
     def _is_within_window(self, put: commands.Put) -> bool:
-        (begins, ends), now_ms = put.attributes.window, self._api.services.clock.wall_ms()
-        return (begins or 0) <= now_ms and (ends is None or now_ms < ends)
+        return put.attributes.is_within_window(self._api.services.clock.wall_ms())
 
     def build_group(self, secrets: Sequence[Record]) -> commands.Batch:
         """Return one command that creates these secrets, which have no rotation. Each value keeps its age.

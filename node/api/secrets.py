@@ -187,8 +187,7 @@ def _reject_if_expired(api: AdminApi, attributes: Attributes, origin: Origin) ->
 
     A retry of a request that was applied is exempt, and gets the original response.
     """
-    _, end = attributes.window
-    if end is not None and end <= origin["t"] and api.services.store.answered(origin["rid"]) is None:
+    if attributes.has_expired(origin["t"]) and api.services.store.answered(origin["rid"]) is None:
         raise Rejected(
             "its expiry time (expires_ms) is in the past, so no pod would receive it",
             hint="specify a future time; to remove a secret from pods, delete or revoke it",

@@ -166,8 +166,8 @@ async def check_write(
     record = api.services.store.get(name)
     settled = record and record.settled()
     if settled is None or settled.deleted:
-        return await checks.check(fields, now_ms, None, change.window[0])
-    not_before_ms = None if change is NONE else change.over(settled.attributes).window[0]
+        return await checks.check(fields, now_ms, None, change.start_ms)
+    not_before_ms = None if change is NONE else change.over(settled.attributes).start_ms
     return await checks.check(fields, now_ms, _fields_to_compare(api, name, settled), not_before_ms)
 
 
@@ -181,7 +181,7 @@ async def check_stored(api: AdminApi, name: str, version: int, change: Attribute
         return []
     earlier = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
     before = _fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
-    fields, not_before_ms = _fields_to_compare(api, name, content), change.over(record.attributes).window[0]
+    fields, not_before_ms = _fields_to_compare(api, name, content), change.over(record.attributes).start_ms
     return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
 
 
@@ -245,7 +245,7 @@ def _check_canary_can_be_joined(record: Record, change: Attributes, now_ms: int)
     name = record.name
     if canary_transitions.in_last_wave(record):
         problem = "has reached all pods, so they would get this change untried"
-    elif record.trying is not None and record.is_valid(now_ms) and (change.window[0] or 0) > now_ms:
+    elif record.trying is not None and record.is_valid(now_ms) and change.starts_after(now_ms):
         problem = "is running, so its pods would lose the secret until the not-before time"
     else:
         return
@@ -255,8 +255,8 @@ def _check_canary_can_be_joined(record: Record, change: Attributes, now_ms: int)
 
 def _check_expiry_follows_schedule(record: Record, change: Attributes) -> None:
     """Raise Rejected if an expiry is earlier than the not-before time that a version which waits has already."""
-    begins, ends = change.over(record.attributes).window
-    if record.is_held and change.not_before_ms is UNSET and begins and ends and ends <= begins:
+    changed = change.over(record.attributes)
+    if record.is_held and change.not_before_ms is UNSET and changed.end_ms and changed.has_expired(changed.start_ms):
         raise Rejected(
             f"version {record.version} of {record.name} is scheduled for a time after that expiry",
             hint=f"choose a later expiry, or first discard that version with `safe rollback {record.name}`",

@@ -86,8 +86,8 @@ def canary(record: Record) -> answers.Canary | None:
     """Return the secret's canary, if any. It names pods of any namespace, so responses must use node.api.privacy."""
     if (stored := record.canary) is None:
         return None
-    before, start_ms = record.find(stored.before), record.attributes.window[0] or 0
-    starts_later = not stored.undone and not stored.pods and start_ms > stored.since_ms
+    before = record.find(stored.before)
+    starts_later = not stored.undone and not stored.pods and record.attributes.starts_after(stored.since_ms)
     return answers.Canary(
         version=stored.version,
         before=stored.before,
@@ -100,7 +100,7 @@ def canary(record: Record) -> answers.Canary | None:
         absent=before is not None and before.mark == DELETED,
         restarting="" if record.deleted else stored.restarting,
         restart_stage=stored.restart_stage,
-        not_before_ms=start_ms if starts_later else UNSET,
+        not_before_ms=record.attributes.start_ms if starts_later else UNSET,
     )
 
 

@@ -68,7 +68,7 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
                 "logins fail until the applier confirms again, or until `safe rotate --force`"
             )
     if settled is not None and _ends_before_it_starts(settled):
-        end = settled.attributes.window[1] or 0
+        end = settled.attributes.end_ms or 0
         # Version 0.2.0 could store a window that ends before it starts. No command can write one now.
         settled = replace(
             settled, attributes=replace(settled.attributes, not_before_ms=None, expires_ms=min(end, made_ms))
@@ -78,8 +78,8 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
 
 
 def _ends_before_it_starts(version: Record) -> bool:
-    begin, end = version.attributes.window
-    return end is not None and end <= (begin or -1)
+    start_ms = version.attributes.start_ms
+    return start_ms > 0 and version.attributes.has_expired(start_ms)
 
 
 def settled_version(record: Record) -> Record | None:

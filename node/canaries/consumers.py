@@ -118,7 +118,7 @@ def _describe(
         probes_only_port=pod.probes_only_port,
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
-        started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.not_before_ms or 0),
+        started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.start_ms),
         template_unready=(pod.group, pod.revision) not in ready_templates,
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,

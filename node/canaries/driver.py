@@ -167,7 +167,7 @@ class CanaryDriver:
         No pod could try the version before then, and the first pod would lose the version that is valid.
         """
         assert record.trying is not None
-        return not record.trying.pods and (record.attributes.window[0] or 0) > self._clock.wall_ms()
+        return not record.trying.pods and record.attributes.starts_after(self._clock.wall_ms())
 
     async def _report(self, active: list[Record]) -> None:
         """Announce a report on each active canary. After the last canary ends, announce that once."""

@@ -105,4 +105,4 @@ def _may_end(record: Record) -> bool:
     counts.
     """
     is_large = len(record.sealed) >= MIN_CERTIFICATE_BYTES
-    return not record.deleted and (is_large or record.differs_by_pod or record.attributes.window[1] is not None)
+    return not record.deleted and (is_large or record.differs_by_pod or record.attributes.end_ms is not None)

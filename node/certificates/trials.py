@@ -29,7 +29,7 @@ class TrialChecker:
         # The cache is rebuilt on each call, which drops the canaries that have ended.
         known, self._defects, by_name = self._defects, {}, {}
         for record in records:
-            key = record.write_id, record.attributes.window[0]
+            key = record.write_id, record.attributes.start_ms
             try:
                 defect = known[key] if key in known else await self._defect(record)
             except NotAuthentic:  # no pod can get it from this node either
@@ -46,7 +46,7 @@ class TrialChecker:
         """
         trial, settled = self._decrypt(record), record.settled()
         before = {} if settled.deleted else self._decrypt(settled)
-        found = await checks.check(trial, record.updated_ms, before, record.attributes.window[0])
+        found = await checks.check(trial, record.updated_ms, before, record.attributes.start_ms)
         return checks.defect(found, trial)
 
     def _decrypt(self, record: Record) -> dict[str, bytes]:

@@ -116,9 +116,9 @@ def _detail(record: Record, rule: str, code: str) -> str:
     if code == reasons.APPLIER:
         return f"{granted_by}, but its applier has not confirmed a version yet"
     if code == reasons.NOT_YET_VALID:
-        return f"{granted_by}, but not valid before {_format_time(record.attributes.window[0])}"
+        return f"{granted_by}, but not valid before {_format_time(record.attributes.start_ms)}"
     if code == reasons.EXPIRED:
-        return f"{granted_by}, but expired at {_format_time(record.attributes.window[1])}"
+        return f"{granted_by}, but expired at {_format_time(record.attributes.end_ms)}"
     return granted_by
 
 

@@ -84,10 +84,9 @@ def _check_validity(record: Record, wall_ms: int) -> Access:
         return DELETED
     if record.attributes is NONE:  # nearly every secret, and this runs for each write
         return ALLOWED
-    not_before_ms, expires_ms = record.attributes.window
-    if not_before_ms is not None and wall_ms < not_before_ms:
+    if record.attributes.starts_after(wall_ms):
         return NOT_YET_VALID
-    if expires_ms is not None and wall_ms >= expires_ms:
+    if record.attributes.has_expired(wall_ms):
         return EXPIRED
     return ALLOWED
 

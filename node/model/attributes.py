@@ -81,6 +81,25 @@ class Attributes(Struct, frozen=True, kw_only=True):
         return None if begin is UNSET else begin, None if end is UNSET else end
 
     @property
+    def start_ms(self) -> int:
+        """Return the first moment of the validity window, or 0 if it has no start."""
+        return self.not_before_ms or 0
+
+    @property
+    def end_ms(self) -> int | None:
+        """Return the first moment after the validity window, or None if it has no end."""
+        return None if self.expires_ms is UNSET else self.expires_ms
+
+    def starts_after(self, at_ms: int) -> bool:
+        return at_ms < self.start_ms
+
+    def has_expired(self, at_ms: int) -> bool:
+        return (end_ms := self.end_ms) is not None and end_ms <= at_ms
+
+    def is_within_window(self, at_ms: int) -> bool:
+        return not self.starts_after(at_ms) and not self.has_expired(at_ms)
+
+    @property
     def patterns(self) -> Mapping[str, str]:
         """Return the pattern of each generated field."""
         return self.generate or {}
@@ -133,7 +152,7 @@ def merge(current: Attributes, change: Attributes, subject: str = "") -> Attribu
     """
     merged = change.over(current)
     begin, end = merged.window
-    if begin is not None and end is not None and end <= begin:
+    if begin is not None and merged.has_expired(begin):
         if not subject:
             raise Rejected("expires_ms is not after not_before_ms", hint="set an end time that is after the start time")
         message = f"{subject} would end (at {end} ms) before it begins (at {begin} ms)"

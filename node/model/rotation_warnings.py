@@ -30,13 +30,12 @@ def conflicts(attributes: Attributes, rotated_ms: int, now_ms: int) -> list[Conf
     period_ms = attributes.period_ms
     if not period_ms:
         return []
-    not_before_ms, expires_ms = attributes.window
     next_rotation_ms = rotated_ms + round(period_ms * EARLIEST)
     detected = []
-    if expires_ms is not None:
-        problem = _expiry_problem(expires_ms, next_rotation_ms, now_ms)
+    if attributes.end_ms is not None:
+        problem = _expiry_problem(attributes, next_rotation_ms, now_ms)
         detected.append(Conflict(problem, "remove the expiry, unless the secret is meant to end then"))
-    if not_before_ms is not None and not_before_ms > max(next_rotation_ms, now_ms):
+    if attributes.starts_after(max(next_rotation_ms, now_ms)):
         problem = "it is rotated before it becomes valid, so pods will not get the current values"
         detected.append(Conflict(problem, "use an earlier not-before time, or add the schedule later"))
     if attributes.overlap_ms >= period_ms:
@@ -51,10 +50,10 @@ def conflicts(attributes: Attributes, rotated_ms: int, now_ms: int) -> list[Conf
     return detected
 
 
-def _expiry_problem(expires_ms: int, next_rotation_ms: int, now_ms: int) -> str:
+def _expiry_problem(attributes: Attributes, next_rotation_ms: int, now_ms: int) -> str:
     """Describe what an expiry time does to a secret that rotates on a schedule."""
-    if expires_ms <= now_ms:
+    if attributes.has_expired(now_ms):
         return "it has expired, so the store keeps rotating values that no pod gets"
-    if expires_ms <= next_rotation_ms:
+    if attributes.has_expired(next_rotation_ms):
         return "it expires before its next rotation, so pods lose it and never get a rotated value"
     return "a rotation does not extend the expiry, so pods lose the secret when it expires, however new its value is"

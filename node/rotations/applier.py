@@ -73,8 +73,8 @@ def must_reissue(record: Record, wall_ms: int) -> bool:
     # Pods return from a cancelled canary, unless only its version can accept the logins of both.
     due = offered.version if _has_slots_only(offered) and not record.kept.attributes.overlap else record.kept.version
     waiting = {version.version: version for version in (record.settled(), record) if version.version > due}
-    ends = ((version.written_ms, version.attributes.window[1]) for version in waiting.values())
-    has_expired = any(end is not None and written_ms < end <= wall_ms - CLOCK_MARGIN_MS for written_ms, end in ends)
+    once_live = (each for each in waiting.values() if not each.attributes.has_expired(each.written_ms))
+    has_expired = any(each.attributes.has_expired(wall_ms - CLOCK_MARGIN_MS) for each in once_live)
     return has_expired or record.version - due > len(waiting)
 
 

@@ -180,10 +180,9 @@ def change_for_older(older: Attributes, record: Record, command: c.PatchMeta) ->
     because the applier may have removed its values. And rescheduling the newest version does not withdraw a valid one.
     docs/reference/changes.md#validity-windows has these rules.
     """
-    (begins, ends), (newest_begins, newest_ends) = older.window, record.attributes.window
-    if ends is not None and ends <= command.t and ends != newest_ends:
+    if older.has_expired(command.t) and older.end_ms != record.attributes.end_ms:
         return KEPT
-    is_rescheduled = (begins or 0) <= command.t < (newest_begins or 0)
+    is_rescheduled = record.attributes.starts_after(command.t) and not older.starts_after(command.t)
     return replace(command.attributes, not_before_ms=UNSET) if is_rescheduled else command.attributes
 
 

@@ -38,7 +38,7 @@ def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int)
     if old.trying.accounts:
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
-    starts_later = (attributes.window[0] or 0) > put.t
+    starts_later = attributes.starts_after(put.t)
     return in_last_wave(old) or (level >= Level.CHANGE_RULES and has_pods and starts_later)
 
 
@@ -72,7 +72,7 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
 def _replaces_unreleased(old: Record, put: c.Put) -> bool:
     """Return whether `put` is valid at once, and the applier has never released a version of the secret."""
     has_fallback = old.canary is not None and (old.trying is None or old.former().deleted or old.kept_trial is not None)
-    return not has_fallback and not old.released().version and (put.attributes.window[0] or 0) <= put.t
+    return not has_fallback and not old.released().version and not put.attributes.starts_after(put.t)
 
 
 def _without_evidence(running: Canary) -> Canary:

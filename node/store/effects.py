@@ -187,7 +187,7 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     """Report where the validity window of a version does not mean what it would without an applier."""
     t, is_written = command.t, new.version != old.version
     withdraws = isinstance(command, c.Put) and command.withdraws
-    ends = (version.attributes.window[1] for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
+    ends = (version.attributes.end_ms for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
     is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
     affected = new.settled() if is_forced else new.newest_valid(t)
@@ -196,20 +196,18 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
         "outside_window": ((is_forced or withdraws or was_withdrawn) and not affected.is_valid(t))
         or _withdraws_released(old, new, command),
         "valid_from_ms": _scheduled_ms(new, t) if is_written else 0,
-        "outlasts_expiry": bool(new.attributes.overlap)
-        and any(end and end != new.attributes.window[1] for end in ends),
+        "outlasts_expiry": bool(new.attributes.overlap) and any(end and end != new.attributes.end_ms for end in ends),
     }
 
 
 def _scheduled_ms(record: Record, t: int) -> int:
     """Return the not-before time of a version that waits for it, or 0."""
-    begins = record.attributes.window[0] or 0
-    return begins if record.is_held and begins > t else 0
+    return record.attributes.start_ms if record.is_held and record.attributes.starts_after(t) else 0
 
 
 def _withdraws_released(old: Record, new: Record, command: Change) -> bool:
     """Return whether a patch of the window takes the file from applications, during a wait or until a later time."""
-    starts_later = (new.attributes.window[0] or 0) > command.t
+    starts_later = new.attributes.starts_after(command.t)
     had_file = (old.is_held or starts_later) and old.released().is_valid(command.t)
     return isinstance(command, c.PatchMeta) and had_file and not new.released().is_valid(command.t)
 

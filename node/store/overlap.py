@@ -88,8 +88,7 @@ def spare_slot(rotation: Rotation) -> str:
 
 def is_live(version: Record, now_ms: int) -> bool:
     """Return whether pods may have this version: it exists, is not deleted, and has not expired."""
-    _, expires_ms = version.attributes.window
-    return bool(version.version) and not version.deleted and (expires_ms is None or now_ms < expires_ms)
+    return bool(version.version) and not version.deleted and not version.attributes.has_expired(now_ms)
 
 
 def is_outside_window(record: Record, now_ms: int) -> bool:

@@ -290,14 +290,12 @@ class Record(Stored, frozen=True):
         """Return the newest version, or the settled one if the validity window of the version on trial has not
         begun.
         """
-        starts_later = self.trying is not None and (self.attributes.window[0] or 0) > wall_ms
+        starts_later = self.trying is not None and self.attributes.starts_after(wall_ms)
         return self.former() if starts_later else self
 
     def is_valid(self, wall_ms: int) -> bool:
         """Return whether this version exists, is not deleted, and is within its validity window."""
-        begins, ends = self.attributes.window
-        is_within = (begins or 0) <= wall_ms and (ends is None or wall_ms < ends)
-        return bool(self.version) and not self.deleted and is_within
+        return bool(self.version) and not self.deleted and self.attributes.is_within_window(wall_ms)
 
     def for_applier(self, wall_ms: int) -> Record:
         """Return the version that the applier should have now: the next to release, or else what applications have.

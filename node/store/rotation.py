@@ -130,7 +130,7 @@ class Rotation(Stored, frozen=True, array_like=True):
         min_grace, max_grace = GRACE_MS
         due = self.due_ms(name, attributes)
         if self.waits_for_pods:  # they cannot have the version before it is valid
-            due = max(self.since_ms, attributes.window[0] or 0)
+            due = max(self.since_ms, attributes.start_ms)
         return due is not None and wall_ms > due + max(min_grace, min(max_grace, attributes.period_ms or max_grace))
 
 

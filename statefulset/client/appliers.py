@@ -57,8 +57,7 @@ def is_late(secret: Secret, now_ms: int) -> bool:
 
 def is_outside_window(secret: Secret) -> bool:
     """Return whether the newest version is not valid yet, or has expired."""
-    (begin, end), now_ms = secret.window, time.time() * 1000
-    return now_ms < (begin or 0) or (end is not None and end <= now_ms)
+    return not secret.is_within_window(int(time.time() * 1000))
 
 
 def describe_risks(name: str, report: InProgress) -> Iterator[str]:

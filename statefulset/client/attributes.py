@@ -78,7 +78,7 @@ def validity(attributes: Attributes) -> str:
     start, end = attributes.window
     if start is None and end is None:
         return "always"
-    if end is not None and end <= time.time() * 1000:
+    if end is not None and attributes.has_expired(int(time.time() * 1000)):
         return f"expired {output.when(end)}"
     bounds = [f"{word} {output.when(ms)}" for word, ms in (("from", start), ("until", end)) if ms is not None]
     return " ".join(bounds)

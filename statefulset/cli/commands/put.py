@@ -401,8 +401,7 @@ def _note_patched_attributes(client: Client, name: str, change: Attributes) -> N
     times.note_resolved(name)
     if any(change.given().values()):  # clearing a setting causes no conflict
         rotation_warnings.warn_with_stored(client, name, change)
-    _, expires_ms = change.window
-    if expires_ms is not None and expires_ms <= time.time() * 1000:  # the node refuses this in a put
+    if change.has_expired(int(time.time() * 1000)):  # the node refuses this in a put
         output.note(f"warning: {name} is now expired: no workload gets it any more")
 
 

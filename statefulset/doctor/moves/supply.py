@@ -171,10 +171,9 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
 
 
 def _why_withheld(secret: Secret, workload: Workload, now_ms: int) -> str:
-    not_before_ms, expires_ms = secret.window
-    if not_before_ms is not None and now_ms < not_before_ms:
-        return f"is not valid before {output.when(not_before_ms)}"
-    if expires_ms is not None and now_ms >= expires_ms:
+    if secret.starts_after(now_ms):
+        return f"is not valid before {output.when(secret.start_ms)}"
+    if secret.has_expired(now_ms):
         return "has expired"
     if secret.applying and not secret.applying.released and secret.applier != workload.account:
         return "waits for its applier"
