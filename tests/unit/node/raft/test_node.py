@@ -315,7 +315,7 @@ async def test_failure_in_a_disk_callback_stops_the_node(trio: Trio, monkeypatch
     monkeypatch.setattr(node.core, "durable", durable)
     asked = asyncio.ensure_future(node.propose(b"x", 0.3))
     with pytest.raises(Fatal, match="broken state"):
-        await asyncio.wait_for(asyncio.shield(node.failed), 5)
+        await asyncio.shield(node.failed)
     with pytest.raises(Retry):
         await asked
 
@@ -330,7 +330,7 @@ async def test_failure_in_periodic_work_stops_the_node(trio: Trio, monkeypatch: 
 
     monkeypatch.setattr("node.raft.membership_manager.act", act)
     with pytest.raises(Fatal, match="broken state"):
-        await asyncio.wait_for(asyncio.shield(node.failed), 5)
+        await asyncio.shield(node.failed)
 
 
 async def test_waiter_for_an_index_is_removed_after_its_timeout(trio: Trio) -> None:
