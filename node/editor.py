@@ -104,19 +104,21 @@ class Editor:
             released = overlap.replaced_at_once(record)
             return self._for_applier(record, action, [self._put(_complete(edit(released), released), canary=False)])
 
-        def build(version: Record | None, beside: Fields) -> Edited:
+        def build(version: Record | None, beside: Fields | None) -> Edited:
+            """Edit a version. `beside` is None for one that goes on trial beside the stored settled version."""
             edited = edit(version)
+            if beside is None:
+                beside = self._unreleased_settled(record, edited.change.over((version or record).attributes))
             if action is Action.ROTATE_NOW:
                 return _beside_new_login(edited, version or record, beside, self._origin["t"])
             return self._with_logins_in_use(record, edited, version or record, beside)
 
         if state.trial is not None and fate is Fate.JOINED:
-            puts = [self._put(build(state.trial, self._unreleased_settled(record)), canary=True, purpose="join")]
+            puts = [self._put(build(state.trial, None), canary=True, purpose="join")]
         elif state.trial is not None and fate is Fate.CONTINUED:
             puts = self._edit_both(state.settled, state.trial, build)
         else:
-            beside = self._unreleased_settled(record) if as_canary else {}
-            puts = [self._put(build(state.settled, beside), canary=as_canary)]
+            puts = [self._put(build(state.settled, None if as_canary else {}), canary=as_canary)]
         return (
             self._for_applier(record, action, puts)
             if record.attributes.applier or puts[-1].attributes.applier
@@ -152,7 +154,8 @@ class Editor:
         if settled.version != released.version:
             puts.append(self._put(again(settled, {}), canary=False, purpose="step"))
         if record.trying is not None:
-            puts.append(self._put(again(record, self._unreleased_settled(record)), canary=True, purpose="continue"))
+            beside = self._unreleased_settled(record, record.attributes)
+            puts.append(self._put(again(record, beside), canary=True, purpose="continue"))
         return commands.Batch(**self._origin, expect=((record.name, record.index),), changes=tuple(puts))
 
     def needs_version(self, record: Record, change: Attributes) -> bool:
@@ -231,9 +234,9 @@ class Editor:
         uses = overlap.logins_in_use(record, [(version, self.decrypt(version)) for version in versions], now_ms)
         if self.is_reinstated(record):
             uses.append(overlap.Use(self.decrypt(record.released())))
-        if beside and beside == self._unreleased_settled(record):  # an undo will need room for all its logins
-            uses += overlap.uses_of(record.settled(), beside, now_ms)
         attributes = edited.change.over(base.attributes)
+        if beside and beside == self._unreleased_settled(record, attributes):  # an undo needs room for all its logins
+            uses += overlap.uses_of(record.settled(), beside, now_ms)
         before, after = (
             overlap.login_in(each, "", attributes.patterns) for each in (self.decrypt(base), edited.fields)
         )
@@ -256,10 +259,10 @@ class Editor:
         names = overlap.replaced_at_once(record).attributes.patterns or fields
         return overlap.login_in(fields, "", names) in overlap.logins_of(self.decrypt(settled), names)
 
-    def _unreleased_settled(self, record: Record) -> Fields:
+    def _unreleased_settled(self, record: Record, trial: Attributes) -> Fields:
         """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""
         settled = record.settled()
-        return self.decrypt(settled) if record.is_held and overlap.is_live(settled, self._origin["t"]) else {}
+        return self.decrypt(settled) if record.is_held and _may_run_beside(settled, trial, self._origin["t"]) else {}
 
     def _was_withdrawn_unrecorded(self, record: Record) -> bool:
         """Return whether a wait that began below level EVIDENCE is for a version that drops the released login."""
@@ -279,7 +282,7 @@ class Editor:
         if settled is None:
             return [self._put(_complete(build(trial, {}), trial), canary=True, purpose="continue")]
         new_settled = _complete(build(settled, {}), settled)
-        beside = new_settled.fields if overlap.is_live(settled, self._origin["t"]) else {}
+        beside = new_settled.fields if _may_run_beside(settled, trial.attributes, self._origin["t"]) else {}
         new_trial = _complete(build(trial, beside), trial)
         continued = self._put(new_trial, canary=True, purpose="continue")
         if (new_settled.fields, new_settled.change) == (new_trial.fields, new_trial.change):
@@ -310,6 +313,15 @@ def build_undo(
 ) -> commands.Undo:
     """Do `Editor.undo`, for a caller that has no access to values."""
     return Editor(encryptor, decryptor, clock, origin, record.name).undo(record, why)
+
+
+def _may_run_beside(settled: Record, trial: Attributes, now_ms: int) -> bool:
+    """Return whether pods may get the settled version while others have the one on trial.
+
+    If both have expired at the same time, a patch of the window brings both back.
+    """
+    returns_with_trial = not settled.deleted and settled.attributes.expires_ms == trial.expires_ms
+    return returns_with_trial or overlap.is_live(settled, now_ms)
 
 
 def _beside_new_login(edited: Edited, base: Record, beside: Fields, now_ms: int) -> Edited:

@@ -76,7 +76,10 @@ def write(world: World, line: str, stdin: bytes = b"") -> str:
     """Type a command that makes a version."""
     ledger, in_use = world.ledger, login_of(world.outside.job.files)
     version = world.member.record.version if world.member.record else 0
+    knew_of_undo, on_trial = ledger.knows_of_undo, login_of(newest(world))
     text, fields = change(world, line, stdin), newest(world)
+    if knew_of_undo and "is discarded" in text and _is_scheduled(world):  # until its date, that is an undo
+        ledger.give_up(frozenset([on_trial]))
     if ledger.is_lost and not line.startswith("apply"):  # a store cannot keep values that it never had
         ledger.is_lost = bool(world.member.record.canary)
         ledger.give_up(ledger.known, was_told=is_warned(world, text))
