@@ -3,6 +3,7 @@
 Each example first gets a wrong value as a canary, and then good rotations while store pods are deleted. The databases
 also rotate with their applier Pending, and while they are stopped. The only change to an example is a shorter overlap.
 The matrix follows: wrong and good values for each way to consume a secret (matrix.py).
+Last, the database guide takes over a login on four servers, and the compromise runbook replaces five (takeover.py).
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
 Exit code 1 if a request fails, a wrong value reaches more than one pod or is not undone, an old value still works after
@@ -28,31 +29,34 @@ from ...lab import host, images
 from ...lab.host import LabError
 from ...lab.lab import Lab
 from ..healing.store import NAMESPACE, Store
-from . import matrix
+from . import matrix, takeover
 from .databases import PostgreSQL, Redis
 from .django import Django
 from .example import EXAMPLES, Example
 from .load import StoreDisruption, say
 from .nginx import Nginx
 from .row import table
+from .servers import MYSQL_IMAGE
 from .workloads import IMAGE
 
 KINDS: Final = {kind.name: kind for kind in (Nginx, PostgreSQL, Redis, Django)}
 MATRIX: Final = "matrix"
+TAKEOVER: Final = "takeover"
+PARTS: Final = (*KINDS, MATRIX, TAKEOVER)
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.e2e.applications", description=__doc__)
-    parser.add_argument("examples", nargs="*", help=f"of {', '.join(KINDS)}, {MATRIX} (default: all)")
+    parser.add_argument("examples", nargs="*", help=f"of {', '.join(PARTS)} (default: all)")
     parser.add_argument("--rotations", type=int, default=10, help="good rotations (default: %(default)s)")
-    parser.add_argument("--quick", action="store_true", help="one rotation, and no matrix unless it is named")
-    parser.add_argument("--cases", default="", metavar="REGEX", help="run only the matching cases of the matrix")
+    parser.add_argument("--quick", action="store_true", help="one rotation, and by default only the examples")
+    parser.add_argument("--cases", default="", metavar="REGEX", help="select cases of the matrix or the takeover")
     parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
     parser.add_argument("--build-only", action="store_true", help="only build the examples' image, for a later run")
     arguments = parser.parse_args()
-    if unknown := set(arguments.examples) - {*KINDS, MATRIX}:
+    if unknown := set(arguments.examples) - set(PARTS):
         parser.error(f"there is no example {', '.join(sorted(unknown))}")
-    arguments.examples = arguments.examples or ([*KINDS] if arguments.quick else [*KINDS, MATRIX])
+    arguments.examples = arguments.examples or ([*KINDS] if arguments.quick else [*PARTS])
     return arguments
 
 
@@ -75,10 +79,10 @@ def prepare(closing: contextlib.ExitStack, machines: int = 3) -> Store:
     return store
 
 
-def load_image(lab: Lab, archive: Path) -> None:
-    say("building and loading the examples' image")
-    if not lab.has_image(images.from_dockerfile(EXAMPLES, IMAGE)):
-        lab.load(images.saved(IMAGE, archive))
+def load_image(lab: Lab, archive: Path, source: Path = EXAMPLES, image: str = IMAGE) -> None:
+    say(f"building and loading {image}")
+    if not lab.has_image(images.from_dockerfile(source, image)):
+        lab.load(images.saved(image, archive))
 
 
 def side_by_side(examples: Sequence[Example], step: Callable[[Example], None]) -> None:
@@ -137,12 +141,16 @@ def main() -> int:
         return 0
     with contextlib.ExitStack() as closing:
         store = prepare(closing)
-        kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name != MATRIX]
+        kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name in KINDS]
         examples = [kind(store, arguments.patience) for kind in kinds]
         violations = run_examples(store, examples, 1 if arguments.quick else arguments.rotations) if examples else []
         if MATRIX in arguments.examples:
             # A step of the matrix is a whole canary, which can have two stages.
             violations += matrix.run(store, 2 * arguments.patience, arguments.cases)
+        if TAKEOVER in arguments.examples:
+            with tempfile.TemporaryDirectory(prefix="raftsafe-applications-") as folder:
+                load_image(store.lab, Path(folder) / "mysql.tar", EXAMPLES / "mysql", MYSQL_IMAGE)
+            violations += takeover.run(store, arguments.patience, arguments.cases)
         print(*(f"WRONG  {line}" for line in violations), sep="\n", flush=True)
     print(f"{'FAILED' if violations else 'passed'} after {time.monotonic() - began:.0f} s")
     return int(bool(violations))
