@@ -6,4 +6,5 @@ FROM ${BASE}
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends python3-pymysql python3-cryptography \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb
-ENV LANG=C.UTF-8 PYTHONUNBUFFERED=1
+# Without USER, PyMySQL cannot be imported under a user ID that /etc/passwd lacks.
+ENV LANG=C.UTF-8 PYTHONUNBUFFERED=1 USER=applier

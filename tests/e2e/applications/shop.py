@@ -82,8 +82,8 @@ class Shop(abc.ABC):
 
     def remove(self) -> None:
         self.kubectl("delete", "namespace", self.namespace, "--ignore-not-found")
-        names = [f"{self.namespace}/{name}" for name in (*self.secrets, "applier")]
-        self.store.ask("purge", *names, "--ignore-not-found", "--yes", "--timeout", "60")
+        names = " ".join(f"shop/{name}" for name in (*self.secrets, "applier"))
+        self.type(f"safe purge {names} --ignore-not-found --yes")
 
     # -- the database --------------------------------------------------------------------------------------------------
 
