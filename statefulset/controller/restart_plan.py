@@ -99,7 +99,8 @@ def outdated(
 def cannot_start(receipt: Sidecar) -> str:
     """Return why a new pod like this one would not start, or "" if it would."""
     missing = merge.missing_secrets(receipt)
-    if missing:
+    is_starting = not (receipt.index or receipt.error or receipt.denied)  # it has yet to write its first files
+    if missing and not is_starting:
         return f"they would wait for {output.few(sorted(missing), MAX_NAMED_SECRETS)}"
     return receipt.render or (receipt.error if receipt.error == reasons.RENDER_FAILED else "")
 

@@ -349,6 +349,17 @@ def test_workload_is_not_restarted_if_new_pods_would_not_start(api, server, rest
     assert web.restarted is not None
 
 
+@pytest.mark.parametrize("denied", [{}, {"shop/db": "not_granted"}])
+def test_new_pod_that_has_written_nothing_yet_is_an_obstacle_only_if_it_is_denied(api, server, restarts, denied):
+    web = Workload(api, server)
+    web.pod("old", due=True)
+    restarts.reconcile()
+    web.pod("new", due=False)
+    server.node.sidecars.add("new", {}, namespace="shop", want=frozenset({"shop/db"}), index=0, denied=denied)
+    restarts.reconcile()
+    assert bool(said(api)) == bool(denied)
+
+
 def test_pods_of_a_newer_replica_set_that_do_not_start_count_too(api, server, restarts):
     web = Workload(api, server)
     web.pod("old", due=True)
