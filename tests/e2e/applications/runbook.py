@@ -85,5 +85,5 @@ class Runbook(Shop):
         restarts = self.store.lab.get("-n", self.namespace, "deployment", "web")["metadata"]["generation"] - 1
         return (
             f"the commands with --now took {typed:.0f} s, and --wait returned after {done:.0f} s; the workload lacked a "
-            f"login for {max(ends) - min(starts):.0f} s, with {restarts} restarts and {failed} failed logins"
+            f"login for {max(ends) - min(starts):.0f} s, and {failed} logins failed; restarts: {restarts}"
         )

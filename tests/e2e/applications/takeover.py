@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import time
@@ -24,6 +25,7 @@ from .workloads import Document
 
 ROTATIONS: Final = 3
 CLIENTS: Final = ("web", "worker", "report")
+ALARMS: Final = frozenset({"LoginsAtRisk", "NotRestarted"})
 
 
 class Takeover(Shop):
@@ -40,6 +42,8 @@ class Takeover(Shop):
         self.wait_for_visits(*CLIENTS)
         logins, failed = len(self.visits()), self.failed_logins() - at_start
         require(not failed, f"{failed} logins failed, and {logins} succeeded")
+        reasons = self.kubectl("get", "events", "-o", "jsonpath={..reason}").split()
+        require(ALARMS.isdisjoint(reasons), f"healthy rotations caused the Events {ALARMS.intersection(reasons)}")
         require(not self.accepts_original(), "the database accepts the original password")
         self.wait("the server counts that refusal", lambda: self.failed_logins() > at_start)
         after_leak = self._handle_leak()
@@ -68,7 +72,11 @@ class Takeover(Shop):
         self.apply(web, worker, report)
         self.wait_for_rollouts()
         self.type(remove_url)
-        self.type("safe doctor -n shop || true")
+        self.wait("doctor names only the database", lambda: self._needing_the_secret() == {"database"})
+
+    def _needing_the_secret(self) -> set[str]:
+        report = json.dumps(self.store.ask("doctor", "-n", self.namespace))
+        return set(re.findall(rf"{self.namespace}/(\S+) still needs", report))
 
     def _rotate(self) -> None:
         def is_idle() -> bool:
