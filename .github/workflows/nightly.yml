@@ -93,6 +93,8 @@ jobs:
           persist-credentials: false
       - run: .github/prepare
       - run: sudo tests/lab/install && sudo tests/lab/kms/install
+      - if: matrix.run == 'applications'
+        run: sudo tests/process/integrations/install-databases
       - if: matrix.run == 'integrations'
         run: sudo tests/process/integrations/install
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
