@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from node.clock import Clock
 from node.delivery import policy
+from node.delivery.footprints import DEFAULT_VOLUME_BYTES
 from node.delivery.hub import Hub
 from node.delivery.receipts import why_left_out
-from node.delivery.shares import DEFAULT_VOLUME_BYTES
 from node.delivery.volume_budget import VolumeBudget
 from node.model.answers import Verdict
 from node.store.records import Record
@@ -75,9 +75,9 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
     """Explain the access decision for one version, with the matching grant and a hint for a denial."""
     workload = f"{namespace}/{serviceaccount}"
     access = policy.check_access(record, namespace, serviceaccount, wall_ms)
+    if record is not None and isinstance(access, policy.Allowed):
+        access = policy.check_release(record)
     code = "" if isinstance(access, policy.Allowed) else access.code
-    if not code and record is not None and not record.version:
-        code = reasons.APPLIER
     # A deleted secret cannot be granted, so undeleting it is the first step, whatever else is missing.
     remedy = reasons.DELETED if record is not None and record.deleted else code
     hint = reasons.REMEDIES[remedy].format(name=name, workload=workload) if code else ""

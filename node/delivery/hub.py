@@ -23,11 +23,12 @@ from typing import Final
 from node.crypto.decryptor import Decryptor
 from node.delivery import policy
 from node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
+from node.delivery.offers import Moment, SyncContext
 from node.delivery.registry import SubscriberRegistry
 from node.delivery.secret_frames import SecretFrames
 from node.delivery.shares import Shares
 from node.delivery.subscriber import Action, Close, Subscriber, Subscription
-from node.delivery.subscriber_sync import MAX_QUEUED_BYTES, Moment, SubscriberSync, SyncContext
+from node.delivery.subscriber_sync import MAX_QUEUED_BYTES, SubscriberSync
 from node.delivery.volume_planner import VolumePlanner
 from node.histogram import Histogram
 from node.model.attributes import NONE

@@ -6,7 +6,7 @@ a secret, not even in the secret's own namespace.
 
 During a canary, a new version is "on trial": only some pods get it. The applier of a secret is the workload that gets
 each new version first, to put it into effect. An allowed secret can still be withheld, for example for lack of space
-(subscriber_sync.py, volume_planner.py), but no other module can allow one.
+(offers.py, volume_planner.py), but no other module can allow one.
 
 `record.trying` is the running canary, if any. It admits pods in waves. It can also admit a service account, whose pods
 are then restarted to try the version at startup. A secret is pinned in a pod that reads it only at startup.
@@ -61,6 +61,7 @@ NOT_GRANTED: Final = Denied(reasons.NOT_GRANTED)
 DELETED: Final = Denied(reasons.DELETED)
 NOT_YET_VALID: Final = Denied(reasons.NOT_YET_VALID)
 EXPIRED: Final = Denied(reasons.EXPIRED)
+_NOT_RELEASED: Final = Denied(reasons.APPLIER)
 
 
 def check_access(
@@ -89,6 +90,11 @@ def _check_validity(record: Record, wall_ms: int) -> Access:
     if record.attributes.has_expired(wall_ms):
         return EXPIRED
     return ALLOWED
+
+
+def check_release(due: Record) -> Access:
+    """Deny version 0, which is due until the applier has confirmed a first version. Call `check_access` first."""
+    return ALLOWED if due.version else _NOT_RELEASED
 
 
 def is_allowed(record: Record | None, namespace: str, serviceaccount: str, wall_ms: int) -> bool:
