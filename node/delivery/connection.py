@@ -28,6 +28,8 @@ WRITE_CHUNK_BYTES: Final = 64 << 10
 """How much is handed to TLS at once. Encrypted data that the kernel does not take is a copy for this stream alone."""
 HIGH_WATER_BYTES: Final = 32 << 10
 """Writing pauses when the transport has buffered this much."""
+_GREETED: Final = State.GREETED
+"""Every write needs it, and looking up an enum member is slow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +181,7 @@ class Connection(asyncio.Protocol):
     @property
     def greeted(self) -> bool:
         """Whether its WELCOME has been sent or queued, and the stream has not ended."""
-        return self.protocol.state is State.GREETED
+        return self.protocol.state is _GREETED
 
     @property
     def ended(self) -> bool:

@@ -182,7 +182,7 @@ class Heartbeat:
                 since_ping = (turn + connection.number // BUCKETS) % connection.heartbeats_per_ping
                 if not since_ping:
                     to_ping.append(connection)
-                if connection.watched_token is not None:
+                if connection.is_slow and connection.watched_token is not None:
                     self._rest(connection, connection.heartbeats_per_ping - since_ping, expired_at)
         for connection in to_ping:
             connection.ping(ping, pong)
