@@ -8,12 +8,13 @@ meanwhile, or 0 for none.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from node.model import grants, queries
+from node.model import grants, queries, routes
 from node.model.answers import APPLIER_CAUSES, Secret
 from node.model.answers_changes import InProgress
 from statefulset import output
@@ -41,6 +42,15 @@ def list_secrets(client: Client) -> list[Secret]:
             return []
         raise
     return [secret for page in pages for secret in page.data.secrets if not secret.deleted]
+
+
+def list_with_waits(client: Client, count: int) -> list[Secret]:
+    """Like `list_secrets`, but get the first `count` late ones singly, because a list lacks `keeps_login`."""
+    secrets, now_ms = {secret.name: secret for secret in list_secrets(client)}, int(time.time() * 1000)
+    for name in [name for name, secret in secrets.items() if is_late(secret, now_ms)][:count]:
+        with contextlib.suppress(ClientError):  # the user may only list, or it has been purged
+            secrets[name] = client.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local")).data
+    return list(secrets.values())
 
 
 def is_granted(secret: Secret) -> bool:

@@ -45,6 +45,7 @@ from statefulset.client.together import BackgroundCall, run_concurrently
 from statefulset.doctor import gather_cluster, gather_pods
 from statefulset.doctor.commands import default_manifests, has_kms
 from statefulset.doctor.facts import Facts, Installed, Node, Unknown
+from statefulset.doctor.finding import MAX_NAMED
 from statefulset.doctor.gather_machines import with_kubernetes_nodes
 from statefulset.doctor.gather_pods import list_objects
 from statefulset.doctor.gather_webhook import Handshakes
@@ -173,7 +174,7 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float) -> 
         facts["canaries"] = _or_unknown(lambda: canaries.list_canaries(client))
         facts["canary_gaps"] = _or_unknown(lambda: _canary_gaps(client, facts["canaries"]))
         facts["generated"] = _or_unknown(lambda: rotations.list_secrets(client))
-        facts["with_applier"] = _or_unknown(lambda: appliers.list_secrets(client))
+        facts["with_applier"] = _or_unknown(lambda: appliers.list_with_waits(client, MAX_NAMED))
         if facts["with_applier"]:
             facts["login_risks"] = _or_unknown(lambda: login_risks.list_risks(client))
         facts["expiring"] = _or_unknown(lambda: expiries.list_secrets(client))

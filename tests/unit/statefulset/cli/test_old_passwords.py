@@ -97,3 +97,11 @@ def test_healthy_rotation_does_not_say_that_a_login_may_have_ended(do):
     assert do("get NAME").strip().endswith("applications keep version 2")
     do("rotate NAME --now")
     assert "may have ended" in do("get NAME")
+
+
+@pytest.mark.parametrize("option", ["", "--now"])
+def test_doctor_says_that_a_login_may_have_ended_only_if_the_waiting_version_drops_it(do, safe, option):
+    do("revoke NAME payments/*")
+    do(f"rotate NAME {option}")
+    report = safe("doctor", "--json").text
+    assert "applications keep version 2" in report and ("may have ended" in report) == bool(option)
