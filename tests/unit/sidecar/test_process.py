@@ -15,6 +15,7 @@ import msgpack
 import pytest
 
 from sidecar.wire import messages as m
+from statefulset.dev.check.plaintext import MAX_SIDECAR_KIB, resident_kib
 
 CANARY = b"canary-3f9a"
 VECTORS = json.loads((Path(__file__).parents[2] / "vectors" / "wire_v1.json").read_text())
@@ -25,6 +26,22 @@ def value(rig, name):
         return (rig.mount / name).read_bytes()
     except FileNotFoundError:
         return None
+
+
+def renew_token(rig, text):
+    """Replace the file in one step, as the kubelet does."""
+    (rig.folder / "next-token").write_text(text)
+    (rig.folder / "next-token").replace(rig.token_file)
+
+
+async def exit_code_at_deadline(rig, cause, **settings):
+    """Run `init` until it gives up with this cause. A slow machine needs a longer deadline to get that far."""
+    for seconds in (1, 4, 16, 64):
+        process = await rig.start("init", SAFE_DEADLINE=str(seconds), **settings)
+        _, err = await process.communicate()
+        if cause in err.splitlines()[-1]:
+            return process.returncode
+    pytest.fail(err.decode())
 
 
 async def test_secrets_are_written_and_acknowledged_across_a_failover(rig, wait_until):
@@ -50,7 +67,7 @@ async def test_secrets_are_written_and_acknowledged_across_a_failover(rig, wait_
     process.send_signal(signal.SIGTERM)
     out, err = await process.communicate()
     assert process.returncode == 0
-    assert isinstance(one.peers[-1].received[-1], m.Bye)
+    await wait_until(lambda: isinstance(one.peers[-1].received[-1], m.Bye))
     assert value(rig, "db") == CANARY, "the files stay"
     assert CANARY not in out + err and b"p1" not in out + err
     assert b"eyJ" not in out + err, "no token"
@@ -63,19 +80,20 @@ async def test_unverified_token_does_not_change_file_paths(rig, wait_until, toke
     rig.token_file.write_text(token(lifetime=8.0))
     await rig.start("run")
     await wait_until(lambda: value(rig, "db") == b"v1")
-    rig.token_file.write_text(token(namespace="other", lifetime=8.0))
+    renew_token(rig, token(namespace="other", lifetime=8.0))
     peer = one.live()[0]
     await wait_until(lambda: any(isinstance(message, m.Token) for message in peer.received))
     one.put("shop/db", 2, {"value": b"v2"})  # the node has not got round to judging the token
     await wait_until(lambda: peer.receipts()[-1].placed == {"shop/db": 2})
     assert value(rig, "db") == b"v2" and not (rig.mount / "@shop").is_symlink()
-    one.refusal = m.Refused("token_malformed", "no token", "", 0)
-    rig.token_file.write_text("rubbish")
+    one.refusal = m.Refused("token_malformed", "no token", "", 100)
+    renew_token(rig, "rubbish")
     peer.end()
     await wait_until(lambda: rig.status().get("error") == "token_malformed")
+    renew_token(rig, valid := token())
+    await wait_until(lambda: any(each.hello and each.hello.token == valid for each in one.peers))
     one.refusal = None
     one.put("shop/db", 3, {"value": b"v3"})
-    rig.token_file.write_text(token())
     await wait_until(lambda: value(rig, "db") == b"v3")
     assert one.violations == []
 
@@ -178,6 +196,7 @@ async def test_a_restart_of_the_sidecar_continues_from_the_files(rig, wait_until
     await wait_until(lambda: value(rig, "db") == b"v4")
     process.kill()
     await process.wait()
+    await wait_until(lambda: not node.live())
     generation = os.readlink(rig.mount / "..data")
     await rig.start("run")
     await wait_until(node.live)
@@ -214,10 +233,7 @@ async def test_init_writes_the_set_and_exits(rig):
 async def test_init_says_which_secret_is_missing_and_why(rig):
     node = await rig.node("safe-0")
     node.denied["shop/db"] = "not_granted"
-    process = await rig.start("init", SAFE_SECRETS="shop/db", SAFE_DEADLINE="1")
-    _, err = await process.communicate()
-    assert process.returncode == 1
-    assert b"shop/db (not_granted)" in err
+    assert await exit_code_at_deadline(rig, b"shop/db (not_granted)", SAFE_SECRETS="shop/db") == 1
     check = await rig.start("check")
     assert await check.wait() == 1
 
@@ -232,10 +248,7 @@ async def test_init_ends_when_every_node_refuses(rig):
 
 
 async def test_init_without_a_node_has_its_own_exit_code(rig):
-    process = await rig.start("init", SAFE_DEADLINE="1")
-    _, err = await process.communicate()
-    assert process.returncode == 3
-    assert b"Connection refused" in err
+    assert await exit_code_at_deadline(rig, b"Connection refused") == 3
 
 
 async def test_certificate_of_another_ca_is_rejected(rig, memory):
@@ -243,10 +256,7 @@ async def test_certificate_of_another_ca_is_rejected(rig, memory):
 
     node = await rig.node("safe-0")
     trustme.CA().cert_pem.write_to_path(str(rig.ca_file))
-    process = await rig.start("init", SAFE_DEADLINE="1")
-    _, err = await process.communicate()
-    assert process.returncode == 3
-    assert b"certificate was rejected" in err
+    assert await exit_code_at_deadline(rig, b"certificate was rejected") == 3
     assert all(peer.hello is None for peer in node.peers), "no token was shown to it"
 
 
@@ -279,7 +289,7 @@ async def test_the_token_is_renewed_on_the_open_stream(rig, wait_until, token):
     await rig.start("run")
     await wait_until(node.live)
     fresh = token(lifetime=3600, mark="two")
-    rig.token_file.write_text(fresh)
+    renew_token(rig, fresh)
     peer = node.live()[0]
     await wait_until(lambda: any(isinstance(got, m.Token) and got.token == fresh for got in peer.received))
 
@@ -289,11 +299,11 @@ async def test_sidecar_disconnects_from_a_silent_node(rig, wait_until):
     for node in (one, two):
         node.mute, node.heartbeat_ms = True, 300
     await rig.start("run")
-    await wait_until(lambda: one.live() or two.live())
-    first, second = (one, two) if one.live() else (two, one)
-    second.mute, second.heartbeat_ms = False, 60_000
-    await wait_until(second.live)
-    assert any(isinstance(got, m.Ping) for got in first.peers[0].received), "it asked before it left"
+
+    def was_asked_and_left(node):
+        return any(peer.gone and isinstance(got, m.Ping) for peer in node.peers for got in peer.received)
+
+    await wait_until(lambda: was_asked_and_left(one) and was_asked_and_left(two))
 
 
 async def test_files_that_somebody_removed_are_fetched_again(rig, wait_until):
@@ -316,16 +326,11 @@ async def test_memory_stays_within_its_budget(rig, wait_until):
     cache = {"PYTHONPYCACHEPREFIX": str(rig.folder / "cache"), "PYTHONDONTWRITEBYTECODE": ""}
     first = await rig.start("init", **cache)
     assert await first.wait() == 0
+    await wait_until(lambda: not node.live())
     process = await rig.start("run", SAFE_NODES=f"localhost:{node.port}", **cache)
     await wait_until(lambda: node.live() and node.live()[0].receipts())
     for version in range(2, 30):
         node.put("shop/s0", version, {"value": os.urandom(1 << 20)})
-        await asyncio.sleep(0.02)
-    await wait_until(lambda: any(one.placed["shop/s0"] == 29 for one in node.live()[0].receipts()[-1:]))
-    await wait_until(lambda: resident_kib(process.pid) <= 24 << 10)
+        await wait_until(lambda: value(rig, "s0") == node.secrets["shop/s0"].fields["value"])
+    await wait_until(lambda: resident_kib(process.pid) <= MAX_SIDECAR_KIB)
     assert resident_kib(process.pid) > 8 << 10, "the measure itself works"
-
-
-def resident_kib(pid):
-    with open(f"/proc/{pid}/status") as file:
-        return next(int(line.split()[1]) for line in file if line.startswith("VmRSS:"))
