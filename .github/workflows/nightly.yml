@@ -78,6 +78,7 @@ jobs:
           - release
           - bench-control -- --quick
           - bench-admissions -- --quick
+          - bench-startup -- --quick
           - bench-api -- --quick
           - bench-instructions -- --quick
     runs-on: ubuntu-24.04

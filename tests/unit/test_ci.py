@@ -29,6 +29,7 @@ SCHEDULED_ONLY = {
     "audit-deps": "needs the vulnerability database",
     "bench-control": "needs the lab's API server",
     "bench-admissions": "needs the lab's API server",
+    "bench-startup": "needs the lab",
     "bench-api": "needs the lab's API server",
     "bench-instructions": "needs Valgrind and an idle host",
 }

@@ -1,0 +1,64 @@
+"""The pods that are compared. Each application takes one secret as a variable, a directory and a subPath file."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from ...e2e.twins.scene import OLD, SECRETS, Document, pod_spec
+
+TWIN, FLOOR, MOVED = KINDS = ("twin", "floor", "moved")
+IDLE: Final = "trap exit TERM; sleep 1d & wait"
+APPLICATION: Final = f"""\
+read -r file </db/password; read -r single </subpath
+[ "$PASSWORD $file $single" = "{OLD} {OLD} {OLD}" ] || exit 1
+date '+mark running %s.%N'
+{IDLE}
+"""
+TRACER: Final = Path(__file__).parents[1] / "workers" / "traced_sidecar.py"
+
+
+def _spec(secret: str) -> Document:
+    spec = pod_spec(APPLICATION, {"cpu": "50m"}, volumes=[{"name": "db", "secret": {"secretName": secret}}])
+    spec["containers"][0] |= {
+        "env": [{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": secret, "key": "password"}}}],
+        "volumeMounts": [
+            {"name": "db", "mountPath": "/db"},
+            {"name": "db", "mountPath": "/subpath", "subPath": "password"},
+        ],
+    }
+    return spec
+
+
+def twin() -> Document:
+    return {"metadata": {"generateName": "twin-"}, "spec": _spec(SECRETS["plain"])}
+
+
+def moved() -> Document:
+    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": SECRETS["moved"]}
+    return {"metadata": {"generateName": "moved-", "annotations": annotations}, "spec": _spec(SECRETS["moved"])}
+
+
+def floor(injected: Document) -> Document:
+    """Return the twin with the volumes and the sidecar of an injected pod, but that sleeps, and its probe is `true`."""
+    spec = _spec(SECRETS["plain"])
+    (sidecar,) = injected["spec"]["initContainers"]
+    probe = sidecar["startupProbe"] | {"exec": {"command": ["true"]}}
+    spec["initContainers"] = [
+        sidecar | {"name": "idle", "command": ["sh", "-c"], "args": [IDLE], "startupProbe": probe}
+    ]
+    spec["volumes"] += [each for each in injected["spec"]["volumes"] if each["name"] != "db"]
+    return {"metadata": {"generateName": "floor-"}, "spec": spec}
+
+
+def traced(injected: Document) -> Document:
+    """Return a copy of an injected pod whose sidecar logs the steps of its start."""
+    (sidecar,) = injected["spec"]["initContainers"]
+    command = ["sh", "-c", "date '+mark shell %s.%N'; exec python -c \"$@\"", "sh", TRACER.read_text("utf-8")]
+    return moved() | {"spec": injected["spec"] | {"initContainers": [sidecar | {"command": command}]}}
+
+
+def neighbour() -> Document:
+    """Return a pod that takes all the CPU time that it can get."""
+    script = f"for _ in 1 2; do timeout 900 sh -c 'while :; do :; done' & done; {IDLE}"
+    return {"metadata": {"generateName": "neighbour-"}, "spec": pod_spec(script, {"cpu": "250m"})}
