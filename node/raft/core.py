@@ -16,6 +16,7 @@ which uses only those listed before it:
     handover           leadership transfer
     compaction         taking snapshots, truncating the log, and rewriting lost files
     erasure            removing purged data from the disk
+    pacing             when the next tick is due, and what a late one means
 
 A disk is blank if it belongs to no cluster yet. A pre-vote asks the voters whether an election could succeed, without
 changing any term. In the response to a vote or pre-vote, "term" is the term of the election, and "current" is the
@@ -50,6 +51,7 @@ from node.raft.interfaces import (
 )
 from node.raft.log import Log, Op
 from node.raft.membership import Config, Membership
+from node.raft.pacing import STALL_HEARTBEATS, Pacing
 from node.raft.pinned import CANDIDATE, FOLLOWER, LEADER
 from node.raft.proposals import Admission, Proposals, apply_committed
 from node.raft.read_index import ReadIndex
@@ -57,8 +59,8 @@ from node.raft.replication import Progress, Replication
 from node.raft.snapshot_transfer import SnapshotReceiver
 from node.raft.state import REFUSED, Completion, RaftState, Ready
 
-STALL_HEARTBEATS = 1.5
-"""A tick that is more than this many heartbeat intervals late means that the process was stalled."""
+__all__ = ["STALL_HEARTBEATS", "Core"]
+
 _SKIPPED_TERMS = (1000, 2000)
 """The range of the step to the first term after all members were stopped."""
 
@@ -84,12 +86,11 @@ class Core:
         self.compaction = Compaction(state, self.membership, self.replication)
         self.rewrite = DiskRewrite(state, self.compaction, self.receiver)
         self.erasure = Erasure(state, machine, self.compaction, self.replication)
+        self._pacing = Pacing(state, self.election, self.replication)
         self._log_active_at = 0.0
         """When the log last had operations to write."""
         self.tick_due = clock.now()
         """When the driver must call `tick` again if no event occurs earlier."""
-        self._granted_grace: set[str | None] = set()
-        """The members that got a grace period after a stall, and have sent nothing since."""
         from_leader, to_leader = self._on_leader_message, self._on_follower_response
         self._handlers: dict[str, Callable[[str, Message], None]] = {
             "heartbeat": partial(from_leader, self.follower.on_heartbeat),
@@ -157,7 +158,7 @@ class Core:
     def tick(self) -> None:
         """Do everything that is due: start an election, commit, append proposals, replicate and compact."""
         state = self.state
-        self._extend_timeouts_after_stall()
+        self._pacing.extend_timeouts_after_stall(self.tick_due)
         if not state.leading and self.clock.now() >= state.election_deadline:
             self._start_election()
         if state.leading:
@@ -169,39 +170,7 @@ class Core:
             self.compaction.tick()
             self.erasure.tick()
         self.rewrite.tick()
-        self.tick_due = self._next_tick_time()
-
-    def _next_tick_time(self) -> float:
-        """Return the time at which the next tick is due.
-
-        Normally that is in half a heartbeat interval, which bounds how late a heartbeat can be. An idle member sleeps
-        longer.
-        """
-        state, timing, now = self.state, self.state.timing, self.clock.now()
-        soon = now + timing.heartbeat / 2
-        if not state.leading:
-            # Each message from the leader causes a tick anyway, so sleep until shortly before the earliest election
-            # deadline. From then on, tick often enough to detect a stall that may have left a heartbeat unread.
-            wake_at = self.election.leader_contact_at + timing.election_min - STALL_HEARTBEATS * timing.heartbeat
-            return min(max(soon, wake_at), max(now, state.election_deadline))
-        return max(now, self.replication.next_heartbeat() or soon) if self.is_idle_leader else soon
-
-    def _extend_timeouts_after_stall(self) -> None:
-        """Extend the timeouts for the leader and the followers if this process was stalled.
-
-        After CPU throttling, garbage collection or suspension, their messages may be waiting unread.
-        """
-        state, timing, now = self.state, self.state.timing, self.clock.now()
-        if now - self.tick_due <= STALL_HEARTBEATS * timing.heartbeat:
-            return
-        # Each member gets one grace period until its next message: by the next stall, its backlog has been read.
-        # Otherwise a node that stalls repeatedly would wait forever, and a cluster of slow nodes would elect no leader.
-        grace, progress = timing.heartbeat * 2, self.replication.progress
-        if state.leader not in self._granted_grace:
-            self.election.delay_until(now + grace)
-        # A follower counts as lost `election_max` after its last response, so this time leaves it `grace` seconds.
-        self.replication.extend_contact(progress.keys() - self._granted_grace, now - timing.election_max + grace)
-        self._granted_grace = {state.leader, *progress}
+        self.tick_due = self._pacing.next_tick_time(is_idle_leader=self.is_idle_leader)
 
     def _start_election(self) -> None:
         """Start an election after the election deadline has passed, if this member is able to lead.
@@ -264,7 +233,7 @@ class Core:
         does not know yet.
         """
         kind = message["type"]
-        self._granted_grace.discard(sender)
+        self._pacing.heard_from(sender)
         handler = self._handlers.get(kind)
         if handler is not None and (sender in self.membership.peers or not kind.endswith("_response")):
             handler(sender, message)
