@@ -48,7 +48,7 @@ class Follower:
     def lagging(self) -> bool:
         """Whether an entry that was reported as committed more than LAG_SECONDS ago is still not applied.
 
-        A member with a full or hung disk still receives heartbeats, but no more entries until it acknowledges some.
+        A member with a full or hung disk still receives heartbeats, but only one window of entries.
         """
         index, since = self._catch_up_target
         return self._state.last_applied < index and self._state.clock.now() - since > LAG_SECONDS
@@ -66,8 +66,10 @@ class Follower:
         state, log = self._state, self._state.log
         # Leaders of an older release do not send "committed".
         self._record_leader_commit(message["committed" if "committed" in message else "commit"])
-        # The leader's "commit" covers only entries that it knows are durable here, so the limit is only a safeguard.
-        state.commit(min(message["commit"], log.last_index))
+        # "commit" covers only what this member has acknowledged. But a log that ends with an entry of this leader
+        # matches the leader's up to there, so a member that cannot write still applies every entry that it has.
+        committed = self.leader_commit if log.last_term == message["term"] else message["commit"]
+        state.commit(min(committed, log.last_index))
         response = {
             "type": "heartbeat_response",
             "term": state.term,

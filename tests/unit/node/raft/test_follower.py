@@ -35,3 +35,13 @@ def test_commit_index_advances_only_over_entries_that_the_message_matched(rig: R
     rig.receive("b.1", **append(1, (1, 0), [(b"\1", 2, 1), (b"\0ghost", 3, 1)]))
     rig.receive("c.1", **append(2, (1, 0), [], commit=3))
     assert rig.core.state.commit_index == 1 and rig.machine.applied == []
+
+
+@pytest.mark.parametrize(("leader", "term", "applied"), [("b.1", 1, [b"revoke"]), ("c.1", 2, [])])
+def test_heartbeat_commits_unwritten_entries_only_of_its_own_term(
+    rig: Rig, leader: str, term: int, applied: list[bytes]
+) -> None:
+    rig.receive("b.1", **append(1, (1, 0), [(b"\1", 2, 1), (b"\0revoke", 3, 1)], commit=2))
+    rig.receive(leader, type="heartbeat", term=term, seq=2, commit=1, committed=9)
+    rig.step()
+    assert rig.machine.applied == applied
