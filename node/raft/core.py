@@ -16,6 +16,7 @@ which uses only those listed before it:
     handover           leadership transfer
     compaction         taking snapshots, truncating the log, and rewriting lost files
     erasure            removing purged data from the disk
+    reclaim            replacing the files on a full volume with smaller ones
     pacing             when the next tick is due, and what a late one means
 
 A disk is blank if it belongs to no cluster yet. A pre-vote asks the voters whether an election could succeed, without
@@ -55,6 +56,7 @@ from node.raft.pacing import STALL_HEARTBEATS, Pacing
 from node.raft.pinned import CANDIDATE, FOLLOWER, LEADER
 from node.raft.proposals import Admission, Proposals, apply_committed
 from node.raft.read_index import ReadIndex
+from node.raft.reclaim import Reclaim
 from node.raft.replication import Progress, Replication
 from node.raft.snapshot_transfer import SnapshotReceiver
 from node.raft.state import REFUSED, Completion, RaftState, Ready
@@ -86,6 +88,7 @@ class Core:
         self.compaction = Compaction(state, self.membership, self.replication)
         self.rewrite = DiskRewrite(state, self.compaction, self.receiver)
         self.erasure = Erasure(state, machine, self.compaction, self.replication)
+        self.reclaim = Reclaim(state, self.membership, self.replication, self.follower, self.receiver, self.handover)
         self._pacing = Pacing(state, self.election, self.replication)
         self._log_active_at = 0.0
         """When the log last had operations to write."""
@@ -106,6 +109,7 @@ class Core:
             "timeout_now": self.election.on_timeout_now,
             "newer_term": self._on_newer_term,
             "step_aside": self.handover.on_step_aside,
+            "out_of_space": self.reclaim.on_out_of_space,
         }
         """The handler for each type of message. `from_leader` and `to_leader` check the message's term first."""
 
@@ -166,10 +170,12 @@ class Core:
         if state.leading:
             self.replication.replicate(broadcast=self.reads.start_round())
             self.reads.confirm()
-        if self.receiver.installing is None:
+        self.reclaim.tick()
+        if self.receiver.installing is None and not self.reclaim.rewriting:
             self.compaction.tick()
             self.erasure.tick()
-        self.rewrite.tick()
+        if not self.reclaim.awaits_snapshot:
+            self.rewrite.tick()
         self.tick_due = self._pacing.next_tick_time(is_idle_leader=self.is_idle_leader)
 
     def _start_election(self) -> None:
@@ -364,7 +370,8 @@ class Core:
 
     def snapshot_saved(self, meta: SnapshotMeta, trail: int = TRAILING_ENTRIES) -> None:
         """Record that a snapshot is durable, and truncate the log, keeping up to `trail` entries that it covers."""
-        self.compaction.saved(meta, trail)
+        # Entries that are kept would be rewritten too, and would fill the space that was reclaimed.
+        self.compaction.saved(meta, 0 if self.reclaim.rewriting else trail)
         self.rewrite.snapshot_saved()
 
     def snapshot_failed(self) -> None:
@@ -415,7 +422,8 @@ class Core:
         # idle for an election timeout.
         if log.pending:
             self._log_active_at = now
-        disk_free, rewrites_log = disk_free and not self.state.disk_unwritable, log.needs_rewrite
+        disk_free = disk_free and not self.state.disk_unwritable and not self.reclaim.holds_writes
+        rewrites_log = log.needs_rewrite
         # After a loss of files, the entire log is written again, but only once its snapshot is durable.
         if rewrites_log:
             if disk_free and self.rewrite.snapshot_ready:
@@ -427,7 +435,8 @@ class Core:
             self._log_active_at = now
         capture, install = self.compaction.take_request(), self.receiver.take_install_request()
         closes_segment, erase = bool(ops) and self.erasure.closes_segment(lsn), self.erasure.take_request()
-        return Ready(ops, lsn, self.state.outbox.take(), capture, install, rewrites_log, closes_segment, erase)
+        messages, discard = self.state.outbox.take(), self.reclaim.take_request()
+        return Ready(ops, lsn, messages, capture, install, rewrites_log, closes_segment, erase, discard)
 
     def apply(self) -> list[Completion]:
         """Apply committed entries to the state machine, and return the requests that finished since the last call."""

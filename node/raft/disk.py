@@ -147,6 +147,7 @@ class Disk:
         core.compaction.snapshot_bytes = self._settings.snapshot_bytes
         core.erasure.pause = self._settings.erase_every
         core.admission.essential = self._hooks.essential
+        core.disk_checked(self.wal.trouble)
         if (latest := self.snapshots.latest()) is not None:
             # Segments are deleted whole, so the log may have many entries that the snapshot covers. Drop them, or the
             # first write could trigger another snapshot.
@@ -250,7 +251,7 @@ class Disk:
         lost = trouble is not None and trouble.lost
         if trouble is not None and trouble.damaged:
             self.upkeep.log_damaged(trouble.problem)
-        elif lost and not self.core.log.needs_rewrite:
+        elif lost and not (self.core.log.needs_rewrite or self.core.reclaim.deleting):
             self.upkeep.record_loss()
         # After a loss, check again immediately: that check reacquires the directory, so that the rewrite can start.
         self.check_at = 0.0 if lost else self._clock.now() + FILE_CHECK_SECONDS
@@ -336,6 +337,20 @@ class Disk:
         self._in_thread(
             self._snapshot_thread, self._run_and_refill, delete_snapshots, then=delete_segments, otherwise=failed
         )
+
+    def discard(self) -> None:
+        """Delete the log and all snapshots, which the core then has rewritten (reclaim.py)."""
+
+        def deleted(loss: DiskTrouble) -> None:
+            self._on_checked(loss)
+            self.core.reclaim.deleted()
+            self.upkeep.snapshot_ended(None)
+
+        def delete_files(_: None) -> None:
+            self.wal.prepare_discard()
+            self._in_thread(self._wal_thread, self._run_and_refill, self.wal.discard, then=deleted)
+
+        self._in_thread(self._snapshot_thread, self.snapshots.discard_transfer, then=delete_files)
 
     def install(self, meta: SnapshotMeta) -> None:
         """Verify and load a received snapshot in the snapshot thread, and report the result to the core."""

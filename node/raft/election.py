@@ -111,7 +111,7 @@ class Election:
             self.reset_timer()
         state.leader = None
         self.pre_votes = {state.member}
-        if self._is_majority(self.pre_votes):
+        if self._membership.is_majority(self.pre_votes):
             return True
         self._send_to_voters({"type": "pre_vote", "term": state.term + 1, **self._log_end()})
         return False
@@ -145,19 +145,14 @@ class Election:
     def count_vote(self, member: str) -> bool:
         """Record a vote, and return whether the votes are now a majority."""
         self.votes.add(member)
-        return self._is_majority(self.votes)
+        return self._membership.is_majority(self.votes)
 
     def count_pre_vote(self, member: str) -> bool:
         """Record a pre-vote, and return whether the pre-votes are now a majority."""
         if self.pre_votes is None:
             return False
         self.pre_votes.add(member)
-        return self._is_majority(self.pre_votes)
-
-    def _is_majority(self, members: set[str]) -> bool:
-        """Return whether `members` include a majority of the current voters. Former voters do not count."""
-        config = self._membership.config
-        return len(members & set(config.voters)) >= config.quorum
+        return self._membership.is_majority(self.pre_votes)
 
     # -- voting --------------------------------------------------------------------------------------------------
     def _log_is_current(self, message: Message) -> bool:

@@ -114,10 +114,13 @@ class Erasure:
         return not self._member_needs(self._machine.erased) or now >= self._waiting_since + pause * CATCH_UP_FACTOR
 
     def _member_needs(self, index: int) -> bool:
-        """Return whether a connected member has yet to be sent entry `index`, and would need a snapshot without it."""
+        """Return whether a connected member has yet to be sent entry `index`, and would need a snapshot without it.
+
+        A member without room does not count: the smaller snapshot may be its only way to catch up.
+        """
         state, progress = self._state, self._replication.progress
         return state.leading and any(
-            peer.next <= index for member, peer in progress.items() if member in state.connected
+            peer.next <= index and peer.room > 0 for member, peer in progress.items() if member in state.connected
         )
 
     def _advance_round(self, current: ErasureRound) -> None:

@@ -331,16 +331,20 @@ SET_ASIDE_SUFFIX: Final = ".damaged"
 
 
 def set_aside(files: Files) -> None:
-    """Rename all snapshots and segments as damaged, so that the node starts with a blank disk. Raises OSError.
+    """Rename all snapshots and segments as damaged, so that the node starts with a blank disk. Raises OSError."""
+    for name in in_removal_order(files):
+        files.rename(name, name + SET_ASIDE_SUFFIX)
+        files.sync_names()
 
-    Snapshots go first, and then the segments from oldest to newest. A crash therefore leaves files that are still
-    damaged, a complete log with its term and vote, or no log. It never leaves a log that lacks its end.
+
+def in_removal_order(files: Files) -> list[str]:
+    """Return the names of the snapshots, and then those of the segments from oldest to newest.
+
+    If they are removed durably in this order, a crash leaves files that count as damaged, a complete log with its term
+    and vote, or no log. It never leaves a log that lacks its end.
     """
-    for name in sorted(files.names()):
-        # Snapshots end in ".rss". Their names start with "snapshot-", which sorts before the "wal-" of segments.
-        if name.endswith((".rss", SEGMENT_SUFFIX)):
-            files.rename(name, name + SET_ASIDE_SUFFIX)
-            files.sync_names()
+    # Snapshots end in ".rss". Their names start with "snapshot-", which sorts before the "wal-" of segments.
+    return sorted(name for name in files.names() if name.endswith((".rss", SEGMENT_SUFFIX)))
 
 
 # -- rotation of the root key --------------------------------------------------------------------------------------

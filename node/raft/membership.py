@@ -163,6 +163,11 @@ class Membership:
         """Return the configuration that was in effect at a log index."""
         return next(config for config_index, config in reversed(self.configs) if config_index <= index)
 
+    def is_majority(self, members: set[str]) -> bool:
+        """Return whether `members` include a majority of the current voters. Former voters do not count."""
+        config = self.config
+        return len(members & set(config.voters)) >= config.quorum
+
     def being_admitted(self, member: str) -> bool:
         """Return whether `member` was added as a learner by an entry that is not committed yet."""
         return member in self.config.learners and member not in self.at(self._state.commit_index).members

@@ -129,6 +129,16 @@ class Replication:
             if progress.transfer is not None:
                 progress.transfer.resume(self._state.clock.now())
 
+    def out_of_space(self, member: str, commit: int) -> None:
+        """Record that a peer has no room, and send it a snapshot if the log does not continue its `commit` index.
+
+        A peer that cannot store the term sends no response that would show either.
+        """
+        progress = self.progress[member]
+        progress.room = min(progress.room, 0)
+        if max(commit, progress.match) < self._log.base_index < progress.next:
+            progress.rewind(commit + 1, self.seq)
+
     def extend_contact(self, members: Set[str], responded_at: float) -> None:
         """Treat these peers as if they had responded no earlier than `responded_at`."""
         for member in members:
@@ -208,7 +218,7 @@ class Replication:
             if member not in connected or self._membership.being_admitted(member):
                 continue
             sent = self._send_log(member, progress, appends)
-            # A heartbeat does not prove that the logs match, so the peer may commit only what it has acknowledged.
+            # A heartbeat does not prove that the logs match, so it vouches only for what the peer has acknowledged.
             peer_commit = min(committed, progress.match)
             # Followers deliver committed secrets, so a new commit index is sent in the next round instead of with the
             # next regular heartbeat. It is not sent in this round, because callers often write again immediately, and
@@ -249,7 +259,7 @@ class Replication:
         return None if oldest_sent_at is None else oldest_sent_at + self._state.timing.idle_heartbeat
 
     def _heartbeat_message(self, commit: int) -> Message:
-        """Build a heartbeat. The peer may commit up to `commit`; "committed" shows it how far behind it is."""
+        """Build a heartbeat. The peer may commit up to `commit`, or up to "committed" if its log matches."""
         return {
             "type": "heartbeat",
             "term": self._state.term,

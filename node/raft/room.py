@@ -51,6 +51,13 @@ class Space(NamedTuple):
     """The part of the reserve that is for the log."""
     set_aside: int = 0
     """The size of the damaged files that were set aside."""
+    largest_snapshot: int = 0
+    """The largest snapshot that would fit twice, and with a short log, if this node's files were deleted."""
+
+
+def _kept_for_log(log_reserve: int, available: int) -> int:
+    """Return how many of the `available` bytes a snapshot must leave for the log."""
+    return min(log_reserve, available) // 4
 
 
 def compute_space(total: int, free: int, reserved: int, used: int, snapshot: int) -> Space:
@@ -64,7 +71,10 @@ def compute_space(total: int, free: int, reserved: int, used: int, snapshot: int
     # Two snapshots, a log of half a snapshot (which triggers the next one), the reserve and a margin.
     needed = used_by_others + snapshot * 5 // 2 + log_reserve + min(256 << 20, total // 8)
     # The room is what remains after the next snapshot, the log's reserve, and a margin of a quarter of that reserve.
-    return Space(total, free, free + reserved - snapshot - log_reserve * 5 // 4, needed, log_reserve)
+    room = free + reserved - snapshot - log_reserve * 5 // 4
+    available = free + reserved + used
+    largest_snapshot = (available - _kept_for_log(log_reserve, available)) // 2
+    return Space(total, free, room, needed, log_reserve, largest_snapshot=largest_snapshot)
 
 
 class VolumeReserve:
@@ -173,15 +183,15 @@ class VolumeReserve:
     def allocate_snapshot(self, part: Path, size: int) -> None:
         """Allocate up to `size` bytes for the snapshot file `part`, leaving a quarter of the log's reserve.
 
-        A snapshot that needs at most half of the remaining reserve may use that quarter, because only a snapshot can
-        remove a log that has used up the rest.
+        If less than that reserve remains, a quarter of the remainder is left, because only a snapshot can remove a log
+        that has used up the rest.
 
         Space is taken from the older snapshots, then from the reserve, and last from the files that were set aside.
         Errors are ignored, because writing the snapshot reports them.
         """
         with self._lock, contextlib.suppress(OSError):
             self._drop_older()
-            kept_for_log = 0 if 2 * size <= _size(self._reserve) else self._log_reserve // 4
+            kept_for_log = _kept_for_log(self._log_reserve, _size(self._reserve) + _size(part))
             while not self._resize(part, size):  # the log may take some of what is freed
                 spare = _size(self._reserve) - kept_for_log
                 if spare > 0:

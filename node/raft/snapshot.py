@@ -298,6 +298,8 @@ class SnapshotFolder:
             self._receiving, self._received = meta, 0
             self._drop_part()
             self.allocate(self._part(), meta.size)
+        elif self.receive_error and offset == self._received:
+            self.allocate(self._part(), meta.size)  # space that was freed since has gone to the reserve
         if offset == self._received:
             try:
                 handle = os.open(self._part(), os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC, 0o600)
@@ -316,8 +318,12 @@ class SnapshotFolder:
     def discard_outdated_transfer(self, index: int) -> None:
         """Discard a partly received snapshot that ends at or before `index`, which this node has now reached."""
         if self._receiving is not None and self._receiving.index <= index:
-            self._receiving, self.receive_error = None, ""
-            self._drop_part()
+            self.discard_transfer()
+
+    def discard_transfer(self) -> None:
+        """Discard a partly received snapshot, if there is one."""
+        self._receiving, self.receive_error = None, ""
+        self._drop_part()
 
     def _drop_part(self) -> None:
         """Delete the partly received file. A failure is harmless: a mixed file fails verification and is resent."""

@@ -96,11 +96,24 @@ class SnapshotReceiver:
         """The received snapshot that the driver is verifying and loading, or None."""
         self._to_install: SnapshotMeta | None = None
         """That snapshot, until the driver collects it with `take_install_request`."""
+        self._offer: SnapshotMeta | None = None
+        """The snapshot of which a piece arrived last."""
+        self._offer_ends_at = 0.0
+        """When the leader would have resent a piece several times, if it were still sending that snapshot."""
+
+    @property
+    def offered(self) -> SnapshotMeta | None:
+        """The snapshot that a leader is sending and that this member needs, or None."""
+        offer = self._offer
+        if offer is None or self._already_applied(offer) or self._state.clock.now() > self._offer_ends_at:
+            return None
+        return offer
 
     def on_install_snapshot(self, sender: str, message: Message) -> None:
         """Store a piece of a snapshot, or report the transfer as done if this member does not need it."""
         meta = SnapshotMeta.parse(message["meta"])
         self._state.check_leader_entry(meta.index, meta.term)
+        self._offer, self._offer_ends_at = meta, self._state.clock.now() + self._state.timing.election_max * 8
         if self._already_applied(meta):
             self.piece_written(meta, meta.size)
         elif self.installing is None:  # during an installation, the response is sent when it ends
@@ -144,5 +157,9 @@ class SnapshotReceiver:
             "offset": offset,
             "done": done,
         }
-        # "done" acknowledges the snapshot's entries, so it waits until all queued changes to the log are durable.
-        state.outbox.send(state.leader, message, after=state.log.lsn if done else 0)
+        if done:
+            # This acknowledges the snapshot's entries, so it waits until all queued changes to the log are durable.
+            state.outbox.send(state.leader, message, after=state.log.lsn)
+        else:
+            # On a full volume, the term may become durable only after this snapshot has arrived.
+            state.outbox.send_now(state.leader, message)

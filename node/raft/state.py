@@ -53,13 +53,15 @@ class Ready:
     """Whether to close the current log segment after `ops`."""
     erase: bool
     """Whether to delete the segments that were closed that way, and all snapshots except the newest."""
+    discard: bool = False
+    """Whether to delete the log and all snapshots, to make space for writing them again (reclaim.py)."""
 
 
 class Outbox:
     """Holds outgoing messages until the state that they report is durable.
 
     **No message of a term is sent before the term and the vote in it are durable.** An acknowledgement also waits for
-    the entries that it covers.
+    the entries that it covers. Only `send_now` is exempt.
     """
 
     def __init__(self, log: Log) -> None:
@@ -86,6 +88,10 @@ class Outbox:
         while position and held[position - 1][0] > after:
             position -= 1
         held.insert(position, (after, to, message))
+
+    def send_now(self, to: str, message: Message) -> None:
+        """Queue a message without waiting for the disk. It must count toward no election, commit or read."""
+        self._sendable.append((to, message))
 
     def take(self) -> list[tuple[str, Message]]:
         """Remove and return the messages that may be sent now.

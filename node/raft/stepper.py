@@ -168,3 +168,5 @@ class Stepper:
             self._disk.install(ready.install)
         if ready.erase:
             self._disk.erase()
+        if ready.discard:
+            self._disk.discard()

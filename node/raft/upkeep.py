@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import functools
 import logging
+import os
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -24,7 +25,8 @@ from node.model.answers_cluster import Disk
 from node.raft import end_mark, scrub, snapshot
 from node.raft.core import Core
 from node.raft.interfaces import DiskTrouble, FileKeys
-from node.raft.room import Space, VolumeReserve
+from node.raft.reclaim import Shortage
+from node.raft.room import DISK_FULL_ERRNOS, Space, VolumeReserve
 from node.raft.snapshot import SnapshotFolder
 from node.raft.wal import VOLUME_FULL, Wal
 from node.raft.wal_reader import file_name
@@ -34,6 +36,7 @@ UPKEEP_INTERVAL_SECONDS: Final = 1.0
 """The normal interval between measurements, and between scrub steps."""
 URGENT_INTERVAL_SECONDS: Final = 0.05
 """The interval between measurements while space is running out or has just changed."""
+_DISK_FULL_REASONS: Final = frozenset(map(os.strerror, DISK_FULL_ERRNOS))
 log = logging.getLogger("raft")
 
 
@@ -161,14 +164,15 @@ class Upkeep:
             except OSError:  # Wal.check_files reports an unusable volume
                 return None
 
-        self._threads.upkeep(work, then=functools.partial(self._on_measured, written_bytes))
+        self._threads.upkeep(work, then=functools.partial(self._on_measured, written_bytes, next_snapshot_bytes))
 
-    def _on_measured(self, written_bytes: int, space: Space | None) -> None:
+    def _on_measured(self, written_bytes: int, next_snapshot_bytes: int, space: Space | None) -> None:
         """Pass a measurement to the core, and request an erasure round if that would free space that is needed.
 
         `written_bytes` is the part of `log.appended_bytes` that was on disk when the measurement started.
         """
         self._measuring, self._measured_at = False, self._clock.now()
+        self.core.reclaim.shortage = Shortage() if space is None else self._shortage(space, next_snapshot_bytes)
         if space is None:
             return
         if space.room <= 0 and not self._full:
@@ -183,6 +187,19 @@ class Upkeep:
         self._tight = space.room < log_bytes or (self._tight and erasure.pending)
         # A round is worthwhile only if it removes purged data, or a log of a significant size.
         erasure.short_of_space = self._tight and (erasure.pending or log_bytes >= space.log_reserve // 4)
+
+    def _shortage(self, space: Space, next_snapshot_bytes: int) -> Shortage:
+        """Return what fails for lack of space."""
+        trouble = self._wal.trouble
+        # A failed snapshot may be retried only after a minute, so check that it would still fail.
+        exceeds_reserve = space.room < -space.log_reserve
+        return Shortage(
+            cannot_log=trouble is not None and trouble.problem == VOLUME_FULL,
+            cannot_save=exceeds_reserve and self._status.snapshot_error in _DISK_FULL_REASONS,
+            cannot_receive=self._snapshots.receive_error in _DISK_FULL_REASONS,
+            snapshot_bytes=next_snapshot_bytes,
+            largest_snapshot=space.largest_snapshot,
+        )
 
     @property
     def _full(self) -> bool:

@@ -1,4 +1,4 @@
-"""Check the files of the write-ahead log (WAL), and replace them if they are lost or damaged.
+"""Check the files of the write-ahead log (WAL), and replace them if they are lost, damaged or too large.
 
 Writing to a deleted file succeeds, so `check_files` must be called regularly. After a loss, nothing is written until
 the core passes the entire log to `rewrite`. The same applies to a damaged segment (`mark_damaged`), except that the old
@@ -15,9 +15,10 @@ import os
 import zlib
 from collections.abc import Callable
 
+from node.errors import Fatal
 from node.raft import wal_format, wal_reader
 from node.raft.end_mark import LogEnd
-from node.raft.files import DELETED_FILES_REMEDY
+from node.raft.files import DELETED_FILES_REMEDY, in_removal_order
 from node.raft.interfaces import DiskTrouble
 from node.raft.log import Op
 from node.raft.room import DISK_FULL_ERRNOS
@@ -29,6 +30,7 @@ from node.raft.wal_writer import (
     REWRITE_FILE,
     SEGMENT_BYTES,
     VOLUME_FULL,
+    VOLUME_FULL_REMEDY,
     WalWriter,
     log,
 )
@@ -60,8 +62,11 @@ class Wal(WalWriter):
         """Check that the next start would find all durable data, and that the disk is writable.
 
         Return the problem, or None. After a loss, None means that the log can be rewritten now. `check_snapshot` must
-        raise FileNotFoundError if the newest snapshot is missing.
+        raise FileNotFoundError if the newest snapshot is missing. This blocks while there is no space for a segment
+        that `begin` could not create.
         """
+        if self._discarding.is_set():
+            return self.trouble
         try:
             # After files were deleted, lock the directory again and remove the remains of the old log. Files that are
             # going to be rewritten are not checked.
@@ -71,6 +76,8 @@ class Wal(WalWriter):
             if not self.needs_rewrite or self._only_damaged:
                 check_snapshot()
             if not self.needs_rewrite:
+                if self._handle < 0:
+                    self._open_segment()
                 self._sync_mark()
                 self._check_segments()
                 self.trouble = None
@@ -125,6 +132,24 @@ class Wal(WalWriter):
         self._only_damaged = True
         return self._stop_writing(problem, CHECK_DISK_REMEDY)
 
+    def prepare_discard(self) -> None:
+        """Make a write that is waiting for space fail, so that `discard` can run. Any thread may call this."""
+        self._discarding.set()
+
+    def discard(self) -> DiskTrouble:
+        """Delete the log and the snapshots beside it, and return that loss. Raises Fatal."""
+        self._close_segment()  # an open file keeps its space
+        try:
+            for name in in_removal_order(self.files):
+                self.files.unlink(name)
+                self.files.sync_names()
+        except OSError as error:
+            message = f"the files on the full volume cannot be deleted: {error.strerror}"
+            raise Fatal(message, hint=CHECK_DISK_REMEDY) from error
+        self._only_damaged = False
+        self._discarding.clear()
+        return self._stop_writing("the files on the full volume are being replaced", "no action is needed")
+
     def rewrite(self, ops: list[Op]) -> None:
         """Replace all segments with one that contains the entire log. Raises DiskTrouble.
 
@@ -151,9 +176,9 @@ class Wal(WalWriter):
                 self.files.unlink(REWRITE_FILE)
             if error.errno in DISK_FULL_ERRNOS:
                 self.make_room(0)
+                raise self._stop_writing(VOLUME_FULL, VOLUME_FULL_REMEDY) from None
             raise self._stop_writing(f"the log cannot be rewritten: {error.strerror}", "check the volume") from None
-        if self._handle >= 0:
-            self.files.close(self._handle)
+        self._close_segment()
         self._handle, self.needs_rewrite, self._only_damaged, self.trouble = handle, False, False, None
         self.segments, self.written = [SegmentFile(number)], {number: written}
         wal_reader.update_highest_index(self.segments, ops)

@@ -14,6 +14,7 @@ or cannot be written, with a remedy for the operator.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import logging
 import threading
@@ -46,6 +47,7 @@ MISSING_DIRECTORY_ERRNOS = frozenset({errno.ENOENT, errno.ESTALE})
 REWRITE_FILE = "wal.part"
 """The name of a rewritten log until it is complete. A leftover is deleted at startup."""
 VOLUME_FULL = "the volume is full"
+VOLUME_FULL_REMEDY = "free some space, or expand it"
 log = logging.getLogger("raft")
 
 
@@ -91,8 +93,10 @@ class WalWriter:
         """The number of the segment after the last one that was closed on request."""
         self._closing = threading.Event()
         """Set by `give_up`, to end a write that is waiting for the disk."""
+        self._discarding = threading.Event()
+        """Set while the files are about to be deleted, so that no write waits for space in them."""
         self._loaded = False
-        """Whether startup has finished. Until then, a missing or read-only directory is fatal."""
+        """Whether the log is open. During startup, a missing or read-only directory is fatal."""
         self._handle = -1
         """The file descriptor of the newest segment; -1 while none is open."""
         self._size = 0
@@ -119,7 +123,9 @@ class WalWriter:
     def begin(self, stored: StoredLog, new_member: str) -> Log:
         """Open the log that was read for writing: remove obsolete files and a torn end, and start a new segment.
 
-        `new_member` becomes the member ID if the disk has none.
+        `new_member` becomes the member ID if the disk has none. If an existing log has no space for the segment,
+        `trouble` is set, and nothing may be written until `Wal.check_files` has created it. The node starts anyway,
+        because only a running member learns of a purge.
         """
         log, self.member = stored.log, stored.member or new_member
         self.segments, self.written, self.tail = stored.segments, stored.written, stored.tail
@@ -132,7 +138,11 @@ class WalWriter:
         if self.segments:
             self._settle_tail(*stored.last, marked=stored.marked)
         self.end = wal_format.EndState(log.term, log.vote, log.last_index, log.last_term, log.commit_hint)
-        self._open_segment()
+        try:
+            self._open_segment(wait=not self.segments)
+        except DiskTrouble:
+            self._close_segment()
+            self.files.unlink(file_name(self.segments[-1].number + 1))
         self._loaded = True
         return log
 
@@ -205,11 +215,24 @@ class WalWriter:
         if force or self._size >= self.segment_bytes:
             # `Wal.check_files` reports the closed file as truncated if it ever becomes shorter than this.
             self.segments[-1].min_size = self._size
-            self.files.close(self._handle)
-            self._handle = -1
+            self._release_zeros()
+            self._close_segment()
             self._open_segment()
 
-    def _open_segment(self) -> None:
+    def _release_zeros(self) -> None:
+        """Cut off the zeros after the newest segment's records. They may be the only space for the next segment."""
+        if self._allocated > self._size:
+            self._allocated = self._size
+            self._set_mark()  # first, or the shorter file would count as truncated after a crash
+            with contextlib.suppress(OSError):  # creating the next segment reports a failing disk
+                self.files.truncate(self._handle, self._size)
+
+    def _close_segment(self) -> None:
+        if self._handle >= 0:
+            self.files.close(self._handle)
+            self._handle = -1
+
+    def _open_segment(self, *, wait: bool = True) -> None:
         """Create the next segment. Its first record repeats the durable state, so that earlier segments can be
         deleted.
         """
@@ -219,20 +242,20 @@ class WalWriter:
             try:
                 self._handle = self.files.create(file_name(number))
             except OSError as error:  # XFS and btrfs need free space even for a file name
-                self._wait_for_room(error)
+                self._wait_for_room(error, wait=wait)
         # Record 0 is the START that is written below, so the first batch is record 1.
         self._size, self._allocated, self._records = 0, 0, 1
         self._preallocate_bytes = self.segment_bytes // PREALLOCATION_DIVISOR
         start = self.end.start_op(self.member, self.tail)
         header = wal_format.header(key_header)
         data = wal_format.record(self._cipher, 0, [start], len(header))
-        self._write(header + data)
+        self._write(header + data, wait=wait)
         self.files.sync_names()
         self.segments.append(SegmentFile(number))
         self._record_written(data)
         self.tail = data[-wal_format.TAG_BYTES :]
 
-    def _write(self, data: bytes) -> None:
+    def _write(self, data: bytes, *, wait: bool = True) -> None:
         """Append `data` to the newest segment and sync it, retrying while the disk is full.
 
         If the data extends the file, zeros are written after it so that the next records do not.
@@ -254,18 +277,21 @@ class WalWriter:
                     if zeros:  # there may still be enough for the record alone
                         self._preallocate_bytes = 0
                         continue
-                self._wait_for_room(error, len(data))
+                self._wait_for_room(error, len(data), wait=wait)
             else:
                 self.trouble = None
                 self._size, self._allocated = end, max(self._allocated, end + len(zeros))
                 return
 
-    def _wait_for_room(self, error: OSError, size: int = 0) -> None:
+    def _wait_for_room(self, error: OSError, size: int = 0, *, wait: bool = True) -> None:
         """Handle a failed write, and return when it should be retried: after freeing space, or after a pause.
 
         Only a full disk, or a read-only one after startup, is retried. Raises DiskTrouble if the directory disappeared
-        after startup, and Fatal for any other error or after `give_up`.
+        after startup, if the files are being discarded, or instead of a pause unless `wait` is set. Raises Fatal for
+        any other error or after `give_up`.
         """
+        if self._discarding.is_set():
+            raise self._stop_writing(VOLUME_FULL, VOLUME_FULL_REMEDY)
         if self._loaded and error.errno in MISSING_DIRECTORY_ERRNOS:
             raise self._stop_writing(f"the directory of {file_name(self.segments[-1].number)} is missing")
         if error.errno in DISK_FULL_ERRNOS:
@@ -273,7 +299,9 @@ class WalWriter:
             self.drop_below(self.covered)
             if len(self.segments) < segment_count or self.make_room(size):
                 return
-            self._report(DiskTrouble(VOLUME_FULL, "free some space, or expand it"))
+            self._report(full := DiskTrouble(VOLUME_FULL, VOLUME_FULL_REMEDY))
+            if not wait:
+                raise full
         elif self._loaded and error.errno == errno.EROFS:
             self._report(DiskTrouble("the volume is read-only", READ_ONLY_REMEDY))
         else:
@@ -326,7 +354,7 @@ class WalWriter:
         """
         self.give_up()
         self._mark.close()
-        if self._handle >= 0:
-            self.files.close(self._handle)
-            self._handle = -1
+        self._close_segment()
+        if self._loaded:
+            self._loaded = False
             self.files.release()

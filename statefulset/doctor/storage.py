@@ -48,14 +48,13 @@ def _filter_disks(disks: Disks, predicate: Callable[[Disk], object]) -> Disks:
     return {name: disk for name, disk in disks.items() if predicate(disk)}
 
 
-def _expand_remedy(facts: Facts, disks: Disks, has_reserve: bool = True) -> str:
+def _expand_remedy(facts: Facts, disks: Disks, can_purge: bool = True) -> str:
     """Return the remedy for volumes that are too small, sized for the one that needs the most space."""
     name = max(disks, key=lambda node: disks[node].needed_bytes)
     command = f" ({commands.kubectl(facts, f'edit pvc data-{name}')})" if isinstance(facts.installed, Installed) else ""
     size = pvc_size(max(disks[name].needed_bytes, disks[name].volume_bytes))
     expand, remove = f"expand it to at least {size}{command}", "remove files that are not the store's"
-    # A purge frees space only through a new snapshot, which may not fit once the reserve is used up.
-    return f"{expand}, {remove}, or purge secrets" if has_reserve else f"{expand}, or {remove}"
+    return f"{expand}, {remove}, or purge secrets" if can_purge else f"{expand}, or {remove}"
 
 
 def _check_space(facts: Facts, statuses: Sequence[Status], disks: Disks) -> Iterator[Finding]:
@@ -74,7 +73,9 @@ def _check_space(facts: Facts, statuses: Sequence[Status], disks: Disks) -> Iter
         )
         effect += f"; the reserve of {few(without_reserve)} is used up" if without_reserve else ""
         what = f"the volume of {few(list(full))} is full: {effect}"
-        remedy = _expand_remedy(facts, full, has_reserve=not without_reserve)
+        # A purge is a write too, which a majority must be able to store.
+        can_purge = 2 * len(set(voters) - set(without_reserve) - unreachable) > len(voters)
+        remedy = _expand_remedy(facts, full, can_purge)
         yield Finding("storage", "FAIL" if writes_are_refused else "warn", what, remedy)
     too_small = {
         name: disk

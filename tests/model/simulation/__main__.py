@@ -16,7 +16,7 @@ PROGRESS = 50
 ENOUGH = 50
 KINDS = (
     "snapshots", "installs", "membership", "wiped", "scaled", "full disks", "written anew", "erasures", "damaged",
-    "repaired", "set aside", "rotation steps",
+    "repaired", "set aside", "rotation steps", "reclaimed",
 )  # fmt: skip
 
 

@@ -146,6 +146,16 @@ def follow_commit_against_the_own_log() -> Any:
     return mock.patch.object(follower.Follower, "on_append_entries", on_append_entries)
 
 
+def follow_a_heartbeat_over_any_entries() -> Any:
+    """Also over those of an earlier leader."""
+    original = follower.Follower.on_heartbeat
+
+    def on_heartbeat(self: follower.Follower, sender: str, message: Any) -> None:
+        original(self, sender, {**message, "commit": message["committed"]})
+
+    return mock.patch.object(follower.Follower, "on_heartbeat", on_heartbeat)
+
+
 def read_without_a_round() -> Any:
     """A leader answers reads from its commit index without asking anyone whether it still leads."""
 
@@ -399,6 +409,7 @@ ALL: dict[str, Breakage] = {
         vote_for_everyone,
         cut_on_overlap,
         follow_commit_against_the_own_log,
+        follow_a_heartbeat_over_any_entries,
         read_without_a_round,
         read_before_the_own_entry,
         count_answers_to_the_previous_broadcast,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest import mock
 
-from node.raft import end_mark, scrub, wal_format, wal_reader
+from node.raft import end_mark, reclaim, scrub, wal_format, wal_reader
 
 from . import damage
 
@@ -32,7 +32,17 @@ def reread_without_comparing() -> Any:
     return mock.patch.object(scrub, "_segment", lambda *_, closed: iter(()))
 
 
+def delete_files_without_a_commit() -> Any:
+    return mock.patch.object(reclaim.Reclaim, "_others_have_committed", lambda self, mark: True)
+
+
+def acknowledge_during_the_pause() -> Any:
+    return mock.patch.object(reclaim.Reclaim, "holds_writes", property(lambda self: self.deleting))
+
+
 ALL = (
+    delete_files_without_a_commit,
+    acknowledge_during_the_pause,
     take_a_truncated_log_for_a_torn_write,
     take_a_flipped_bit_for_a_torn_write,
     never_sync_the_end_mark,

@@ -10,7 +10,7 @@ from node.raft import replication, snapshot_transfer
 from node.raft.state import APPLIED
 from node.store.store import Store
 
-from . import ambush, damage
+from . import ambush, damage, space
 from .client import KEYS, Client
 from .history import Operation, check
 from .machine import get, retried
@@ -97,6 +97,7 @@ class Campaign:
             self.lossy, self.wipe_one, self.two_connections, self.scale, self.stuck_disk,
             self.delete_files, self.delete_files_and_kill,
             *[lambda: damage.one_disk(self)] * 5, lambda: damage.most_disks(self),
+            *[lambda: space.no_reserve(self)] * 3,
             lambda: ambush.full_disk(self), lambda: ambush.only_listener_wiped(self),
             lambda: ambush.leader_with_those_who_heard(self), lambda: ambush.those_who_heard(self),
             lambda: ambush.after_a_promise(self), lambda: ambush.after_a_promise(self),

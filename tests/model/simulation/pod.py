@@ -19,7 +19,7 @@ from node.raft.snapshot import BrokenSnapshot
 from node.raft.state import Ready
 from node.raft.wal import FULL_DISK_PAUSE_SECONDS, Wal
 
-from . import damage
+from . import damage, space
 from .disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
 
 if TYPE_CHECKING:
@@ -221,6 +221,7 @@ class SimNode:
     def receive(self, sender: str, message: dict[str, Any]) -> None:
         assert self.core is not None
         self.core.receive(sender, message)
+        self.world.witness.heard(self.core, message)
         self.step()
 
     def step(self) -> None:
@@ -240,6 +241,8 @@ class SimNode:
                 self._install(ready.install)
             if ready.erase:
                 self._erase()
+            if ready.discard:
+                space.discard(self)
             for token, outcome, value in core.apply():
                 world.answer(token, outcome, value)
             world.after_step(self)
@@ -261,7 +264,7 @@ class SimNode:
         def due() -> None:
             if self.epoch != epoch or self.core is None:
                 return
-            if self.paused:
+            if self.paused or self.core.reclaim.deleting:
                 self._look_later(0.01)
             elif self.busy:
                 self._look_waits = True
@@ -297,6 +300,9 @@ class SimNode:
         def done() -> None:
             if self.epoch != epoch or self.core is None:
                 return
+            if self.full and self.core.reclaim.deleting:
+                self.busy = False
+                return
             if self.full:
                 # As Wal._write: cut back to the last good byte and try again.
                 world.at(FULL_DISK_PAUSE_SECONDS, done)
@@ -312,7 +318,7 @@ class SimNode:
             self.busy = False
             self.core.durable(lsn)
             world.witness.holds(self.core)
-            if self._look_waits:
+            if self._look_waits and not self.core.reclaim.deleting:
                 self._look()
             if not self.paused:
                 self.step()

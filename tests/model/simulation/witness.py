@@ -36,6 +36,7 @@ class Witness:
         self.votes: dict[tuple[str, int], str] = {}
         # Committed configurations by log index, in this order.
         self.configs: dict[int, Config] = {0: Config()}
+        self._counted_by = Config()  # the configuration of the leader that committed last
 
     # -- what is on the disks ------------------------------------------------------------------------------------
     def begun(self, core: Any, ops: list[Op]) -> None:
@@ -99,13 +100,33 @@ class Witness:
         """A majority has the newest entry that its leader calls committed, on disk; and it is one of the leader's term
         (figure 8 of the paper: an older one may still be overwritten)."""
         index, voters = core.state.commit_index, core.membership.config.voters
-        term = core.log.term_at(index)
+        term, self._counted_by = core.log.term_at(index), core.membership.config
         assert term == core.state.term, (
             f"{core.member} counted copies of entry {index} of term {term} in term {core.state.term}"
         )
         disks = [self.disks[member] for member in voters if member in self.disks]
         copies = sum(index <= disk.covered or disk.terms.get(index) == term for disk in disks)
         assert copies > len(voters) // 2, f"{core.member} committed entry {index}, which {copies} of {len(voters)} hold"
+
+    def discards(self, core: Any, committed: dict[int, tuple[int, bytes]]) -> None:
+        """A member deletes its files: a majority has the newest committed entry on other disks."""
+        self.disks[core.member] = Held()
+        index = max(committed)
+        # The leader may have counted by a configuration that is not committed yet.
+        configs = self.config_at(index), self._counted_by
+        holders = {
+            m for m, disk in self.disks.items() if index <= disk.covered or disk.terms.get(index) == committed[index][0]
+        }
+        assert any(len(holders & set(config.voters)) > len(config.voters) // 2 for config in configs), (
+            f"{core.member} deletes its files, and only {sorted(holders)} hold entry {index}"
+        )
+
+    def heard(self, core: Any, message: dict[str, Any]) -> None:
+        """A follower does not hold back an entry that it has from the leader who calls it committed."""
+        if message["type"] == "heartbeat" and message["term"] == core.state.term == core.log.term_at(
+            message["committed"]
+        ):
+            assert core.state.commit_index >= message["committed"], f"{core.member} stays behind its own log"
 
     def changes(self, core: Any) -> None:
         """A leader whose newest configuration is not committed: one voter came or went since the last that is, and its

@@ -216,6 +216,8 @@ class World:
     def _note_promise(sender: SimNode, member: str, message: dict[str, Any]) -> None:
         """Whoever was told of a term or a vote may rely on it, so the sender's disk must remember it."""
         kind = message["type"]
+        if kind == "out_of_space" or (kind == "snapshot_response" and not message["done"]):
+            return  # these count toward no election, commit or read
         if kind == "request_vote":
             sender.promise(message["term"], sender.member)
         elif kind == "vote_response" and message["granted"]:

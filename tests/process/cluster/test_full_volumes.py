@@ -7,6 +7,7 @@ import contextlib
 import errno
 import json
 import os
+import random
 import subprocess
 import sys
 
@@ -45,6 +46,51 @@ class Small(DevCluster):
         with contextlib.suppress(OSError), (self.folders.node_data(name) / "foreign").open("ab", buffering=0) as file:
             while True:
                 file.write(bytes(MIB))
+
+    def take_reserve(self, name):
+        """Give the reserve's space to somebody else, as a file system does that does not honor it."""
+        folder = self.folders.node_data(name)
+        self.fill(name)
+        (folder / "reserve").rename(folder / "taken")
+
+    def write(self, name, value, grants=()):
+        body = {"fields": {"value": base64.b64encode(value).decode()}, "grants": grants}
+        self.client(60.0).change("PUT", f"/v1/secrets/demo/{name}", body=body)
+
+    def grow(self, count):
+        for number in range(count):
+            self.write(f"s{number}", value_of(number), ["demo/reader"])
+
+    def grow_until_stuck(self, member):
+        """Add secrets until the member cannot write, and return their number."""
+        for number in range(32):
+            self.write(f"s{number}", value_of(number), ["demo/reader"])
+            if self.status()[member]["disk"]["trouble"]:
+                return number + 1
+        raise AssertionError(f"{member} does not run out of space")
+
+    def purge(self, numbers):
+        client = self.client(60.0)
+        for number in numbers:
+            client.change("POST", f"/v1/secrets/demo/s{number}/purge")
+
+    def check_recovery(self, member, kept):
+        """The member becomes ready. After a crash, it makes a majority with one other, and nothing is lost."""
+        until(lambda: self.status().get(member, {}).get("ready"), lambda: self.status().get(member), pause=0.1)
+        assert self.status()[member]["disk"]["losses"] == 0, "doctor would ask who deletes files"
+        self.write("after", b"new", ["demo/reader"])
+        self.kill_all()
+        self.restart(*(majority := [member, max(set(self.names) - {member})]))
+        self.wait_ready(majority)
+        self.purge([0])
+        mount = self.add_workload("reader").mount
+        until((mount / "after").exists, "the pod has no files")
+        files = {path.name: path.read_bytes() for path in mount.glob("s*")}
+        assert files == {f"s{number}": value_of(number) for number in range(1, kept)}
+
+
+def value_of(number):
+    return random.Random(number).randbytes(MIB // 2)
 
 
 def way_out(store):
@@ -118,53 +164,92 @@ def way_out(store):
     assert not refused("small", 1)
 
 
+def pod_on_a_full_member(store):
+    """Start a pod with two secrets, and fill its member's volume. Return the pod's directory and that member."""
+    store.write("db", b"old", ["demo/web"])
+    store.write("revoked", b"leaked", ["demo/web"])
+    mount = store.add_workload("web").mount
+    until(lambda: (mount / "revoked").exists() and node_of(mount), "the pod has no files")
+    store.fill(full := node_of(mount))
+    return mount, full
+
+
+def node_of(mount):
+    with contextlib.suppress(FileNotFoundError):
+        return json.loads((mount / "..status.json").read_text())["node"]
+
+
 def left_behind(store):
     """A member without any space still hears the leader, but the leader stops sending it changes."""
-    client = store.client(60.0)
-
-    def put(name, value, grants=()):
-        body = {"fields": {"value": base64.b64encode(value).decode()}, "grants": grants}
-        client.change("PUT", f"/v1/secrets/demo/{name}", body=body)
-
-    def node():
-        with contextlib.suppress(FileNotFoundError):
-            return json.loads((mount / "..status.json").read_text())["node"]
-
-    put("db", b"old", ["demo/web"])
-    put("revoked", b"leaked", ["demo/web"])
-    mount = store.add_workload("web").mount
-    until(lambda: (mount / "revoked").exists() and node(), "the pod has no files")
-    store.fill(full := node())
-    for number in range(32):  # more than the reserve and the leader's window together
-        put(f"s{number}", os.urandom(MIB // 2))
-    client.change("POST", "/v1/secrets/demo/revoked/grants", body={"remove": ["demo/web"]})
-    put("db", b"new", ["demo/web"])
+    mount, full = pod_on_a_full_member(store)
+    store.grow(32)  # more than the reserve and the leader's window together
+    store.client(60.0).change("POST", "/v1/secrets/demo/revoked/grants", body={"remove": ["demo/web"]})
+    store.write("db", b"new", ["demo/web"])
     until(lambda: not (mount / "revoked").exists(), f"the pod stays with {full}, and keeps a revoked secret")
-    until(lambda: (mount / "db").read_bytes() == b"new" and node() != full, "the pod misses a rotation")
+    until(lambda: (mount / "db").read_bytes() == b"new" and node_of(mount) != full, "the pod misses a rotation")
+
+
+def newest_write(store):
+    """Within the leader's window, a member that cannot write delivers each write without waiting for the next."""
+    mount, full = pod_on_a_full_member(store)
+    store.grow_until_stuck(full)
+    until(lambda: store.leader() != full, f"{full} keeps leading")
+
+    def has_applied_all():
+        applied = {name: status["applied"] for name, status in store.status().items()}
+        return applied.get(full) == max(applied.values())
+
+    # The files alone prove nothing: a pod also gets them by moving to another member, once the writes pause.
+    for value in (b"one", b"two", b"three"):
+        store.write("db", value, ["demo/web"])
+        until(lambda value=value: (mount / "db").read_bytes() == value, "the pod misses a rotation")
+        until(has_applied_all, f"{full} is one write behind")
+    store.client(60.0).change("POST", "/v1/secrets/demo/revoked/grants", body={"remove": ["demo/web"]})
+    until(lambda: not (mount / "revoked").exists() and has_applied_all(), "the revocation is held back")
+    assert store.status()[full]["disk"]["trouble"]
 
 
 def purge_frees_the_member(store):
     """The store outgrows a member's reserve, and the log then uses up all of it that a large value fits into."""
-    client = store.client(60.0)
     member = min(set(store.names) - {store.leader()})
     store.fill(member)
-    for number in range(20):
-        value = base64.b64encode(os.urandom(MIB * 3 // 4)).decode()
-        client.change("PUT", f"/v1/secrets/demo/s{number}", body={"fields": {"value": value}})
-        if store.status()[member]["disk"]["trouble"]:
-            break
-    until(lambda: not store.status()[member]["ready"], f"{member} runs out of space")
-    for each in range(number + 1):
-        client.change("POST", f"/v1/secrets/demo/s{each}/purge")
-    # A member that cannot write learns that an entry is committed only with the next one.
-    client.change("PUT", "/v1/secrets/demo/small", body={"fields": {"value": "AAAA"}})
-    until(lambda: store.status()[member]["ready"], lambda: store.status()[member]["disk"])
+    store.purge(range(3, store.grow_until_stuck(member)))
+    store.check_recovery(member, kept=3)
+
+
+def purge_out_of_reach(store):
+    """The purges are beyond the leader's window. The member also restarts without a free byte, and misses a term."""
+    member = min(set(store.names) - {store.leader()})
+    store.fill(member)
+    store.grow(32)
+    store.kill_all()
+    store.take_reserve(member)
+    store.restart(*store.names)
+    store.wait_ready(sorted(set(store.names) - {member}))
+    store.purge(range(3, 32))
+    store.check_recovery(member, kept=3)
+
+
+def no_reserve_anywhere(store):
+    """No volume has a free byte or a reserve, and what is left after the purges fits beside no member's files."""
+    store.grow(40)
+    store.wait_applied()
+    for name in store.names:
+        store.take_reserve(name)
+    store.wait_for_disks("full", [True] * 3)
+    store.purge(range(4, 40))
+    store.wait_for_disks("erasing", [False] * 3)
+    store.wait_for_disks("full", [False] * 3)
+    store.check_recovery("safe-0", kept=4)
 
 
 SCENARIOS = {
     "way-out": (way_out, "16m"),
     "left-behind": (left_behind, "64m"),
+    "newest-write": (newest_write, "64m"),
     "purge": (purge_frees_the_member, "64m"),
+    "out-of-reach": (purge_out_of_reach, "64m"),
+    "no-reserve": (no_reserve_anywhere, "96m"),
 }
 
 
@@ -182,8 +267,13 @@ def test_pods_leave_a_member_that_cannot_keep_up():
     run("left-behind")
 
 
-def test_a_purge_frees_a_member_whose_reserve_is_nearly_used_up():
-    run("purge")
+def test_a_member_that_cannot_write_delivers_the_newest_write():
+    run("newest-write")
+
+
+@pytest.mark.parametrize("scenario", ["purge", "out-of-reach", "no-reserve"])
+def test_a_purge_frees_members_without_a_reserve(scenario):
+    run(scenario)
 
 
 if __name__ == "__main__":

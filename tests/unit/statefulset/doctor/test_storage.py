@@ -51,6 +51,12 @@ def test_a_purge_is_suggested_only_while_the_reserve_lasts(disk_ok):
     assert ("purge secrets" in line, "is used up" in line) == (disk_ok, not disk_ok)
 
 
+def test_a_purge_is_suggested_for_a_minority_without_a_reserve():
+    stuck = node("safe-0", disk=asdict(replace(HEALTHY, **FULL)), disk_ok=False)
+    (finding,) = storage(facts(nodes=[stuck, node("safe-1"), node("safe-2")]))
+    assert "is used up" in finding.what and "purge secrets" in finding.remedy
+
+
 def test_one_full_volume_stops_writes_while_another_node_is_away():
     assert found(FULL, {}, connected=["safe-0", "safe-1"])[0].startswith("FAIL")
     assert found(FULL, {}, connected=["safe-2"])[0].startswith("warn"), "it only does not answer doctor"
