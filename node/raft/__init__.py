@@ -26,5 +26,5 @@ other messages are sent immediately, so that the other members work while this o
     proposer.py   serves writes and reads for the rest of the store node
     peers.py      decides which peers to dial, accept and add as members
     transport.py  keeps the peers connected; connection.py has the protocol of one connection
-    wal.py        stores the log on disk; snapshot.py stores the snapshots
+    wal.py        stores the log on disk, with wal_writer.py; snapshot.py stores the snapshots
 """

@@ -86,6 +86,8 @@ class Disk:
         """Whether the disk can take the next batch of log operations."""
         self.check_at = 0.0
         """When the next check of the files is due; infinite while one is running."""
+        self._snapshot_pause: asyncio.TimerHandle | None = None
+        """The timer that ends the pause after a failed snapshot, or None."""
 
     # -- lifecycle -----------------------------------------------------------------------------------------------
     async def open(self, confirm: Callable[[Damage, str], Awaitable[None]]) -> tuple[Log, ThreadedSnapshotFiles]:
@@ -288,10 +290,17 @@ class Disk:
             pause = max(RETRY_PAUSE_SECONDS, 3 * (self._clock.now() - began))
             log.error("snapshot failed, next attempt in %.0f s: %s", pause, error)
             self.upkeep.snapshot_ended(error)
-            self._loop.call_later(pause, self.core.snapshot_failed)
+            self._snapshot_pause = self._loop.call_later(pause, self._end_snapshot_pause)
 
         work = functools.partial(self.snapshots.save, meta, chunks, size)
         self._in_thread(self._snapshot_thread, self._run_and_refill, work, then=saved, otherwise=failed)
+
+    def _end_snapshot_pause(self) -> None:
+        """Report a failed snapshot to the core, if there is one, so that it may request the next."""
+        if self._snapshot_pause is not None:
+            self._snapshot_pause.cancel()
+            self._snapshot_pause = None
+            self.core.snapshot_failed()
 
     def _run_and_refill(self, work: Callable[[], Any]) -> Any:
         """Run work that deletes files, and refill the reserve before something else takes the freed space."""
@@ -344,6 +353,7 @@ class Disk:
         def deleted(loss: DiskTrouble) -> None:
             self._on_checked(loss)
             self.core.reclaim.deleted()
+            self._end_snapshot_pause()
             self.upkeep.snapshot_ended(None)
 
         def delete_files(_: None) -> None:

@@ -73,6 +73,8 @@ class Reclaim:
         self._pause: _Pause | None = None
         self._pause_at = math.inf
         """When the next pause begins; infinite while deleting the files would not help."""
+        self._handed_over = False
+        """Whether the pause is due as soon as another member leads, which might otherwise hand back."""
         self._report_at = 0.0
         """When the next "out_of_space" may be sent."""
         self._due = False
@@ -100,7 +102,7 @@ class Reclaim:
         self.rewriting = self.rewriting and self._state.log.needs_rewrite
         is_out_of_space = self._is_out_of_space()
         if not (is_out_of_space and self._would_fit()):
-            self._pause, self._pause_at = None, math.inf
+            self._pause, self._pause_at, self._handed_over = None, math.inf, False
         elif self._pause is None:
             self._begin_pause_if_due()
         elif self._others_have_committed(self._pause.mark):
@@ -124,20 +126,18 @@ class Reclaim:
         return self._follower.leader_commit > mark
 
     def _begin_pause_if_due(self) -> None:
-        """Pause after a random delay, if the others may be able to commit. A leader hands over instead."""
+        """Pause after a random delay, if the others may be able to commit. A leader hands over first."""
         state, now = self._state, self._state.clock.now()
+        follows = state.leader is not None and not state.leading
         if self._pause_at == math.inf:
             self._pause_at = now + state.clock.uniform(*_DELAY_SECONDS)
-        if now < self._pause_at:
+        if now < self._pause_at and not (self._handed_over and follows):
             return
-        self._pause_at = math.inf
-        if not self._membership.is_majority(state.connected):
-            return
-        if state.leading:
-            if self._handover.target is None and self._membership.is_majority(self._current_peers()):
-                self._handover.begin()
-        elif state.leader is not None:
+        self._pause_at, self._handed_over = math.inf, False
+        if follows and self._membership.is_majority(state.connected):
             self._pause = _Pause(max(state.log.last_index, self._follower.leader_commit), now + _PAUSE_SECONDS)
+        elif state.leading and self._handover.target is None and self._membership.is_majority(self._current_peers()):
+            self._handed_over = self._handover.begin()
 
     def _report(self) -> None:
         """Send "out_of_space" to the leader. It may be the only message, because the others wait for the term."""
