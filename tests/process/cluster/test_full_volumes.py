@@ -165,12 +165,14 @@ def way_out(store):
 
 
 def pod_on_a_full_member(store):
-    """Start a pod with two secrets, and fill its member's volume. Return the pod's directory and that member."""
+    """Start a pod with two secrets, and use up its member's space. Return the pod's directory and that member."""
     store.write("db", b"old", ["demo/web"])
     store.write("revoked", b"leaked", ["demo/web"])
     mount = store.add_workload("web").mount
     until(lambda: (mount / "revoked").exists() and node_of(mount), "the pod has no files")
     store.fill(full := node_of(mount))
+    store.grow_until_stuck(full)
+    until(lambda: store.leader() != full, f"{full} keeps leading")
     return mount, full
 
 
@@ -182,7 +184,8 @@ def node_of(mount):
 def left_behind(store):
     """A member without any space still hears the leader, but the leader stops sending it changes."""
     mount, full = pod_on_a_full_member(store)
-    store.grow(32)  # more than the reserve and the leader's window together
+    for number in range(12):  # more than the leader's window
+        store.write(f"more{number}", value_of(number))
     store.client(60.0).change("POST", "/v1/secrets/demo/revoked/grants", body={"remove": ["demo/web"]})
     store.write("db", b"new", ["demo/web"])
     until(lambda: not (mount / "revoked").exists(), f"the pod stays with {full}, and keeps a revoked secret")
@@ -192,8 +195,6 @@ def left_behind(store):
 def newest_write(store):
     """Within the leader's window, a member that cannot write delivers each write without waiting for the next."""
     mount, full = pod_on_a_full_member(store)
-    store.grow_until_stuck(full)
-    until(lambda: store.leader() != full, f"{full} keeps leading")
 
     def has_applied_all():
         applied = {name: status["applied"] for name, status in store.status().items()}
