@@ -130,11 +130,23 @@ def missed_withdrawal(newest: Record, due: Record, passed: Sequence[Version]) ->
     """
     if any(old.mark == records.DELETED for old in passed):
         return DELETED
-    if not passed or not due.version:
+    if not passed or not due.version or _may_be_deleted_on_trial(newest, passed[0]):
         return NOT_FOUND
     # The sidecar sees for itself which fields `due` lacks, but not that one was removed and has been added again.
     has_returned = len(passed) > 1 and not removed_fields(newest, passed).isdisjoint(dict(due.fields))
     return NOT_FOUND if has_returned else None
+
+
+def _may_be_deleted_on_trial(newest: Record, held: Version) -> bool:
+    """Return whether a deletion may have ended the trial of `held`. That marks only the settled version."""
+    unsettled = (records.UNDONE, records.SUPERSEDED)
+    if held.mark not in unsettled:
+        return False
+    earlier = [old for old in newest.history if old.version < held.version and old.mark not in unsettled]
+    if earlier:
+        return earlier[-1].mark == records.DELETED
+    is_complete = bool(newest.history) and newest.history[0].created_ms == newest.created_ms
+    return not is_complete
 
 
 def removed_fields(newest: Record, passed: Sequence[Version]) -> set[str]:

@@ -121,8 +121,8 @@ class Inventory:
         """Committed changes that are not in the files yet. They outlive the stream."""
         self._staged_removals: dict[str, int] = {}
         """The version that each GONE since the last SYNC removes, even if a new version has followed it."""
-        self._committed_removals: dict[str, int] = {}
-        """The same for committed changes."""
+        self._committed_removals: dict[str, list[int]] = {}
+        """The same for committed changes: the two highest versions, because the node may send the highest again."""
         self._last_with_field: dict[tuple[str, str], int] = {}
         """By secret and field, for the fields that unwritten changes have removed: the last version that had it."""
 
@@ -329,7 +329,10 @@ class Inventory:
         for each in _missing_fields(previous.fields if previous else self._fields.get(name, ()), new):
             self._last_with_field[name, each] = version
         if withdrawn := max((self._last_with_field.pop((name, each), 0) for each in new.fields), default=0):
-            self._committed_removals[name] = max(withdrawn, self._committed_removals.get(name, 0))
+            self._withdraw_up_to(name, withdrawn)
+
+    def _withdraw_up_to(self, name: str, version: int) -> None:
+        self._committed_removals[name] = sorted({version, *self._committed_removals.get(name, ())})[-2:]
 
     def forget_absent_fields(self) -> None:
         """Stop tracking the removed fields that the files do not have. Call it when no write is in progress."""
@@ -341,18 +344,20 @@ class Inventory:
 
     def _commit_removals(self) -> None:
         """Remember the removed versions, but not those that are written, or that the node has sent again."""
+        for name, version in self._staged_removals.items():
+            self._withdraw_up_to(name, version)
         self._committed_removals = {
-            name: version
-            for name, version in (self._committed_removals | self._staged_removals).items()
-            if name in self._committed and self._upcoming_version(name) != version
+            name: [version for version in versions if version != self._upcoming_version(name)]
+            for name, versions in self._committed_removals.items()
+            if name in self._committed
         }
 
     def _replaced_withdrawals(self) -> frozenset[str]:
         """Return the secrets whose files hold a removed version, and for which a new one is committed."""
         return frozenset(
             name
-            for name, version in self._committed_removals.items()
-            if self._committed.get(name) and 0 < self.held.get(name, 0) <= version
+            for name, versions in self._committed_removals.items()
+            if self._committed.get(name) and 0 < self.held.get(name, 0) <= max(versions, default=0)
         )
 
     def _pending_removals(self) -> dict[str, m.Secret | None]:

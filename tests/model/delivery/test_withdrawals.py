@@ -45,6 +45,9 @@ class Pod:
         self.writer = FileWriter(self, self.settings, lambda: 0.5)
         self.inventory = Inventory(self.settings.secrets, self.writer.recover())
         self.schedule = WriteSchedule(self.inventory)
+        self.connect()
+
+    def connect(self):
         have = self.inventory.start_stream_with_hello()
         self.number = self.world.join(pod="web", instance="1", want=self.settings.secrets, have=have, protocol=2)
 
@@ -241,6 +244,45 @@ async def test_a_key_that_returns_after_its_removal_was_written_withdraws_nothin
     history.check()
     history.pod.finish_writing()
     assert value in history.check()
+
+
+@pytest.mark.parametrize("cause", ["reconnection", "new grant"])
+async def test_a_withdrawal_stands_when_the_next_version_is_sent_again(history, cause):
+    pod, log = history.pod, history.log
+    history.put()
+    history.check()
+    pod.is_slow = True
+    history.withdraw(c.Purge)
+    history.put("not writable")
+    pod.catch_up()
+    if cause == "reconnection":
+        pod.stop()
+        pod.connect()
+    else:
+        log.version(log.make(c.Revoke, history.name, grants=GRANTS))
+        pod.catch_up()
+        log.version(log.make(c.Grant, history.name, grants=GRANTS))
+    pod.catch_up()
+    pod.finish_writing()
+    assert b"<value" not in history.check()
+
+
+@pytest.mark.parametrize("writes", [1, HISTORY])
+@pytest.mark.parametrize("is_deleted", [True, False])
+async def test_a_deletion_withdraws_the_version_on_trial(tmp_path, is_deleted, writes):
+    history = History(tmp_path, "shop/db", True)
+    history.put()
+    on_trial = history.put(canary=True)
+    log = history.log
+    log.version(log.make(c.Admit, "shop/db", index=log.store.get("shop/db").index, wave=1, pod="shop/web"))
+    assert on_trial in history.check()
+    history.pod.stop()
+    if is_deleted:
+        history.withdraw(c.Delete)
+    for _ in range(writes):
+        history.put("not writable")
+    assert (on_trial in history.check()) == (not is_deleted and writes == 1)
+    assert history.put() in history.check()
 
 
 async def test_a_pod_far_behind_keeps_its_files_during_a_slow_write(history):

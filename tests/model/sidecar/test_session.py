@@ -63,7 +63,7 @@ class SidecarLife(RuleBasedStateMachine):
         self.vouched = set()  # names HELLO or a SECRET named on this stream and no GONE took back
         self.spoken = {}  # name -> last word of this stream's open batch: a version, or "gone"
         self.word = {}  # name -> last committed word, on any stream
-        self.withdrawn = {}  # name -> the version that a committed GONE took back, whatever followed it
+        self.withdrawn = {}  # name -> the versions that a committed GONE took back, whatever followed them
 
     @initialize(
         want=st.sampled_from([(), ("a/a",), ("a/a", "b/c")]), mode=st.sampled_from(["run"] * 4 + ["init"]), at=chance
@@ -149,7 +149,7 @@ class SidecarLife(RuleBasedStateMachine):
         for one, change in action.changes.items():
             before = self.disk.held.get(one, 0)
             if change is None:
-                is_withdrawn = action.partial and 0 < before <= self.withdrawn.get(one, 0)
+                is_withdrawn = action.partial and 0 < before <= max(self.withdrawn.get(one) or [0])
                 assert self.word.get(one) == "gone" or is_withdrawn, f"{one} would be removed without a word"
             else:
                 assert change.name == one and change.version == self.word[one], "what nobody committed"
@@ -228,13 +228,12 @@ class SidecarLife(RuleBasedStateMachine):
             for word in words:
                 if word == "gone":
                     if current != "gone":
-                        self.withdrawn[one] = current
+                        self.withdrawn.setdefault(one, set()).add(current)
                     current = "gone"
                 elif word >= floor and (current == "gone" or word > current):
                     current = word
             self.word[one] = current
-            if current == self.withdrawn.get(one):
-                del self.withdrawn[one]
+            self.withdrawn.get(one, set()).discard(current)
             if current != "gone":
                 self.committed[one] = max(current, self.committed.get(one, 0))
         if sync.full:
