@@ -181,6 +181,13 @@ class Rollout:
         return [pod for pod in recipients if self.stranded_on(pod) and (pod.version or 0) < self.version]
 
     @property
+    def silent(self) -> list[Standing]:
+        """The other disconnected pods that are not waited for, and are not known to have the newest version."""
+        recipients = (pod for pod in self.pods if not pod.connected and pod.reason not in reasons.NOT_WAITED_FOR)
+        behind = (pod for pod in recipients if (pod.version or 0) < self.version)
+        return [pod for pod in behind if not (pod.counts or self.stranded_on(pod) or pod.node in self.absent)]
+
+    @property
     def counted(self) -> list[Standing]:
         """The pods that the rollout waits for."""
         return [pod for pod in self.pods if pod.counts]

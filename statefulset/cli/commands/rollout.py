@@ -138,6 +138,8 @@ def _describe_uncounted(progress: Rollout) -> list[str]:
         parts.append(
             f"{len(uncounted_orphans)} more, lost with {uncounted_orphans[0].node}, may still run with an older version"
         )
+    if progress.silent:
+        parts.append(f"{len(progress.silent)} more, disconnected, may still run with an older version")
     return parts
 
 
@@ -270,10 +272,11 @@ def rollout() -> None:
 def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: bool) -> None:
     """Show how many pods have the newest version of a secret in their files, and why the others do not.
 
-    Queries every node. Pods that are gone for two minutes, or are not granted the secret, are shown and not waited for.
-    Neither is the restart of an application that reads the secret only when it starts, unless its login has ended and
-    it has `notify: restart`. The first line also counts the pods whose notification failed. They do not change the exit
-    code, and neither do the pods listed as unhealthy.
+    Queries every node. Pods that have not been connected for two minutes, even running ones, or are not granted the
+    secret, are shown and not waited for. Neither is the restart of an application that reads the secret only when it
+    starts, unless its login has ended and it has `notify: restart`. The first line also counts the pods whose
+    notification failed. They do not change the exit code, and neither do the pods listed as unhealthy.
+    Before you revoke an old value, check `safe history --pods`.
 
     The pods of a lost member are waited for until they reconnect. With a kubeconfig it also checks which pods exist.
     Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.

@@ -43,6 +43,7 @@ def api(tmp_path: Path, tls: Any, make_server: Any) -> Iterator[ApiServer]:
     ports = {"safe-0": 1} | {name: int(server.url.rpartition(":")[2]) for name, server in servers.items()}
     with installation(tmp_path, ports, tls.ca.cert_pem.bytes().decode()) as running:
         running.tokens["good-token"] = "ops/admin"
+        running.nodes = [server.node for server in servers.values()]
         running.sidecars = servers["safe-1"].node.sidecars
         running.sidecars.add("api-0", {"payments/db": 2}, **CURRENT)
         for pod, machine in PLACES.items():
@@ -155,6 +156,14 @@ def test_a_rollout_completes_and_names_the_pods_that_may_still_run(safe: Any, ap
     assert done.code == 0 and "1 of 1 pod has it; 1 more on NotReady Kubernetes node m2 may still run" in done.text
     older = json.loads(safe("history", "payments/db", "--pods", "--json").text)["older"]
     assert not older["may_go"] and older["stranded"] == {"m2": ["payments/api-1"]} and len(older["unknown"]) == 1
+
+
+def test_a_rollout_counts_a_running_pod_that_no_node_knows(safe: Any, api: ApiServer) -> None:
+    for node in api.nodes:
+        node.raft.voters = MEMBERS[1:]
+    api.cluster.delete(("", "pods", "raftsafe", "safe-0"))
+    done = safe("rollout", "status", "payments/db")
+    assert done.code == 0 and "1 of 1 pod has it; 1 more, disconnected, may still run" in done.text
 
 
 def test_pods_that_do_not_exist_are_not_counted(safe: Any, api: ApiServer) -> None:

@@ -53,6 +53,16 @@ def test_status_counts_current_pods_and_explains_the_others(safe, stored):
     assert {one["pod"]: one["reason"] for one in data["pods"]}["api-3"] == "no_space"
 
 
+@pytest.mark.parametrize(("version", "error"), [(1, ""), (1, "no_space"), (2, "")])
+def test_first_line_counts_a_pod_that_has_long_been_disconnected(safe, stored, monkeypatch, version, error):
+    monkeypatch.setattr("node.delivery.rollout.RECONNECT_GRACE_MS", 0)
+    stored.node.sidecars.add("api-0", {"payments/db": 2})
+    stored.node.sidecars.add("api-1", {"payments/db": version}, connected=False, error=error)
+    result = safe("rollout", "status", "payments/db")
+    caveat = "" if version == 2 else "; 1 more, disconnected, may still run with an older version"
+    assert (result.code, result.text.splitlines()[0]) == (0, f"payments/db version 2: 1 of 1 pod has it{caveat}")
+
+
 def test_status_succeeds_when_all_pods_are_current(safe, stored):
     stored.node.sidecars.add("api-0", {"payments/db": 2})
     result = safe("rollout", "status", "payments/db", "--wait")
