@@ -35,6 +35,8 @@ IDENTITY: Final = "raftsafe-identity"
 """The Secret with the store's keys, and the ConfigMap with its public certificate."""
 RECOVERY_KEY: Final = "raftsafe/recovery-key"
 """The secret in the store that holds the public recovery key."""
+BOOKKEEPING_SECRETS: Final = (RECOVERY_KEY, "raftsafe/proven-backup")
+"""Records that are stored as secrets, although nothing in them is secret. Every store has these same names."""
 ENCRYPTED_COPY: Final = "raftsafe.io/encrypted"
 """The label of an encrypted copy of the identity Secret that a node has saved."""
 KMS_CONTAINER: Final = "kms"

@@ -13,7 +13,7 @@ from node.model.answers import Secret
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import MAX_NAMED, Finding, few, installation_check
-from statefulset.installation import RECOVERY_KEY
+from statefulset.installation import BOOKKEEPING_SECRETS
 
 _MAX_FINDINGS = 10
 """The most namespaces that get a finding of their own."""
@@ -31,7 +31,7 @@ def namespaces(facts: Facts, installed: Installed) -> Iterator[Finding]:
     if isinstance(facts.secrets, Unknown):
         yield Finding("namespaces", "skipped", facts.secrets.why)
         return
-    secrets = [secret for secret in facts.secrets if secret.name != RECOVERY_KEY]
+    secrets = [secret for secret in facts.secrets if secret.name not in BOOKKEEPING_SECRETS]
     orphans, grants = _left_behind(secrets, existing)
     missing = sorted(orphans.keys() | grants.keys())
     for namespace in missing[:_MAX_FINDINGS]:

@@ -25,6 +25,7 @@ import msgspec
 
 from node.model import audit
 from node.model.basic import MAX_INT
+from statefulset import installation
 from statefulset.exposure import sql
 from statefulset.exposure.entries import AuditLine
 
@@ -37,8 +38,7 @@ UNKNOWN_VERSION: Final = 0
 """Stands for a version number that the log does not give."""
 COPY_KINDS: Final = ("backup", "replica")
 """The ways in which a holder can have the whole store."""
-BOOKKEEPING_SECRETS: Final = ("raftsafe/recovery-key", "raftsafe/proven-backup")
-"""Records that are stored as secrets, although nothing in them is secret."""
+BOOKKEEPING_SECRETS: Final = installation.BOOKKEEPING_SECRETS
 
 _WRITE_KINDS: Final = {
     "admin.secret.put": "put",

@@ -12,7 +12,7 @@ from node.model.answers import Secret
 from sidecar.settings import render_rules
 from sidecar.settings.replacement import Replacement, Volume
 from statefulset import output
-from statefulset.client import unrequested
+from statefulset.client import merge, unrequested
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, few
 from statefulset.doctor.moves import references
@@ -146,7 +146,10 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         if offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
             remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
         yield Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
-    if secret and (obstacle := _why_withheld(secret, workload, scene.now_ms)):
+    if secret and (older := _older_version_for(secret, workload)):
+        what = f"new pods get version {older} of {name}, whose keys and validity window are not checked"
+        yield Finding("secrets", "skipped", what, f"{_command('safe', 'history', name)} lists its keys")
+    elif secret and (obstacle := _why_withheld(secret, workload, scene.now_ms)):
         what = f"{_at_reference(workload, name)} needs {name}, which {obstacle}"
         yield Finding("secrets", "FAIL", what, f"{_command('safe', 'explain', workload.account, name)} says what to do")
     yield from _missing_keys(scene, workload, name, need, offer)
@@ -170,14 +173,28 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
     yield Finding("secrets", "FAIL" if need.is_required or has_original else "warn", what, remedy)
 
 
+def _older_version_for(secret: Secret, workload: Workload) -> int:
+    """Return the version that new pods get while a canary or an applier holds the newest back, or else 0."""
+    if secret.deleted or secret.applier == workload.account or _is_only_on_trial(secret):
+        return 0
+    version = merge.lowest_current_version(secret)
+    return version if version < secret.version else 0
+
+
+def _is_only_on_trial(secret: Secret) -> bool:
+    return bool(secret.canary and secret.canary.state == "running" and secret.canary.absent)
+
+
 def _why_withheld(secret: Secret, workload: Workload, now_ms: int) -> str:
     if secret.starts_after(now_ms):
         return f"is not valid before {output.when(secret.start_ms)}"
     if secret.has_expired(now_ms):
         return "has expired"
-    if secret.applying and not secret.applying.released and secret.applier != workload.account:
+    if secret.applier == workload.account:
+        return ""
+    if secret.applying and not secret.applying.released:
         return "waits for its applier"
-    return ""
+    return "only the pods of its canary get" if _is_only_on_trial(secret) else ""
 
 
 def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offer: _Offer) -> Iterator[Finding]:

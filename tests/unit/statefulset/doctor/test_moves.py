@@ -100,6 +100,26 @@ def test_correct_move_has_no_finding(text, more):
     assert problems(text, **more) == ""
 
 
+ON_TRIAL = {"state": "running", "version": 2, "before": 1}
+
+
+@pytest.mark.parametrize(
+    ("newest", "levels"),
+    [
+        ({"canary": ON_TRIAL}, {"skipped"}),
+        ({"applying": {"released": 1}}, {"skipped"}),
+        ({"canary": ON_TRIAL, "not_before_ms": 9000}, {"skipped"}),
+        ({"canary": ON_TRIAL, "keys": ["other"]}, {"skipped", "FAIL"}),
+        ({"canary": ON_TRIAL | {"absent": True}}, {"FAIL"}),
+        ({"applying": {"released": 0}}, {"FAIL"}),
+        ({"applying": {"released": 2}}, {"ok"}),
+    ],
+)
+def test_newest_version_proves_nothing_while_new_pods_get_an_older_one(newest, levels):
+    found = examine(WEB, secrets=[secret(version=2, **newest)])
+    assert {each.level for each in found if each.check == "secrets"} == levels
+
+
 SUB_PATH = """\
           volumeMounts: [{name: v, mountPath: /ca, subPath: ca.crt}]
       volumes: [{name: v, secret: {secretName: db}}]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.api import verified_backup
 from node.model.answers import Secret
 from statefulset.doctor.facts import Unknown
 from statefulset.installation import RECOVERY_KEY
@@ -22,6 +23,7 @@ from .healthy import NOW, facts, installed, levels, said
         ("shared/db", ["*/*"], "ok", "does not exist: shared/db"),
         ("shop/db", ["new/web"], "ok", "reuse of its name: shop/db"),
         (RECOVERY_KEY, [], "ok", "no grant"),
+        (verified_backup.RECORD_NAME, [], "ok", "no grant"),
     ],
 )
 def test_only_what_nobody_receives_is_to_be_purged(name: str, grants: list[str], level: str, text: str) -> None:
