@@ -31,7 +31,7 @@ RUNS = {  # the longest first
     "tests.bench.aged_node": "--quick",
     "tests.bench.certificates": "",
     "tests.process.product": "--seeds 1 --first 3 --steps 5",
-    "tests.model.simulation.mutation": "--only vote_for_anyone",
+    "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
     "tests.model.fuzz": "--seed 1 --seconds 2 --only frames",
 }
 
