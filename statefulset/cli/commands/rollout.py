@@ -66,8 +66,7 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
-        behind = progress.tried or progress.is_held or any(pod.reason and pod.connected for pod in progress.counted)
-        if not behind or progress.expired or progress.undone or seconds_left <= 0:
+        if not _is_behind(progress) or progress.expired or progress.undone or seconds_left <= 0:
             progress = rollouts.account(client, progress)
             # With a tunnel, `account` lists pods from the API server, so poll at the slower interval.
             pause = POLL_INTERVAL_SECONDS if client.connection.tunnel is None else CENSUS_INTERVAL_SECONDS
@@ -77,6 +76,10 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             output.note(line)
             last_printed = line
         time.sleep(min(pause, seconds_left))
+
+
+def _is_behind(progress: Rollout) -> bool:
+    return progress.tried or progress.is_held or any(pod.reason and pod.connected for pod in progress.counted)
 
 
 def _is_undo_on_its_way(progress: Rollout) -> bool:
