@@ -68,7 +68,8 @@ def steps(lab: Lab, start: Start) -> Figures:
         sub_paths = folder / "lib/kubelet/pods" / uid / "volume-subpaths"
         ends["sidecar, probe and the kubelet's polls"] = float(run("stat", "--format=%.9W", sub_paths))
     application = _container_id(status["containerStatuses"][0])
-    ends["subPath mounts"], ends["application's container"] = _runtime_times(log, "StartContainer", application)
+    created, started = _runtime_times(log, "StartContainer", application)
+    ends |= {"subPath mounts and container creation": created, "application's container": started}
     ends["the kubelet's last poll"] = start.ready
     spans = itertools.pairwise([start.requested, *ends.values()])
     return {(f"step: {step}", "ms"): 1000 * (end - begin) for step, (begin, end) in zip(ends, spans, strict=True)}
