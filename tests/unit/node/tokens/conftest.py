@@ -19,8 +19,10 @@ from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
 from node.tokens.keys import KeySet
 from node.tokens.verify import Issuers, Verifier
+from statefulset.dev import issuer as dev_issuer
 
 from ....fakes.manual_clock import ManualClock
+from ....fakes.reserved_port import reserved_port
 
 JWKS = "/openid/v1/jwks"
 MIME = "application/jwk-set+json"
@@ -166,6 +168,15 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> tuple[trustme.CA, Pat
     path = tmp_path_factory.mktemp("issuer") / "ca.pem"
     ca.cert_pem.write_to_path(str(path))
     return ca, path
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[dev_issuer.Issuer]:
+    """The API server of `safe dev`. Each test has its own, because a canceled request can arrive after its test."""
+    server = dev_issuer.Issuer(tmp_path / "issuer", reserved_port())
+    server.start()
+    yield server
+    server.stop()
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
-import random
 import time
 from types import SimpleNamespace
 
@@ -19,9 +18,7 @@ from node.tokens.checks import TokenChecks
 from node.tokens.kube_api import KubeApi
 from node.tokens.resource_watch import Presence
 from node.tokens.verify import PodBinding
-from statefulset.dev import ports
-from statefulset.dev.issuer import NODE_TOKEN, Issuer
-from statefulset.dev.metadata import MetadataStore
+from statefulset.dev.issuer import NODE_TOKEN
 from statefulset.dev.reviews import Switches
 
 from .... import waiting
@@ -29,19 +26,8 @@ from .... import waiting
 WEB = PodBinding("pod", "account", ("issuer", "key"), 0.0)
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    issuer = Issuer(tmp_path_factory.mktemp("issuer"), ports.choose(1, random.Random()).issuer)
-    issuer.start()
-    yield issuer
-    issuer.stop()
-
-
 @pytest.fixture
 def api(server):
-    server.api.switches = Switches()
-    server.api.requests.clear()
-    server.api.metadata = {"pods": MetadataStore(), "serviceaccounts": MetadataStore()}
     server.api.metadata["pods"].add("shop", "web-0", "pod")
     server.api.metadata["serviceaccounts"].add("shop", "web", "account")
     return server.api

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gzip
 import logging
-import random
 
 import pytest
 import trustme
@@ -15,25 +14,15 @@ from node.tokens import kube_api as module
 from node.tokens import reviews
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.reviews import Right, User
-from statefulset.dev import ports
 from statefulset.dev import reviews as dev_reviews
-from statefulset.dev.issuer import NODE_TOKEN, Issuer
+from statefulset.dev.issuer import NODE_TOKEN
 
 READ = Right("get", "safesecrets", "", "pay", "db")
 ALICE = User("alice", "u", ("devs",), (("scopes", ("a", "b")),))
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    issuer = Issuer(tmp_path_factory.mktemp("issuer"), ports.choose(1, random.Random()).issuer)
-    issuer.start()
-    yield issuer
-    issuer.stop()
-
-
 @pytest.fixture
 async def kube(server):
-    server.api.switches = dev_reviews.Switches()
     found = KubeApi(server.url, server.ca_file, server.ca_file.with_name(NODE_TOKEN))
     yield found
     await found.close()
@@ -125,7 +114,6 @@ async def test_client_recovers_after_dropped_connections(kube, server):
 async def test_request_to_a_slow_server_times_out(kube, server, monkeypatch, eventually):
     monkeypatch.setattr(module, "REQUEST_TIMEOUT_SECONDS", 250)
     server.api.switches.slow = 3600.0
-    server.api.requests.clear()
     request, loop = asyncio.create_task(away(kube)), asyncio.get_running_loop()
     await eventually(lambda: server.api.requests)
     clock = loop.time
