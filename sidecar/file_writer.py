@@ -232,16 +232,11 @@ class FileWriter:
         self._listener.on_written(update, plan.dropped, swapped, plan.failures, hidden, unrendered)
 
     def _unused_changes(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> frozenset[str]:
-        """Return the changed secrets for which the application does not need a restart.
-
-        This applies only to a pod that has `notify: restart` and also `env` or `render`, because those show what the
-        application uses. Every change counts as used if a rendered file has changed or has failed.
-        """
+        """Return the changed secrets for which the application does not need a restart."""
         settings, files = self._settings, self.files
-        if not in_use.restarts_on_change(settings) or not in_use.required_rules(settings):
+        if not in_use.pinned_secrets(settings):
             return frozenset()
-        if plan.failures or not files.has_rendered_files(plan.rendered):
-            return frozenset()
+        changed_files = self._changed_files(plan)
         unused = set()
         for name, secret in files.effective_changes(update.changes).items():
             try:
@@ -249,9 +244,18 @@ class FileWriter:
             except WriteError:
                 # The old value cannot be compared, so the change counts as used.
                 continue
-            if in_use.is_unused_change(settings, name, old, secret.fields if secret else {}, own_namespace):
+            new = secret.fields if secret else {}
+            if not in_use.needs_restart(settings, name, old, new, own_namespace, changed_files):
                 unused.add(name)
         return frozenset(unused)
+
+    def _changed_files(self, plan: RenderPlan) -> set[str]:
+        """Return the paths of the rendered files that the plan changes, or whose new content is unknown."""
+        unknown = plan.failures.keys() | (plan.dropped.keys() - plan.optional)
+        added_or_removed = plan.rendered.keys() ^ self.files.manifest.rendered.keys()
+        contents = {path: file.data for path, file in plan.rendered.items() if file.data is not None}
+        rewritten = {path for path, data in contents.items() if not self.files.has_content(path, data)}
+        return unknown | added_or_removed | rewritten
 
     def _needs_notification(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> bool:
         """Return whether the application must be notified of this update.

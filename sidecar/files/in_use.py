@@ -21,13 +21,14 @@ Other terms:
 - The *overlap fields* hold the previous and the next value of a field during a rotation.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from sidecar.files.manifest import Manifest
 from sidecar.settings.environment import Settings
 from sidecar.settings.notify_rule import RESTART
-from sidecar.settings.render_rules import ENVIRON, TEMPLATE, RenderRule
+from sidecar.settings.render_rules import ENVIRON, REPLACED, TEMPLATE, RenderRule
+from sidecar.settings.replacement import Volume
 from sidecar.wire import names
 
 OVERLAP_SUFFIXES: Final = names.OVERLAP_SUFFIXES
@@ -77,6 +78,33 @@ def named_secrets(settings: Settings, own_namespace: str) -> frozenset[str]:
     return names.qualified((*settings.secrets, *rendered), own_namespace).difference(settings.optional_secrets)
 
 
+def needs_restart(
+    settings: Settings, secret: str, old: Fields, new: Fields, own_namespace: str, changed_files: Collection[str]
+) -> bool:
+    """Return whether the application goes on using the old version of a pinned secret until it restarts.
+
+    `changed_files` are the paths of the rendered files, including those for variables, that the update may change.
+    """
+    if not required_rules(settings):  # nothing shows what the application uses
+        return True
+    if not changed_files:
+        return not is_unused_change(settings, secret, old, new, own_namespace)
+    if restarts_on_change(settings) or any(_is_pinned(rule) for rule in settings.render if rule.path in changed_files):
+        return True
+    # The application can reload the files that have changed, but is not known to. So its current values must stay.
+    return not _changes_only_overlap(old, new)
+
+
+def _is_pinned(rule: RenderRule) -> bool:
+    """Return whether a container gets this file only at startup: as variables, or through a subPath."""
+    return rule.replaces.pinned if isinstance(rule.replaces, Volume) else rule.format in (ENVIRON, REPLACED)
+
+
+def _changes_only_overlap(old: Fields, new: Fields) -> bool:
+    changed = (field for field in old.keys() | new.keys() if old.get(field) != new.get(field))
+    return all(field.endswith(OVERLAP_SUFFIXES) for field in changed)
+
+
 def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, own_namespace: str) -> bool:
     """Return whether the application can do without a change that leaves its variables and rendered files as they are.
 
@@ -86,8 +114,7 @@ def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, 
         return True
     rendered = names.qualified((name for rule in required_rules(settings) for name in rule.secrets), own_namespace)
     if secret in rendered:
-        changed = (field for field in old.keys() | new.keys() if old.get(field) != new.get(field))
-        return all(field.endswith(OVERLAP_SUFFIXES) for field in changed)
+        return _changes_only_overlap(old, new)
     # A pod that lists its secrets uses all of them. Any other pod only happens to be granted this one.
     return not settings.secrets
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 MAX_PAGES: Final = 20
-CANNOT_FOLLOW: Final = "reads {secret} only at startup, so each step of its rotation waits until the pod is recreated"
+CANNOT_FOLLOW: Final = "reads {secret} only at startup, so each rotation waits until the pod is recreated"
 CANNOT_FOLLOW_REMEDY: Final = (
     "read the files through the sidecar, or add `raftsafe.io/notify: restart` to a pod that has one"
 )

@@ -7,7 +7,11 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from node.delivery.subscriber import Subscription
+from sidecar.files import in_use
 from sidecar.files.inventory import Inventory, SavedState
+from sidecar.files.manifest import Manifest, SecretEntry
+from sidecar.settings.environment import Settings
+from sidecar.settings.render_rules import parse_env
 from sidecar.wire import frames
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import VERSIONS
@@ -19,6 +23,8 @@ from .member import Member
 
 WEB, WORKER, JOB = "web", "worker", "job"
 """An application that reloads and is first in a canary, one that has variables, and one that starts and ends."""
+WORKER_ENV = f"{NAME}:user, {NAME}:password"
+WORKER_SETTINGS = Settings("run", "/files", secrets=(NAME,), render=tuple(parse_env(WORKER_ENV).values()))
 SLOTS = ("", ".previous", ".next")
 Fields = Mapping[str, bytes]
 
@@ -38,6 +44,16 @@ def logins_in(*versions: Fields) -> frozenset[Login]:
     return frozenset(login for fields in versions for slot in SLOTS if (login := login_of(fields, slot)))
 
 
+def _manifest_of(volume: SavedState) -> Manifest:
+    secrets = {name: SecretEntry(version, "", ()) for name, version in volume.held.items()}
+    return Manifest(secrets=secrets, store=volume.store, former=volume.former)
+
+
+def _worker_needs_restart(old: Fields, new: Fields) -> bool:
+    changed_files = [] if login_of(old) == login_of(new) else [rule.path for rule in WORKER_SETTINGS.render]
+    return in_use.needs_restart(WORKER_SETTINGS, NAME, old, new, "shop", changed_files)
+
+
 @dataclasses.dataclass
 class Pod:
     name: str
@@ -46,7 +62,7 @@ class Pod:
     files: Fields = dataclasses.field(default_factory=dict)
     loaded: Login | None = None
     started: Mapping[str, int] | None = dataclasses.field(default_factory=dict)
-    """As in a receipt: the version at startup once the variables differ from the files, or None if that is unknown."""
+    """As in a receipt: the version at startup once the worker needs a restart, or None if that is unknown."""
     is_online: bool = True
 
     @property
@@ -59,19 +75,16 @@ class Pod:
         return 0 if self.volume.former else self.volume.held.get(NAME, 0)
 
     def manifest(self) -> dict:
-        uses = {"SAFE_ENV": f"PASSWORD={NAME}:password"} if self.name == WORKER else {"SAFE_VERIFY": "http GET /"}
+        uses = {"SAFE_ENV": WORKER_ENV} if self.name == WORKER else {"SAFE_VERIFY": "http GET /"}
         pod = reviews.pod("shop", self.account, self.name, "", {"SAFE_TARGET": "/files", "SAFE_SECRETS": NAME, **uses})
         pod["metadata"]["creationTimestamp"] = output.when(self.created_ms)
         return pod
 
     def write(self, files: Fields, volume: SavedState) -> None:
-        if self.name == WORKER and self.loaded and self.started is not None:
-            if not self.started and login_of(files) != self.loaded:
-                self.started = {NAME: self.version}
-            if self.started and (volume.store != self.volume.store or self.volume.former):
-                self.started = None
-            elif self.started == volume.held:
-                self.started = {}
+        if self.name == WORKER and self.loaded:
+            before = dataclasses.replace(_manifest_of(self.volume), complete=True, started=self.started)
+            changed = [NAME] if files != self.files and _worker_needs_restart(self.files, files) else []
+            self.started = in_use.next_started_versions(before, _manifest_of(volume), changed)
         self.files, self.volume = files, volume
 
     def load(self) -> None:
