@@ -84,6 +84,8 @@ class Upkeep:
         """The last measurement of the volume; all zeros until the first one."""
         # Whether a measurement, or a scrub step, is running in a thread.
         self._measuring = self._scrubbing = False
+        self._checking_unused = False
+        """Whether the WAL thread has yet to finish `_check_unused`."""
         self._usage_changed = False
         """Whether the use of the volume may have changed since the last measurement started."""
         self._tight = False
@@ -229,7 +231,7 @@ class Upkeep:
             self._pass_at = self._clock.now() + self._settings.scrub_every
             # Two small checks run once per pass: the unused end of the newest segment, and the files that are not
             # Raft's.
-            self._threads.wal(self._check_unused, then=self._repair_files)
+            self._start_check_of_unused()
             self._threads.upkeep(self._hooks.verify, then=self._record_repair)
 
         def work() -> list[tuple[str, str]]:
@@ -251,6 +253,17 @@ class Upkeep:
         except OSError:
             names = []
         return checks + [(name, snapshot.check(self._read, name, self._keys)) for name in names]
+
+    def _start_check_of_unused(self) -> None:
+        """Run `_check_unused`, unless the previous call is unfinished: writes would wait behind a growing queue."""
+
+        def done(damaged: list[tuple[str, str]]) -> None:
+            self._checking_unused = False
+            self._repair_files(damaged)
+
+        if not self._checking_unused:
+            self._checking_unused = True
+            self._threads.wal(self._check_unused, then=done)
 
     def _check_unused(self) -> list[tuple[str, str]]:
         """Verify that only zeros follow the newest segment's records. Run this in the WAL thread, which writes

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 
 import pytest
 
 from node.crypto.envelope import FileKeys
 from node.crypto.rootkey import RootKey
 from node.errors import Damage, Fatal
+from node.raft import scrub
 from node.raft.files import Folder
 from node.raft.interfaces import Refused
 from node.raft.membership import Membership
@@ -48,6 +50,11 @@ async def erased(trio, node):
     node.machine.erased = node.last_applied
     node.erase_now(node.last_applied)
     await trio.eventually(lambda: not node.status().disk.erasing)
+
+
+def has_nothing_to_write(node):
+    """A later write, such as the vote after a stall, would replace a damaged end mark before it is noticed."""
+    return node.leading and node.disk.free and not (node.core.log.pending or node.core.log.hint_pending)
 
 
 def flip(path, at):
@@ -90,7 +97,7 @@ async def test_a_running_node_repairs_each_of_its_files(tmp_path, monkeypatch):
         for what, damage in DAMAGES.items():
             node = trio.nodes["safe-0"]
             await node.propose(what.encode(), 20.0)
-            await trio.eventually(lambda node=node: node.disk.free and not node.core.log.hint_pending)
+            await trio.eventually(lambda node=node: has_nothing_to_write(node))
             damage(tmp_path / "safe-0")
             await trio.eventually(lambda node=node: node.status().disk.repairs and not node.status().disk.repairing)
             assert node.status().disk.losses == 0, what
@@ -98,6 +105,35 @@ async def test_a_running_node_repairs_each_of_its_files(tmp_path, monkeypatch):
             back = await trio.start("safe-0")
             await back.read_barrier(20.0)
             assert (back.core.member, back.machine.seen) == (member, node.machine.seen), what
+
+
+async def test_scrub_of_a_slow_disk_does_not_queue_up_in_front_of_writes(tmp_path, monkeypatch):
+    read, disk_responds = scrub.read_uncached, threading.Event()
+    passes, log_reads = [], []
+    disk_responds.set()
+
+    def slow_read(folder, name, offset, size):
+        data = read(folder, name, offset, size)
+        if name.endswith(".rss") and offset == 0:
+            passes.append(name)
+        elif "wal" in threading.current_thread().name and not data:
+            log_reads.append(name)
+            disk_responds.wait()
+        return data
+
+    monkeypatch.setattr(scrub, "read_uncached", slow_read)
+    async with store(tmp_path, 1, scrub_every=0.0, **ALONE) as trio:
+        node = trio.nodes["safe-0"]
+        disk_responds.clear()
+        passes.clear()
+        try:
+            await trio.eventually(lambda: len(passes) > 5)
+            monkeypatch.setattr(node.disk.upkeep, "tick", lambda: None)
+            log_reads.clear()
+        finally:
+            disk_responds.set()
+        await node.propose(b"behind the scrub", 20.0)
+        assert len(log_reads) <= 1
 
 
 async def test_damaged_header_does_not_stop_a_node_during_root_key_rotation(tmp_path):
