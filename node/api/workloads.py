@@ -17,7 +17,7 @@ from node.api import auth, context, privacy, values, views
 from node.api.admin_api import AdminApi, Call
 from node.errors import Rejected
 from node.model import routes
-from node.model.answers import Explained, LostMember, Rollout, Standing, blamed_namespace
+from node.model.answers import APPLIER_OUTSIDE_WINDOW, Explained, LostMember, Rollout, Standing, blamed_namespace
 from node.model.answers_consumers import Consumers
 from node.model.queries import ExplainQuery
 from node.model.requests import Nothing
@@ -78,6 +78,18 @@ def _with_ended_logins(api: AdminApi, record: Record, pods: list[Standing]) -> l
     return [replace(pod, login_ended=True) if pod.in_use in ended and not pod.outside_canary else pod for pod in pods]
 
 
+def _with_window_detail(record: Record, pods: list[Standing], wall_ms: int) -> list[Standing]:
+    """Explain why the applier's pods keep an older version. They get no `reason`, because they have what is due."""
+    if not record.is_held or record.for_applier(wall_ms).version >= record.settled().version:
+        return pods
+
+    def is_kept_back(pod: Standing) -> bool:
+        is_applier = f"{pod.namespace}/{pod.serviceaccount}" == record.attributes.applier
+        return is_applier and pod.connected and not (pod.reason or pod.detail)
+
+    return [replace(pod, detail=f"the applier {APPLIER_OUTSIDE_WINDOW}") if is_kept_back(pod) else pod for pod in pods]
+
+
 async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     """Report which of this node's pods have the secret's current version, and why the others do not."""
     _refuse_if_undone_to_deleted(api.get_record(call.name, include_deleted=True))
@@ -86,6 +98,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     raft = api.services.raft.status()
     # A *standing* is the status of this secret in one pod.
     standings = _with_ended_logins(api, record, [pod async for pod in api.services.sidecars.rollout(record)])
+    standings = _with_window_detail(record, standings, api.services.clock.wall_ms())
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
     waiting = api.services.canary_waits(record)

@@ -152,6 +152,7 @@ class Rotation(Answer, frozen=True, kw_only=True):
     failure: Annotated[str, doc("Why the last attempt failed; empty if it did not.")]
 
 
+APPLIER_OUTSIDE_WINDOW: Final = "does not get it outside its validity window"
 APPLIER_CAUSES: Final = {
     "absent": "has no running pod",
     "not_granted": "is not granted the secret",

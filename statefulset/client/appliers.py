@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from node.model import grants, queries, routes
-from node.model.answers import APPLIER_CAUSES, Secret
+from node.model.answers import APPLIER_CAUSES, APPLIER_OUTSIDE_WINDOW, Secret
 from node.model.answers_changes import InProgress
 from statefulset import output
 from statefulset.client.errors import ClientError
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 MAX_PAGES: Final = 20
 LATE_AFTER_MS: Final = 30_000
 """How long a change may wait before it is reported even without a cause."""
-OUTSIDE_WINDOW: Final = "does not get it outside its validity window"
 WITHOUT_OVERLAP: Final = (
     "without overlap, its applier replaces a value while applications still use it; add --generate and --overlap"
 )
@@ -119,7 +118,7 @@ def describe_wait(secret: Secret) -> str:
         return ""
     cause = APPLIER_CAUSES.get(waiting.cause, waiting.cause)
     if is_outside_window(secret):
-        cause = OUTSIDE_WINDOW
+        cause = APPLIER_OUTSIDE_WINDOW
     applier = f"the applier {secret.applier}" + (f", which {cause}" if cause else "")
     if waiting.released == secret.version:
         return f"an old value may still be live: version {secret.version} is not confirmed by {applier}"

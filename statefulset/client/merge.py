@@ -16,11 +16,21 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
-from node.model.answers import HIDDEN, Applying, Canary, CanaryWorkload, LostMember, Pod, Secret, Sidecar, Standing
+from node.model.answers import (
+    APPLIER_OUTSIDE_WINDOW,
+    HIDDEN,
+    Applying,
+    Canary,
+    CanaryWorkload,
+    LostMember,
+    Pod,
+    Secret,
+    Sidecar,
+    Standing,
+)
 from node.model.answers import Rollout as NodeRollout
 from sidecar.wire import reasons
 from statefulset import output
-from statefulset.client import appliers
 from statefulset.client.decoding import amended, to_json
 from statefulset.client.failures import unavailable
 from statefulset.client.http import Answer
@@ -29,7 +39,8 @@ from statefulset.client.retries import Failure, Stop
 Data = TypeVar("Data")
 Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
-OUTSIDE_WINDOW: Final = f"the applier {appliers.OUTSIDE_WINDOW}"
+OUTSIDE_WINDOW: Final = f"the applier {APPLIER_OUTSIDE_WINDOW}"
+"""Unused, and kept as a released name."""
 
 
 def key(pod: Pod) -> Key:
@@ -316,9 +327,6 @@ def _marked_if_behind(answers: Sequence[NodeRollout], newest: NodeRollout) -> It
                 yield pod
             elif not pod.connected:
                 yield amended(pod, reason=reasons.DISCONNECTED)
-            elif pod.outside_canary and answer.applying and answer.version == newest.version and not answer.stale:
-                # Its node has the newest version, and withholds it from the applier for only one reason.
-                yield amended(pod, reason=reasons.POD_BEHIND, detail=OUTSIDE_WINDOW)
             else:
                 yield amended(pod, reason=reasons.STALE if pod.node in stale_nodes else reasons.POD_BEHIND)
 

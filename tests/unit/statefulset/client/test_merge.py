@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from node.model.answers import Rollout, Sidecar, Standing
+from node.model.answers import Applying, Canary, Rollout, Sidecar, Standing
 from statefulset.client import merge
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer
@@ -110,3 +110,10 @@ def test_pod_outside_the_canary_is_not_late():
     undone = {**canary, "state": "undone"}
     found = merge.rollout([answer(node, version=3, canary=undone) for node in NODES])
     assert found.undone and not found.tried and found.complete
+
+
+def test_validity_window_is_not_blamed_for_a_node_that_has_yet_to_apply_a_promotion():
+    canary, applying = made(Canary, state="running", version=2, before=1), made(Applying, released=2)
+    late = answer("safe-0", pod(version=1, pinned=True, outside_canary=True), canary=canary, applying=applying, index=8)
+    (merged,) = merge.rollout([late, answer("safe-1", applying=applying, index=9)]).pods
+    assert merged.reason and not merged.detail
