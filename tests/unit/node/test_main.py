@@ -20,6 +20,7 @@ from node import __main__ as program
 from node.errors import Fatal
 
 from ...fakes.namespaces import unshare
+from ...fakes.reserved_port import reserved_port
 
 pytestmark = pytest.mark.slow
 
@@ -38,9 +39,7 @@ def run(*arguments: str, within: tuple[str, ...] = (), **env: str) -> subprocess
 
 
 def port() -> str:
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{free.getsockname()[1]}"
+    return f"127.0.0.1:{reserved_port()}"
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ process.
 from __future__ import annotations
 
 import contextlib
-import socket
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +14,7 @@ import pytest
 
 from ...fakes.admin_api import Server, admin
 from ...fakes.node_rights import Api
+from ...fakes.reserved_port import reserved_port
 from ...fakes.safe_command import Safe
 
 
@@ -71,9 +71,7 @@ def safe(server: Server, make_safe: Any) -> Any:
 @pytest.fixture
 def nowhere() -> str:
     """A URL on which nothing listens."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"https://127.0.0.1:{probe.getsockname()[1]}"
+    return f"https://127.0.0.1:{reserved_port()}"
 
 
 logged = admin.logged

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import socket
 from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from node.raft.node import RaftNode
 from node.settings import Address, Settings
 
 from .... import waiting
+from ....fakes.reserved_port import reserved_port
 from .rig import Rig
 
 
@@ -46,13 +46,7 @@ class Machine:
 
 
 def free_ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
+    return [reserved_port() for _ in range(count)]
 
 
 class Trio:

@@ -7,7 +7,6 @@ import dataclasses
 import functools
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -27,6 +26,7 @@ from .... import waiting
 from ....fakes.admin_api import Server as AdminServer
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Cluster
+from ....fakes.reserved_port import reserved_port
 
 PATIENCE = 60.0
 
@@ -44,9 +44,7 @@ class Control:
         _, env = api.found
         certificates.ca.cert_pem.write_to_path(str(folder / "ca.crt"))
         (folder / "token").write_text("good-token")
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
+        self.port = reserved_port()
         self.log = folder / "log"
         variables = {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import json
-import random
 import socket
 import ssl
 import urllib.request
@@ -12,14 +11,15 @@ from typing import Any
 import jwt
 import pytest
 
-from statefulset.dev import ports
 from statefulset.dev.errors import DevError
 from statefulset.dev.issuer import Issuer, SigningKey
+
+from ....fakes.reserved_port import reserved_port
 
 
 @pytest.fixture
 def issuer(tmp_path: Path) -> Iterator[Issuer]:
-    made = Issuer(tmp_path / "issuer", ports.choose(1, random.Random()).issuer)
+    made = Issuer(tmp_path / "issuer", reserved_port())
     made.start()
     yield made
     made.stop()
@@ -89,7 +89,7 @@ def test_silent_client_does_not_block_others(issuer: Issuer) -> None:
 
 
 def test_it_stops_and_its_port_is_free_again(tmp_path: Path) -> None:
-    port = ports.choose(1, random.Random()).issuer
+    port = reserved_port()
     for _ in range(2):
         made = Issuer(tmp_path / "issuer", port)
         made.start()

@@ -20,6 +20,7 @@ from statefulset.injector import policies
 from statefulset.injector.server import WebhookServer, application
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
+from ....fakes.reserved_port import reserved_port
 from .conftest import INJECTOR, pod
 
 IDLE = 90
@@ -36,8 +37,7 @@ def test_the_api_server_is_the_first_to_close_an_idle_connection():
         authority.issue_cert("127.0.0.1").configure_cert(served)
         authority.configure_trust(asked)
         server, loop = WebhookServer(INJECTOR, "raftsafe", lambda: True), asyncio.get_running_loop()
-        with socket.create_server(("127.0.0.1", 0)) as probe:  # of 0 each family would get a port of its own
-            port = probe.getsockname()[1]
+        port = reserved_port()  # of 0 each family would get a port of its own
         await server.start(port, served)
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=asked)
         try:
@@ -118,8 +118,7 @@ def test_no_work_is_done_for_a_review_that_the_api_server_gave_up(path, clean_cl
 
     async def scenario():
         server = WebhookServer(INJECTOR, "raftsafe", lambda: True, read)
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        port = reserved_port()
         await server.start(port, served)
         impatient, patient = [await asyncio.to_thread(connect, port) for _ in range(2)]
         post(impatient, "given-up")
