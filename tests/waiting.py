@@ -76,5 +76,16 @@ async def eventually(
         await asyncio.sleep(pause)
 
 
+def with_growing_timeout(attempt: Callable[[float], Result], accept: Callable[[Result], object]) -> Result:
+    """Call `attempt` with ever longer timeouts, and return the first result that `accept` takes, or the last.
+
+    It is for a call that always lasts its whole timeout, but must get a response before that, also on a slow machine.
+    """
+    for seconds in (0.5, 2.0, 8.0, 32.0):
+        if accept(result := attempt(seconds)):
+            break
+    return result
+
+
 def _timeout_message(what: Description, seconds: float, last: object) -> str:
     return f"not within {seconds:g} s: {what() if callable(what) else what}; last seen: {last}"

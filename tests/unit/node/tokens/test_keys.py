@@ -137,11 +137,11 @@ async def test_the_loop_fetches_refreshes_and_recovers(issuer: Any, clock: Any, 
         assert await keys.get("rsa-2")
     finally:
         await keys.stop()
-    asked = len(issuer.asked)
+    issuer.token_file.write_text("stopped")  # tells a new fetch from a canceled one that arrives late
     assert await keys.get("rsa-2"), "stopping forgets nothing"
     assert await keys.get("x") is None
     await asyncio.sleep(0.1)
-    assert len(issuer.asked) == asked
+    assert set(issuer.asked) == {(JWKS, "Bearer mine")}
 
 
 async def test_start_does_not_wait_for_the_issuer(issuer: Any, clock: Any) -> None:

@@ -6,6 +6,8 @@ import asyncio
 import functools
 import socket
 import subprocess
+import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +17,14 @@ from sidecar.notify.send import Check
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
 
 from .... import waiting
+from ....fakes.virtual_time import use_virtual_time
+
+
+@pytest.fixture
+async def virtual_time(monkeypatch):
+    use_virtual_time()
+    clocks = SimpleNamespace(monotonic=asyncio.get_running_loop().time, thread_time=time.thread_time)
+    monkeypatch.setattr(module, "time", clocks)
 
 
 def rig(monkeypatch, answers, verify=None, **options):
@@ -51,7 +61,7 @@ async def test_a_burst_is_one_notification_and_one_report(monkeypatch):
     assert len(calls) == 1 and reports == ["settled", ("", 1, 0)]
 
 
-async def test_the_first_set_is_not_notified_unless_asked(monkeypatch):
+async def test_the_first_set_is_not_notified_unless_asked(monkeypatch, virtual_time):
     notifier, calls, _ = rig(monkeypatch, [])
     change(notifier, False)
     await asyncio.sleep(0.5)
@@ -61,7 +71,7 @@ async def test_the_first_set_is_not_notified_unless_asked(monkeypatch):
     await eventually(lambda: calls)
 
 
-async def test_failed_notification_is_reported_and_retried(monkeypatch, capsys):
+async def test_failed_notification_is_reported_and_retried(monkeypatch, capsys, virtual_time):
     notifier, calls, reports = rig(monkeypatch, ["refused"], retries=1)
     change(notifier)
     await eventually(lambda: reports and reports[-1] == ("", 1, 0))
@@ -100,7 +110,7 @@ async def test_a_change_during_an_attempt_is_notified_as_well(monkeypatch):
     assert reports.count("settled") == 1
 
 
-async def test_cancel_stops_all_attempts(monkeypatch):
+async def test_cancel_stops_all_attempts(monkeypatch, virtual_time):
     notifier, calls, reports = rig(monkeypatch, [])
     change(notifier)
     notifier.cancel()
@@ -108,7 +118,7 @@ async def test_cancel_stops_all_attempts(monkeypatch):
     assert calls == [] == reports
 
 
-async def test_health_is_checked_after_the_notification(monkeypatch, capsys):
+async def test_health_is_checked_after_the_notification(monkeypatch, capsys, virtual_time):
     verify = VerifyRule("http", "GET", "http://127.0.0.1/healthz", within=0.2, delay=0.0)
     notifier, calls, reports = rig(monkeypatch, ["", "", "", "503", "503"], verify)
     change(notifier)

@@ -12,6 +12,8 @@ import pytest
 from sidecar.notify.send import http_request
 from sidecar.wire.reasons import is_rejection
 
+from ....waiting import with_growing_timeout
+
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
@@ -19,6 +21,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_response(int(self.path.rpartition("/")[2]))
         self.send_header("Location", "http://127.0.0.1:1/")
         self.end_headers()
+        if self.path.startswith("/endless/"):
+            self.rfile.read(1)  # the body does not end until the client disconnects
 
     do_GET = do_POST = answer
 
@@ -30,7 +34,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 def server():
     made = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     made.asked = []
-    thread = threading.Thread(target=made.serve_forever)
+    thread = threading.Thread(target=made.serve_forever, args=(0.01,))
     thread.start()
     yield made
     made.shutdown()
@@ -58,28 +62,12 @@ def test_url_outside_the_pod_is_refused():
         http_request("GET", "http://10.0.0.1/", 1.0)
 
 
-@pytest.fixture
-def stuck():
-    """Answers a status line, says that a body follows, and sends none; to /mute not even that."""
+def test_response_with_an_endless_body_counts(server):
+    url = f"http://127.0.0.1:{server.server_address[1]}/endless/200"
+    assert with_growing_timeout(lambda seconds: http_request("POST", url, seconds), lambda error: not error) == ""
+
+
+def test_missing_response_returns_a_readable_error():
     with socket.create_server(("127.0.0.1", 0)) as listener:
-
-        def answer():
-            peer, _ = listener.accept()
-            with peer:
-                if b"/mute" not in peer.recv(1 << 16):
-                    peer.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-                peer.recv(1)
-
-        thread = threading.Thread(target=answer)
-        thread.start()
-        yield listener.getsockname()[1]
-        thread.join()
-
-
-def test_response_with_an_endless_body_counts(stuck):
-    assert http_request("POST", f"http://127.0.0.1:{stuck}/reload", 0.3) == ""
-
-
-def test_missing_response_returns_a_readable_error(stuck):
-    url = f"http://127.0.0.1:{stuck}/mute"
-    assert http_request("POST", url, 0.3) == f"POST {url}: timed out"
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/mute"
+        assert http_request("POST", url, 0.3) == f"POST {url}: timed out"

@@ -201,7 +201,8 @@ def test_cli_leaks_no_value_when_the_server_fails(everything, make_safe, server)
         ValueError(VALUE),
     ):
         raft.broken = error
-        run(everything, safe, "put", "a/b", "--timeout", "0.5", code=1 if isinstance(error, Rejected) else 3)
+        timeout, code = ("60", 1) if isinstance(error, Rejected) else ("0.5", 3)
+        run(everything, safe, "put", "a/b", "--timeout", timeout, code=code)
     raft.broken = None
 
     def clumsy(self, name, write_id, fields):

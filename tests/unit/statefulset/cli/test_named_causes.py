@@ -14,6 +14,8 @@ from node.model.levels import Level
 from statefulset.client.errors import ClientError
 from statefulset.client.http import answer_of
 
+from ....waiting import with_growing_timeout
+
 
 @pytest.mark.parametrize(
     ("module", "words", "package", "extra"),
@@ -57,7 +59,10 @@ def test_a_released_node_that_waits_for_the_level_does_not_blame_some_nodes():
 def test_a_feature_that_waits_for_the_level_says_when_it_rises(safe, server, monkeypatch):
     status, wait = server.node.raft.status, "all members support level 2; it rises in 5 h 3 min if they still do"
     monkeypatch.setattr(server.node.raft, "status", lambda: replace(status(), level_waits_for=(wait,)))
-    result = safe("quota", "set", "a", "--secrets", "1", "--timeout", "0.5")
+    result = with_growing_timeout(
+        lambda seconds: safe("quota", "set", "a", "--secrets", "1", "--timeout", str(seconds)),
+        lambda result: wait in result.error,
+    )
     assert (
         result.code == 3 and "waits for level 6, and the store is at level 1" in result.error and wait in result.error
     )

@@ -12,7 +12,7 @@ import threading
 import pytest
 
 from ....fakes.safe_command import INSTALLED
-from ....waiting import until
+from ....waiting import until, with_growing_timeout
 
 
 def test_command_fails_if_no_server_listens(make_safe, nowhere):
@@ -64,7 +64,9 @@ def test_node_that_accepts_and_hangs_is_skipped(make_safe, server):
 def test_a_change_without_an_answer_may_have_been_made(safe, server):
     """The leader has it in its log and hears from nobody: what it sends later is carried out."""
     server.node.raft.hang = 30.0
-    result = safe("put", "a/b", "--timeout", "1", stdin=b"1")
+    result = with_growing_timeout(
+        lambda seconds: safe("put", "a/b", "--timeout", str(seconds), stdin=b"1"), lambda _: server.node.raft.hanging
+    )
     assert result.code == 3 and "may have been made" in result.error and "could be reached" not in result.error
     server.node.raft.hang = 0.0
     command = result.error.partition("hint: `safe ")[2].partition("`")[0]

@@ -27,9 +27,7 @@ def test_a_base_without_room_is_refused(base: int) -> None:
 def test_a_taken_port_is_named() -> None:
     free = ports.choose(3, random.Random())
     assert ports.taken(free) == []
-    with socket.socket() as other:
-        other.bind((ports.HOST, free.nodes[1].admin))
-        other.listen(1)
+    with socket.create_server((ports.HOST, free.nodes[1].admin)):
         assert ports.taken(free) == [free.nodes[1].admin]
         with pytest.raises(DevError, match=f"port {free.nodes[1].admin} on 127.0.0.1 is in use") as caught:
             ports.select(free.nodes[0].peer, 3, random.Random())

@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from node.errors import Rejected, level_too_low
 
+from .....waiting import with_growing_timeout
+
 AWAY = "safe-2 does not have the newest keys yet"
 COPY = "next: take a new copy of the Secret raftsafe-identity"
 
@@ -63,7 +65,9 @@ def test_retire_succeeds_at_a_level_that_has_no_key_rotation(safe, server, monke
         raise level_too_low("keys can be rotated when the store is at level 3", "wait")
 
     monkeypatch.setattr(server.node.keys, "retire", refuse)
-    result = safe("keys", "retire", "root", "--timeout", "0.5")
+    result = with_growing_timeout(
+        lambda seconds: safe("keys", "retire", "root", "--timeout", str(seconds)), lambda result: result.code == 0
+    )
     assert result.code == 0 and "nothing to retire" in result.text
 
 
