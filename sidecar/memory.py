@@ -69,16 +69,17 @@ def clean_ranges(lines: Iterable[str], files: Collection[str]) -> list[tuple[int
     ranges: list[tuple[int, int]] = []
     candidate: tuple[int, int] | None = None
     for line in lines:
-        columns = line.rstrip("\n").split(None, 5)
-        # A mapping starts with "start-end permissions offset device inode path", and "Name: size" lines follow.
-        if not columns[0].endswith(":"):
+        # A mapping starts with "start-end permissions offset device inode path", and "Name: size" lines follow. There
+        # are thousands of those, so only the ones that matter are split.
+        if "-" in line:
+            columns = line.rstrip("\n").split(None, 5)
             start, _, end = columns[0].partition("-")
             is_read_only_file = len(columns) == 6 and columns[5] in files and columns[1] in ("r-xp", "r--p")
             candidate = (int(start, 16), int(end, 16)) if is_read_only_file else None
         # "Anonymous" counts the modified pages in memory, and "Swap", which comes later, those in swap.
-        elif columns[0] == "Anonymous:" and columns[1] == "0" and candidate:
+        elif candidate and line.startswith("Anonymous:") and line.split()[1] == "0":
             ranges.append(candidate)
-        elif columns[0] == "Swap:" and columns[1] != "0" and candidate in ranges:
+        elif candidate and line.startswith("Swap:") and line.split()[1] != "0" and candidate in ranges:
             ranges.remove(candidate)
     return ranges
 
