@@ -44,12 +44,12 @@ _USABLE_VALUES: Final = {
     "PATH": re.compile(r"(.*:)?/[^:]*bin/?(:.*)?", re.DOTALL),
 }
 """The values that a shell can work with: HOME must be an absolute path, and PATH must include a bin directory."""
-_LOADS_CODE: Final = re.compile(
+_LOADS_CODE: Final = (
     r"(LD_|GLIBC_|PYTHON|PERL|RUBY|LUA_|BASH|CORECLR_|DOTNET_STARTUP_|GIT_CONFIG|GIT_SSH|OPENSSL_).*"
     r"|PATH|HOME|ENV|IFS|PS4|SHELL|SHELLOPTS|ZDOTDIR|GCONV_PATH|LOCPATH|NODE_OPTIONS|NODE_PATH|CLASSPATH|PHPRC"
     r"|PHP_INI_SCAN_DIR|GEM_HOME|GEM_PATH|_?(JDK_)?JAVA_(TOOL_)?(OPTIONS|OPTS)"
 )
-"""Well-known variables that choose which code a program loads."""
+"""Well-known variables that choose which code a program loads. Few pods need the pattern, so it is compiled on use."""
 _SH_PLAIN: Final = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
 
 Fields = Mapping[str, bytes]
@@ -332,7 +332,7 @@ def _container_variables(rule: RenderRule, secrets: Secrets, own_namespace: str,
         for field in sorted(secrets[name].keys() - explicit_names):
             if field in chosen or field in variables:
                 notes.append(f"{field} of {name} is not set, because another secret has a field with that name")
-            elif name in others and _LOADS_CODE.fullmatch(field):
+            elif name in others and re.fullmatch(_LOADS_CODE, field):
                 notes.append(f"{field} of {name} is not set, because it can load code; to allow it, add {name}:{field}")
             else:
                 chosen[field] = name, field

@@ -18,9 +18,9 @@ from sidecar.settings import duration
 
 SIGNALS: Final = ("HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "WINCH", "ALRM")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
-_URL: Final = re.compile(r"http://(\[[0-9a-f:.]+\]|[a-z0-9.]+)(?::([0-9]{1,5}))?(/[!-~]*)?")
-_PROCESS: Final = re.compile(r"[A-Za-z0-9._+:-]{1,64}")
-_NUMBER: Final = re.compile(r"[0-9]{1,4}(\.[0-9]{1,3})?")
+_URL: Final = r"http://(\[[0-9a-f:.]+\]|[a-z0-9.]+)(?::([0-9]{1,5}))?(/[!-~]*)?"
+_PROCESS: Final = r"[A-Za-z0-9._+:-]{1,64}"
+_NUMBER: Final = r"[0-9]{1,4}(\.[0-9]{1,3})?"
 _NOTIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
     "debounce": (0.1, 60.0),
     "timeout": (0.1, 60.0),
@@ -92,7 +92,7 @@ def _check_signal(name: str, target: str) -> None:
     """Raise ValueError unless the signal is allowed, and the target is a process name or an absolute path."""
     if name not in SIGNALS:
         raise ValueError(f"signal {name[:40]!r} is not one of {', '.join(SIGNALS)}")
-    if not (target.startswith("/") and "\0" not in target) and not _PROCESS.fullmatch(target):
+    if not (target.startswith("/") and "\0" not in target) and not re.fullmatch(_PROCESS, target):
         raise ValueError(f"{target[:100]!r} is not a process name or the absolute path of a pid file")
 
 
@@ -109,7 +109,7 @@ def parse_loopback_url(url: str) -> tuple[tuple[str, ...], int, str]:
     `localhost` is never resolved, so the request stays in the pod whatever DNS or /etc/hosts contain.
     """
     # The groups are the host, the optional port, and the optional path with its query.
-    match = _URL.fullmatch(url)
+    match = re.fullmatch(_URL, url)
     if match is None or not 0 < int(match[2] or 80) < 65536:
         raise ValueError(f"{url[:100]!r} is not a URL such as http://127.0.0.1:PORT/PATH")
     host = match[1]
@@ -142,7 +142,7 @@ def parse_options(words: Iterable[str], parse_option: Callable[[str], tuple[str,
 
 def seconds(key: str, value: str, low: float, high: float) -> float:
     """Parses a number of seconds or a duration, and checks its range. Raises ValueError."""
-    well_formed = _NUMBER.fullmatch(value) or duration.nanoseconds(value) is not None
+    well_formed = re.fullmatch(_NUMBER, value) or duration.nanoseconds(value) is not None
     if not well_formed or not low <= duration.seconds(value) <= high:
         raise ValueError(f"{key} must be {low:g} to {high:g} seconds")
     return duration.seconds(value)

@@ -246,7 +246,7 @@ ENV_PROGRAM: Final = "..safe-env"
 ALL_CONTAINERS: Final = ""
 """The container name that stands for every container."""
 NAMING_HINT: Final = "to name a variable, write SECRET:FIELD as NAME"
-_CONTAINER: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+_CONTAINER: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 
 
 def parse_env(text: str) -> dict[str, RenderRule]:
@@ -255,7 +255,7 @@ def parse_env(text: str) -> dict[str, RenderRule]:
     for part in filter(None, map(str.strip, re.split(r"[;\n]", text))):
         # Without `=`, the container is "", which is ALL_CONTAINERS.
         container, equals, listed = part.rpartition("=")
-        if equals and not _CONTAINER.fullmatch(container := container.strip()):
+        if equals and not re.fullmatch(_CONTAINER, container := container.strip()):
             raise ValueError(f"{container[:100]!r} is not a container name; {NAMING_HINT}")
         variables = [_parse_variable(word) for item in listed.split(",") if (word := item.strip())]
         if not variables:
