@@ -15,12 +15,10 @@ import os
 import signal
 import sys
 import time
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from sidecar.files import manifest
-from sidecar.settings import replacement
-from sidecar.settings.environment import Settings, SettingsError, load
-from sidecar.settings.render_rules import ENVIRON
+if TYPE_CHECKING:
+    from sidecar.settings.environment import Settings
 
 USAGE = (
     "usage: safe-sidecar [run|init|check]\n\n  run    receive secrets until stopped (the default, or SAFE_MODE)\n  "
@@ -40,6 +38,7 @@ def _print_message(text: str) -> None:
 
 def _check(settings: Settings) -> int:
     """Wait up to the deadline for the first complete set of secrets. Return 0 if it is there, and 1 if not."""
+    gc.enable()
     deadline = time.monotonic() + settings.deadline
     while not _is_first_set_complete(settings.target):
         if time.monotonic() >= deadline:
@@ -53,6 +52,8 @@ def _check(settings: Settings) -> int:
 
 def _is_first_set_complete(target: str) -> bool:
     """Return whether the manifest of the current files, which `..data` links to, marks them as complete."""
+    from sidecar.files import manifest
+
     current = manifest.load(f"{target}/..data")
     return current is not None and current.complete
 
@@ -72,9 +73,10 @@ def _serve(settings: Settings) -> int:
             f"{DOCS}/using.md"
         )
     memory.limit_resolver_threads()
-    gc.disable()  # imports create no garbage, and collecting during them takes a tenth of their time
     from sidecar import client
     from sidecar.files import volume
+    from sidecar.settings import replacement
+    from sidecar.settings.render_rules import ENVIRON
 
     # Exclude the imported objects from all later collections.
     gc.freeze()
@@ -103,6 +105,9 @@ def _serve(settings: Settings) -> int:
 
 def run(arguments: list[str], environment: dict[str, str]) -> int:
     """Run the mode that the arguments select, and return the exit code."""
+    from sidecar.settings import replacement
+    from sidecar.settings.environment import SettingsError, load
+
     if arguments in (["-h"], ["--help"]):
         sys.stdout.write(USAGE)
         return 0
@@ -120,6 +125,9 @@ def run(arguments: list[str], environment: dict[str, str]) -> int:
 
 
 def main() -> None:
+    # Imports create little garbage, so collecting during them only delays the pod. They follow this line,
+    # and each mode enables the collector when it has its modules.
+    gc.disable()
     sys.exit(run(sys.argv[1:], dict(os.environ)))
 
 
