@@ -89,15 +89,22 @@ def needs_restart(
         return True
     if not changed_files:
         return not is_unused_change(settings, secret, old, new, own_namespace)
-    if restarts_on_change(settings) or any(_is_pinned(rule) for rule in settings.render if rule.path in changed_files):
+    changed_rules = (rule for rule in settings.render if rule.path in changed_files)
+    if restarts_on_change(settings) or any(map(_may_pin_overlap, changed_rules)):
         return True
-    # The application can reload the files that have changed, but is not known to. So its current values must stay.
+    # The application is not known to reload the files that have changed, so its current values must stay.
     return not _changes_only_overlap(old, new)
 
 
-def _is_pinned(rule: RenderRule) -> bool:
-    """Return whether a container gets this file only at startup: as variables, or through a subPath."""
-    return rule.replaces.pinned if isinstance(rule.replaces, Volume) else rule.format in (ENVIRON, REPLACED)
+def _may_pin_overlap(rule: RenderRule) -> bool:
+    """Return whether a container may get this file's overlap fields only at startup: as variables, or by a subPath."""
+    volume = rule.replaces
+    if not isinstance(volume, Volume):
+        return rule.format in (ENVIRON, REPLACED)
+    # Without optional sources and `items`, the required paths are the fields that are mounted with a subPath.
+    if volume.required_paths and not any(source.optional or source.items for source in volume.sources):
+        return any(path.endswith(OVERLAP_SUFFIXES) for path in volume.required_paths)
+    return volume.pinned
 
 
 def _changes_only_overlap(old: Fields, new: Fields) -> bool:

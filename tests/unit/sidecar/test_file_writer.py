@@ -50,14 +50,16 @@ def started_after(root, *changes, variables=(), volume=None, **env):
         ({"variables": (PASSWORD,)}, 2),
         ({"variables": (PASSWORD,), "volume": ALL_KEYS}, 2),
         ({"volume": ONE_KEY._replace(pinned=True)}, 2),
+        ({"volume": ALL_KEYS._replace(pinned=True, required_paths=("password",))}, 2),
         # These may have read the password from its file, once.
         ({"SAFE_ENV": "db:host"}, 2),
         ({"variables": (HOST,), "volume": ALL_KEYS}, 2),
-        # These get `password.next` at startup.
+        # These may get `password.next` at startup.
         ({"SAFE_ENV": "db:*"}, 1),
         ({"SAFE_ENV": "db:password", "SAFE_RENDER": "db.json=json:db", "SAFE_NOTIFY": "restart"}, 1),
         ({"SAFE_NOTIFY": "restart"}, 1),
         ({"variables": (VariableSource(0, "", DB),)}, 1),
+        ({"volume": ALL_KEYS._replace(pinned=True, required_paths=("password", "password.next"))}, 1),
         ({"volume": ALL_KEYS._replace(pinned=True)}, 1),
     ],
 )
