@@ -35,6 +35,8 @@ def at_deadline(
     if writes.error or writes.dropped:
         missing = f"; missing: {inventory.describe_missing()}" if inventory.missing() else ""
         return Exit(1, f"the files could not be written {waited}: {writes.render or writes.error}{missing}")
+    if inventory.full and inventory.pending:  # only templates make a write take time
+        return Exit(1, f"the templates were still being rendered {waited}")
     if inventory.full and inventory.missing():
         return Exit(1, f"still missing {waited}: {inventory.describe_missing()}")
     if was_refused:

@@ -38,8 +38,10 @@ from sidecar.settings.replacement import Volume
 from sidecar.wire.messages import Secret
 from sidecar.wire.names import MAX_SECRETS
 
-TEMPLATES_TIMEOUT_SECONDS: Final = 5.0
-"""The timeout for all templates of a generation, including the start of their process."""
+TEMPLATES_TIMEOUT_SECONDS: Final = 60.0
+"""The timeout for all templates of a generation, including the start of their process. It is long, because a process
+can wait that long for a busy CPU. The limit on CPU time (template.py) stops a template that does not end.
+"""
 
 OUTDATED_CHECKSUM: Final = 0
 """The checksum of a file that is kept although it is outdated, so that the next plan renders it again."""

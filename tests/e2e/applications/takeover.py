@@ -42,7 +42,8 @@ class Takeover(Shop):
         self.wait_for_visits(*CLIENTS)
         logins, failed = len(self.visits()), self.failed_logins() - at_start
         require(not failed, f"{failed} logins failed, and {logins} succeeded")
-        self._check_events()
+        reasons = self.kubectl("get", "events", "-o", "jsonpath={..reason}").split()
+        require(ALARMS.isdisjoint(reasons), f"healthy rotations caused the Events {ALARMS.intersection(reasons)}")
         require(not self.accepts_original(), "the database accepts the original password")
         self.wait("the server counts that refusal", lambda: self.failed_logins() > at_start)
         after_leak = self._handle_leak()
@@ -95,12 +96,6 @@ class Takeover(Shop):
         require(failed, "the database never refused the leaked password")
         seconds = max(end - start for start, end in self.outages(("web", "worker"), began))
         return f"after --now, {failed} failed, and a workload had no login for {seconds:.0f} s"
-
-    def _check_events(self) -> None:
-        """On a busy host, rendering the URL can exceed its time limit, and is repeated. That alarm has a cause."""
-        for event in self.store.lab.get("-n", self.namespace, "events")["items"]:
-            if event["reason"] in ALARMS:
-                require("url: it took longer" in event["message"], f"a false alarm: {event['message']}")
 
     def _check_owners(self) -> None:
         if self.server.owners:

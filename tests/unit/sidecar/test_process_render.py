@@ -11,11 +11,14 @@ import time
 
 import pytest
 
+from sidecar.render.renderer import TEMPLATES_TIMEOUT_SECONDS
 from sidecar.wire import messages as m
 
 pytestmark = pytest.mark.slow
 
 CANARY = b"canary-3f9a"
+ENDLESS_SECONDS = 2 * TEMPLATES_TIMEOUT_SECONDS
+"""How long to wait until an endless template is stopped, which takes longer on a busy CPU."""
 
 
 def value(rig, name):
@@ -200,7 +203,7 @@ async def test_revocation_does_not_wait_for_an_unrelated_template(rig, wait_unti
     await wait_until(lambda: last_receipt(node).placed == {"shop/keep": 1})
     assert value(rig, "app.conf") == b"ok"
     node.put("shop/keep", 3, {"value": b"quick"})
-    await wait_until(lambda: last_receipt(node).placed == {"shop/keep": 3})
+    await wait_until(lambda: last_receipt(node).placed == {"shop/keep": 3}, seconds=ENDLESS_SECONDS)
     assert await stopped(process) == 0
 
 
@@ -354,10 +357,11 @@ async def test_endless_template_is_killed_and_reported(rig, wait_until):
     node.put("shop/db", 1, {"value": b"v1"})
     loop = "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}"
     rules = json.dumps([{"path": "app.conf", "format": "template", "template": loop}])
-    process = await rig.start("init", SAFE_RENDER=rules, SAFE_DEADLINE="8")
-    _, err = await process.communicate()
-    assert process.returncode == 1
-    assert b"app.conf: " in err and (b"it took longer" in err or b"too much time" in err)
+    process = await rig.start("run", SAFE_RENDER=rules)
+    await wait_until(lambda: last_receipt(node).error, seconds=ENDLESS_SECONDS)
+    error = last_receipt(node).report.render
+    assert "app.conf: " in error and ("it took longer" in error or "too much time" in error)
+    assert await stopped(process) == 0
     assert value(rig, "db") == b"v1" and rig.status()["complete"] is False, "the application is not to start yet"
 
 

@@ -12,6 +12,7 @@ from sidecar.files.inventory import FilesUpdate
 from sidecar.files.tree import WriteError
 from sidecar.render import renderer as module
 from sidecar.render.renderer import Renderer, render_templates
+from sidecar.render.template import MAX_CPU_SECONDS
 from sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, RenderRule, parse
 from sidecar.wire.messages import Secret
 
@@ -152,8 +153,7 @@ BROKEN = {
         pytest.param("no end", False, marks=pytest.mark.slow),
     ],
 )
-async def test_failed_template_is_dropped_if_it_may_hold_a_removed_secret(memory, tmp_path, kind, partial, monkeypatch):
-    monkeypatch.setattr(module, "TEMPLATES_TIMEOUT_SECONDS", 60.0)  # one without end meets its limit of processor time
+async def test_failed_template_is_dropped_if_it_may_hold_a_removed_secret(memory, tmp_path, kind, partial):
     template = tmp_path / "t.j2"
     template.write_text("{{ secret('db') }}")
     text = json.dumps(
@@ -180,6 +180,15 @@ async def test_failed_template_is_dropped_if_it_may_hold_a_removed_secret(memory
     )
     template.write_text("{{ secret('api') }}")
     assert await pod.write() and not pod.dropped and (memory / "f").read_text() == "v1", "mended, it is back"
+
+
+@pytest.mark.slow
+async def test_time_without_a_cpu_does_not_count_against_a_template(memory, tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(f"import time; time.sleep({MAX_CPU_SECONDS + 2})")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    pod = Pod(memory, json.dumps([{"path": "url", "format": "template", "template": "{{ secret('db') }}"}]))
+    await pod.write(secret("shop/db"))
+    assert (memory / "url").read_text() == "v1"
 
 
 UNFIT = [
