@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from node.model import grants
 from node.model.answers import Secret
@@ -15,6 +17,9 @@ from statefulset.doctor.moves.scene import LiveSecret, Scene
 from statefulset.injector.annotations import INJECT
 from statefulset.kube import ownership, pod_health, pod_status
 from statefulset.kube.secret_writers import Writer, writer_of
+
+_DATABASE_IMAGE: Final = re.compile(r"(.*/)?(postgres|postgresql|mysql|mariadb|redis)([:@][^/]*)?")
+"""The usual images of the servers for which there is an example applier."""
 
 
 def replaced_secrets(workloads: Sequence[Workload]) -> set[str]:
@@ -94,8 +99,32 @@ def _reference_finding(scene: Scene, source: Object, reference: Reference, *, is
     is_test = bool(source.hooks) and all(event.startswith("test") for event in source.hooks)
     # A workload that replaces other Secrets may keep this one on purpose.
     is_kept = bool(Workload(source).replaced) and not is_replaced and not is_broken
+    is_kept = is_kept or (not is_broken and _is_rotated_database(scene, source, reference))
     level: Level = "warn" if source.is_live or is_test or is_kept or reference.use == "possible" else "FAIL"
-    return Finding("references", level, what, _reference_remedy(source, reference, name))
+    remedy = _advice_for_database(source, reference, is_broken) + _reference_remedy(source, reference, name)
+    return Finding("references", level, what, remedy)
+
+
+def _runs_database_image(source: Object) -> bool:
+    """Jobs and init containers do not count, because they use such an image for its client."""
+    images = (str(container.get("image")) for container in source.template["spec"].get("containers") or ())
+    return source.kind not in ("Job", "CronJob") and any(map(_DATABASE_IMAGE.fullmatch, images))
+
+
+def _is_rotated_database(scene: Scene, source: Object, reference: Reference) -> bool:
+    secret = scene.secret(reference.secret)
+    has_applier = isinstance(secret, Secret) and bool(secret.applier)
+    return has_applier and reference.use == "replaceable" and _runs_database_image(source)
+
+
+def _advice_for_database(source: Object, reference: Reference, is_broken: bool) -> str:
+    """Return the start of the remedy for a workload that may be the server for the secret's login, or else ""."""
+    if reference.use != "replaceable" or not (source.kind == "StatefulSet" or _runs_database_image(source)):
+        return ""
+    return (
+        "if this is the database itself, and an applier is to rotate this login, do not annotate it, and "
+        f"{'recreate' if is_broken else 'keep'} the Secret (docs/databases.md); otherwise, "
+    )
 
 
 def _reference_remedy(source: Object, reference: Reference, name: str) -> str:

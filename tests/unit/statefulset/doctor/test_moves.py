@@ -200,6 +200,35 @@ def test_live_workload_that_never_moved_is_named_only_if_its_secret_is_granted()
     assert "nightly still needs" in problems(live=NIGHTLY, **ORIGINAL)
 
 
+def reader(kind, image):
+    pod = PLAIN_POD.replace("name: job", f"name: main, image: '{image}'")
+    return manifest(kind, "data", f"spec: {pod}" if kind == "Pod" else f"spec: {{template: {{spec: {pod}}}}}")
+
+
+@pytest.mark.parametrize(
+    ("kind", "image", "may_be_database"),
+    [
+        ("StatefulSet", "in-house:1", True),
+        ("Deployment", "registry.example:5000/library/postgres:17", True),
+        ("Pod", "mariadb@sha256:00", True),
+        ("Deployment", "postgres-exporter:1", False),
+        ("Job", "postgres:17", False),
+    ],
+)
+def test_database_is_advised_to_keep_its_secret(kind, image, may_be_database):
+    said = problems(live=WEB + reader(kind, image), **ORIGINAL)
+    assert "shop/data still needs" in said and ("do not annotate it" in said) == may_be_database
+
+
+def test_manifests_may_keep_the_secret_for_a_database_that_has_an_applier():
+    database, applied = WEB + reader("StatefulSet", "postgres:17"), [secret(applier="shop/applier")]
+    assert "warn references" in problems(database, secrets=applied, **ORIGINAL)
+    assert "FAIL references" in problems(database, **ORIGINAL)
+    assert "FAIL references" in problems(WEB + reader("StatefulSet", "web:1"), secrets=applied, **ORIGINAL)
+    deleted = problems(database, secrets=applied)
+    assert "FAIL references" in deleted and "recreate the Secret" in deleted
+
+
 def test_denial_by_another_admission_plugin_is_named():
     [web] = live_objects(WEB)
     web.body["status"] = {"conditions": [{"type": "ReplicaFailure", "status": "True", "message": "exceeded quota"}]}
