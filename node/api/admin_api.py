@@ -20,7 +20,7 @@ import msgpack
 import msgspec
 from aiohttp import web
 
-from node.api import audit, auth, context, pattern_level, problems, window_level
+from node.api import audit, auth, cleanups, context, pattern_level, problems, window_level
 from node.api.idempotency import IdempotencyKeys
 from node.api.interfaces import Services
 from node.api.limits import MAX_REQUESTS, RequestLimits
@@ -280,8 +280,9 @@ class AdminApi:
         ctx.proposed = True
         audit.record_command(ctx, command)
         audit_late = functools.partial(self._audit.write_late, ctx, isinstance(command, commands.Grant))
-        with_window = window_level.affected(store, command)
+        with_window, in_cleanup = window_level.affected(store, command), cleanups.affected(store, command)
         result = await self.proposals.propose(command.rid, data, ctx.remaining_seconds(), audit_late)
+        cleanups.mark(result, command, in_cleanup)
         return window_level.with_warning(predicted | result, command, with_window)
 
     async def wait_until_applied(self, index: int) -> None:
@@ -297,7 +298,9 @@ class AdminApi:
         """
         self._encode(command)
         with_window = window_level.affected(self.services.store, command)
-        return window_level.with_warning(_unpack_result(rehearsal.answer(command)), command, with_window)
+        result = _unpack_result(rehearsal.answer(command))
+        cleanups.mark(result, command, cleanups.affected(self.services.store, command))
+        return window_level.with_warning(result, command, with_window)
 
     def _encode(self, command: commands.Command) -> bytes:
         """Encode a command for the store's level, after any checks that an older level does not make itself."""

@@ -25,6 +25,11 @@ _ROTATION_MESSAGES: Final = {
     "cancelled": "the rotation of {name} is cancelled{discarded}",
     "paused": "the rotation of {name} is paused",
 }
+_CLEANUP_MESSAGES: Final = {
+    "continued": "the overlap after an earlier change of {name} continues",
+    "cancelled": "the overlap after an earlier change of {name} is superseded by this change",
+    "paused": "the overlap after an earlier change of {name} is paused",
+}
 _DISCARDED: Final = {"next": ", and its new value is discarded", "canary": ", and its new value is discarded"}
 """The clause to add to the message, by the step in which a rotation was cancelled."""
 
@@ -97,8 +102,9 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
         line = _CANARY_MESSAGES[report.canary].format(name=name, version=report.discarded_version)
         others = f"; pods outside the canary get version {report.settled_version}"
         yield line + others if report.settled_version else line
-    if report.rotation in _ROTATION_MESSAGES:
-        yield _ROTATION_MESSAGES[report.rotation].format(name=name, discarded=_DISCARDED.get(report.discarded_step, ""))
+    messages = _CLEANUP_MESSAGES if report.is_cleanup or report.discarded_step == "cleanup" else _ROTATION_MESSAGES
+    if report.rotation in messages:
+        yield messages[report.rotation].format(name=name, discarded=_DISCARDED.get(report.discarded_step, ""))
     if report.discarded_version and report.canary != "cancelled":
         yield f"version {report.discarded_version} of {name} is discarded, because it is outside its validity window"
     if report.applier == "waiting":

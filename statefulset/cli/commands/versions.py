@@ -203,13 +203,7 @@ def rollback(
     """
     with options.client(timeout) as client:
         secret_history = _read_history(client, name, needed=to is None)
-        # With overlap, the default version is only the previous step of a rotation, which gets a note below.
-        undoes_one_rotation_step = (
-            to is None
-            and secret_history is not None
-            and _has_overlap(secret_history)
-            and not _has_running_canary(secret_history)
-        )
+        undoes_one_step = False
         if to is None:
             assert secret_history is not None
             # if_version ensures that the secret has not changed since its history was read.
@@ -217,6 +211,7 @@ def rollback(
                 _default_rollback_version(secret_history, with_grants),
                 if_version or secret_history.versions[0].version,
             )
+            undoes_one_step = _may_keep_current_value(client, secret_history, to)
         replaced_by_restore = (
             [version.version for version in secret_history.versions if version.before_restore] if secret_history else []
         )
@@ -235,9 +230,9 @@ def rollback(
     restored_parts = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, with the {restored_parts} of version {to}")
     _note_rotation(answer)
-    if undoes_one_rotation_step and not answer.brought_back:
+    if undoes_one_step and not answer.brought_back:
         output.note(
-            "note: a rotation with overlap creates three versions, so the current value may be unchanged; to go "
+            "note: a change with overlap creates up to three versions, so the current value may be unchanged; to go "
             f"further back, choose one from `safe history {name}` with --to"
         )
     if to in replaced_by_restore and not with_grants:
@@ -258,6 +253,18 @@ def _explain_with_grants_error(error: ClientError, name: str, target: int, repla
     elif error.code == "conflict" and replaced_by_restore and target not in replaced_by_restore:
         newest = replaced_by_restore[0]
         error.hint = f"a restore replaced version {newest}: safe rollback {name} --to {newest} --with-grants"
+
+
+def _may_keep_current_value(client: Client, secret_history: History, target: int) -> bool:
+    """Return whether the secret has overlap, and its generated values may have been current in version `target` too."""
+    if not _has_overlap(secret_history) or _has_running_canary(secret_history):
+        return False
+    try:
+        rotation = client.get(routes.GET_SECRET, secret_history.name).data.rotation
+    except ClientError:
+        return True
+    created_ms = next(version.created_ms for version in secret_history.versions if version.version == target)
+    return bool(rotation and rotation.rotated_ms <= created_ms)
 
 
 def _has_running_canary(secret_history: History) -> bool:

@@ -352,3 +352,26 @@ def test_rotate_now_discards_a_waiting_version_that_is_not_valid_yet(do):
 def test_rotate_force_warns_that_pods_lose_a_secret_that_is_not_valid_yet(do):
     do("put", *ROTATING, "--not-before", "2d")
     assert "outside its validity window, so pods lose" in do("rotate", "--force")
+
+
+@pytest.mark.parametrize(
+    ("command", "fate"),
+    [
+        (("grant", "payments/api"), "continues"),
+        (("delete",), "is paused"),
+        (("put", *ROTATING), "is superseded"),
+        (("rollback",), "is superseded"),
+    ],
+)
+def test_overlap_after_a_put_is_not_called_a_rotation(do, command, fate):
+    do("put", *ROTATING)
+    said = do(*command)
+    assert f"the overlap after an earlier change of {NAME} {fate}" in said
+    assert "the rotation of" not in said and "three versions" not in said
+
+
+def test_apply_does_not_call_the_overlap_after_a_put_a_rotation(do, safe):
+    do("put", *ROTATING)
+    declared = {"secrets": {NAME: {"fields": {"password": {"generate": "[a-z]{20}"}}, "overlap": "2h"}}}
+    said = safe("apply", "-f", "-", stdin=json.dumps(declared).encode()).error
+    assert f"the overlap after an earlier change of {NAME} continues" in said
