@@ -71,9 +71,14 @@ BEYOND = (
     "promote cannot be combined",
     "a canary needs a field",
     "blank_fields names a field",
+    "is blank or null, and would replace a stored value",
+    "is both generated and removed",
+    "is scheduled for a time after that expiry",
+    "would stay live until this one is valid",
+    "the generated fields exceed",
     "secret must be namespace/name, and namespace a single namespace",
 )
-"""Refusals (400) of what a schema cannot forbid: how two values go together, and what a pattern makes."""
+"""Refusals (400) of what a schema cannot forbid: how two values go together, what is stored, and what a pattern makes."""
 
 
 def has_duration_out_of_range(body: Any) -> bool:
