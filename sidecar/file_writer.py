@@ -167,6 +167,9 @@ class FileWriter:
         try:
             update = self._with_remaining_fields(update)
             changes = self.files.effective_changes(update.changes)
+            # No history covers a former store's value, so it counts as withdrawn if this store sends another.
+            replaced = self.files.manifest.former_secrets(update.store).intersection(changes)
+            update = replace(update, withdrawn=update.withdrawn | replaced)
             plan = self._renderer.plan(changes, own_namespace, update.floors, update.partial, update.withdrawn)
         except WriteError as error:
             self._report_failure(update, error)

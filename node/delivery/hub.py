@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import Final
 
 from node.crypto.decryptor import Decryptor
-from node.delivery import policy
+from node.delivery import old_sidecars, policy
 from node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
 from node.delivery.offers import Moment, SyncContext
 from node.delivery.registry import SubscriberRegistry
@@ -311,6 +311,8 @@ class Hub(SubscriberRegistry):
             if receipt.report is not None and receipt.report.omitted:
                 subscriber.report = replace(receipt.report, omitted=self._with_shared_names(receipt.report.omitted))
             if self._planner.apply_receipt(subscriber, wall_ms):
+                self._enqueue(subscriber)
+            if subscriber.unconfirmed and old_sidecars.apply_receipt(subscriber):
                 self._enqueue(subscriber)
             if subscriber.tries_at_startup:
                 self._recheck_ignored(subscriber)

@@ -18,10 +18,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from node.delivery import policy
+from node.delivery import old_sidecars, policy
 from node.delivery.indexes import GrantIndex, WideGrants
 from node.delivery.secret_frames import FrameFailure, SecretFrames
-from node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withheld
+from node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withdrawal, Withheld
 from node.delivery.volume_budget import VolumeBudget
 from node.delivery.volume_planner import VolumePlanner, version_bytes
 from node.store.records import Record
@@ -90,13 +90,15 @@ def _awaits_restore(due: Record, newest: Record) -> bool:
 class Offers:
     """Decides as of one moment, in which the store does not change, and collects what the hub must do in `actions`."""
 
-    __slots__ = ("_context", "_missed", "_now", "actions")
+    __slots__ = ("_context", "_has_removed_field", "_missed", "_now", "actions")
 
     def __init__(self, context: SyncContext, now: Moment) -> None:
         self._context: Final = context
         self._now: Final = now
         self._missed: Final[dict[tuple[str, int, int], policy.Denied | None]] = {}
         """The results of `_missed_withdrawal`, by name, held version and due version."""
+        self._has_removed_field: Final[dict[tuple[str, int], bool]] = {}
+        """The results of `_holds_removed_field`, by name and held version."""
         self.actions: Final[list[Action]] = []
 
     def offer(self, subscriber: Subscriber, name: str) -> int | None:
@@ -116,6 +118,8 @@ class Offers:
             return self._deny(subscriber, name, reasons.APPLIER)  # with any other reason, a restore removes the file
         if not isinstance(access, policy.Allowed):
             return self.withhold(subscriber, name, access.code)
+        if subscriber.unconfirmed and name in subscriber.unconfirmed and subscriber.unconfirmed[name].has_failed:
+            return self.withhold(subscriber, name, reasons.NOT_FOUND)
         assert due is not None and newest is not None  # a missing secret is never allowed
         return self._offer_allowed(subscriber, due, newest)
 
@@ -175,6 +179,8 @@ class Offers:
         if isinstance(frame, FrameFailure):
             if frame.new_error is not None:
                 self.actions.append(DecryptionFailed(name, due.version, frame.new_error))
+            if name in subscriber.inherited:  # with this reason, the sidecar keeps its file after a restore
+                subscriber.kept |= {name}
             return self._deny_version(subscriber, newest, missed, reasons.SEALED)
         # An empty queue takes a frame of any size, so that the pass always makes progress.
         if subscriber.queued_bytes and subscriber.queued_bytes + len(frame) > context.queue_limit:
@@ -183,6 +189,9 @@ class Offers:
             self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, held_version), len(frame))
         if missed is not None:  # this takes effect only if the pod fails to write the new version
             self.send(subscriber, m.pack(m.Gone(name, missed.code)))
+            old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
+        elif old_sidecars.is_old(subscriber) and self._holds_removed_field(subscriber, newest):
+            old_sidecars.follow(subscriber, name, Withdrawal(self._now.index, is_whole=False))
         subscriber.record_delivery(name, due.version)
         context.counters["secrets_sent"] += 1
         self.send(subscriber, frame, due)
@@ -229,7 +238,7 @@ class Offers:
             return CHECK_COST
         if subscriber.overflow:
             subscriber.pending_full = True  # a secret that exceeded the limit can take the free slot
-        self.send_gone(subscriber, name, code)
+        self.send_withdrawal(subscriber, name, code)
         return SEND_COST
 
     def evict(self, subscriber: Subscriber, name: str, code: str) -> None:
@@ -245,13 +254,13 @@ class Offers:
         """Try to get a new secret under the limit on a pod's number of secrets, and return whether it can be sent.
 
         A named secret evicts one that is not named. An older sidecar counts a removed secret until the next SYNC, so
-        that SYNC is sent first if necessary.
+        that SYNC is sent first if necessary. The first set after a restore must be one batch.
         """
         held, volume = subscriber.held, subscriber.volume
         if len(held) >= names.MAX_SECRETS and volume is not None and name in volume.named:
             self.evict(subscriber, max(held.keys() - volume.named), reasons.TOO_LARGE)
             subscriber.overflow = True
-        if len(held) < names.MAX_SECRETS <= len(held) + subscriber.batch_removals:
+        if len(held) < names.MAX_SECRETS <= len(held) + subscriber.batch_removals and not subscriber.inherited:
             self.send_sync(subscriber, ends_pass=False)
         return len(held) < names.MAX_SECRETS
 
@@ -268,12 +277,20 @@ class Offers:
 
         No message removes one field, so a pod with a removed field loses the whole secret.
         """
-        passed = self._context.source.history_from(newest, subscriber.held.get(newest.name, 0))
         if missed is not None:
             self.withhold(subscriber, newest.name, missed.code)
-        elif passed and policy.removed_fields(newest, passed):
+        elif self._holds_removed_field(subscriber, newest):
             self.withhold(subscriber, newest.name, reasons.NOT_FOUND)
         return self._deny(subscriber, newest.name, code)
+
+    def _holds_removed_field(self, subscriber: Subscriber, newest: Record) -> bool:
+        """Return whether a released version has removed a field of the pod's version."""
+        held_version = subscriber.held.get(newest.name, 0)
+        key = newest.name, held_version
+        if key not in self._has_removed_field:
+            passed = self._context.source.history_from(newest, held_version)
+            self._has_removed_field[key] = bool(passed and policy.removed_fields(newest, passed))
+        return self._has_removed_field[key]
 
     def _deny_overflow(self, subscriber: Subscriber, name: str) -> int:
         """Deny the first secret beyond a pod's limit, but not the others, which may be 100 000. Return the cost."""
@@ -283,6 +300,11 @@ class Offers:
         return self._deny(subscriber, name, reasons.TOO_LARGE)
 
     # -- frames ----------------------------------------------------------------------------------------------------
+
+    def send_withdrawal(self, subscriber: Subscriber, name: str, code: str) -> None:
+        """Remove a value that must leave the pod even if another version follows."""
+        self.send_gone(subscriber, name, code)
+        old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
 
     def send_gone(self, subscriber: Subscriber, name: str, code: str) -> None:
         """Tell the sidecar to remove a secret. The loss of a grant is also audited."""

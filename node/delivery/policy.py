@@ -137,6 +137,20 @@ def missed_withdrawal(newest: Record, due: Record, passed: Sequence[Version]) ->
     return NOT_FOUND if has_returned else None
 
 
+def was_never_withdrawn(newest: Record, passed: Sequence[Version]) -> bool:
+    """Return whether the history proves that a pod with a lost store's value has missed no withdrawal in this store.
+
+    That value is older than every version here, so `passed` is the history from version 1 on. After a purge it is
+    empty, because the numbers continue. The pod's fields are unknown, so the removal of any field counts.
+    """
+    if any(old.mark == records.DELETED for old in passed):
+        return False
+    if not passed:
+        return newest.version == 1
+    settled = [old for old in passed if old.mark not in (records.UNDONE, records.SUPERSEDED)]
+    return not any(removed_fields(newest, settled[start:]) for start in range(len(settled)))
+
+
 def _may_be_deleted_on_trial(newest: Record, held: Version) -> bool:
     """Return whether a deletion may have ended the trial of `held`. That marks only the settled version."""
     unsettled = (records.UNDONE, records.SUPERSEDED)

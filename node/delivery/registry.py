@@ -106,9 +106,9 @@ class SubscriberRegistry:
         index, keys = self._index_for(subscriber)
         for key in keys:
             index.add(key, subscriber.id)
-        if subscriber.kept:
-            self._kept_at_start[subscriber.id] = subscriber.kept
-            for name in subscriber.kept:
+        if may_keep := subscriber.kept | subscriber.inherited:
+            self._kept_at_start[subscriber.id] = may_keep
+            for name in may_keep:
                 self._by_kept.add(name, subscriber.id)
 
     def unsubscribe(self, subscriber_id: int, wall_ms: int, left: bool = False) -> None:

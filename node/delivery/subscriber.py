@@ -134,6 +134,15 @@ class DecryptionFailed(NamedTuple):
 Action = Send | Close | Withheld | DecryptionFailed
 
 
+@dataclass(slots=True)
+class Withdrawal:
+    """The removal of a whole secret or of a field, which was sent at the log index `index`."""
+
+    index: int
+    is_whole: bool = True
+    has_failed: bool = False
+
+
 class Subscriber:
     """The state of one open stream.
 
@@ -154,6 +163,7 @@ class Subscriber:
         "held",
         "id",
         "index",
+        "inherited",
         "instance",
         "is_full_pass",
         "is_new",
@@ -186,6 +196,7 @@ class Subscriber:
         "stale",
         "tries_at_startup",
         "unanswered_syncs",
+        "unconfirmed",
         "verifies",
         "volume",
         "want",
@@ -223,7 +234,11 @@ class Subscriber:
         self.held = held
         """The versions that it was sent or claimed in HELLO. While a name is here, its version never decreases."""
         self.kept = subscription.kept or NOTHING
-        """The secrets whose files are still from a lost store. The set only shrinks."""
+        """The secrets whose files are still from a lost store."""
+        self.inherited = frozenset(subscription.inherited) or NOTHING
+        """The secrets that it had before a restore. Its first full set replaces, removes or keeps each."""
+        self.unconfirmed: dict[str, Withdrawal] | None = None
+        """The withdrawals that an older sidecar has not confirmed. Receipts change them too (old_sidecars.py)."""
         self.withdrawn: dict[str, int] | None = None
         """The versions on trial that were removed from the pod."""
         self.denied: dict[str, str] | None = None
@@ -381,7 +396,8 @@ class Subscriber:
         self.batch_removals = self.batch_replaced_bytes = self.batch_foreign_bytes = 0
         self.unanswered_syncs = min(self.unanswered_syncs + 1, MAX_UNANSWERED_SYNCS)
         if completes_set:
-            self.is_new, self.is_resumed, self.from_other_store = False, True, NOTHING
+            self.is_new, self.is_resumed = False, True
+            self.from_other_store = self.inherited = NOTHING
 
     def withdraw(self, name: str, record: Record | None) -> bool:
         """Record that the pod loses a secret, and return whether it had it."""

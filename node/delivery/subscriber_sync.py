@@ -105,7 +105,7 @@ class SubscriberSync:
         own_names = subscriber.pending or set()
         subscriber.is_full_pass, subscriber.needs_sync = is_full, False
         subscriber.pending, subscriber.pending_full = None, False
-        if subscriber.kept or subscriber.kept_changed:
+        if subscriber.kept or subscriber.kept_changed or subscriber.inherited:
             self._withdraw_kept(subscriber)
         if is_full:
             subscriber.overflow = False
@@ -130,21 +130,31 @@ class SubscriberSync:
 
     def _withdraw_kept(self, subscriber: Subscriber) -> None:
         """Remove the files from a lost store whose secrets this store has revoked, deleted, purged or let expire."""
-        kept = subscriber.kept
+        kept = subscriber.kept | subscriber.inherited
         candidates = kept if subscriber.is_full_pass else kept.intersection(subscriber.kept_changed or ())
         subscriber.kept_changed = None
-        withdrawn = [name for name in sorted(candidates) if self._is_withdrawn(subscriber, name)]
-        for name in withdrawn:
-            denial = self._offers.check_current_access(subscriber, name)
-            assert isinstance(denial, policy.Denied)  # a withdrawn secret is never allowed
+        withdrawn = {name: code for name in sorted(candidates) if (code := self._why_withdrawn(subscriber, name))}
+        for name, code in withdrawn.items():
             # A sidecar ignores GONE for a secret that this store never sent it. An empty SECRET in the same batch makes
             # the name known, and is never written.
             record = self._context.source.get(name)
             empty = m.Secret(name, 1 if record is None else record.version, self._now.index, {names.PLAIN_FIELD: b""})
             self._offers.send(subscriber, m.pack(empty))
-            self._offers.send_gone(subscriber, name, denial.code)
+            self._offers.send_withdrawal(subscriber, name, code)
         if withdrawn:
-            subscriber.kept = kept.difference(withdrawn)
+            subscriber.kept = subscriber.kept.difference(withdrawn)
+            subscriber.inherited = subscriber.inherited.difference(withdrawn)
+
+    def _why_withdrawn(self, subscriber: Subscriber, name: str) -> str | None:
+        """Return the reason code if a lost store's value is withdrawn now, or was before a later write."""
+        if name in subscriber.kept and self._is_withdrawn(subscriber, name):
+            denial = self._offers.check_current_access(subscriber, name)
+            assert isinstance(denial, policy.Denied)  # a withdrawn secret is never allowed
+            return denial.code
+        source = self._context.source
+        record = source.get(name)
+        may_keep = record is None or policy.was_never_withdrawn(record, source.history_from(record, 1))
+        return None if may_keep else reasons.NOT_FOUND
 
     def _is_withdrawn(self, subscriber: Subscriber, name: str) -> bool:
         """Return whether a pod loses a kept secret. It keeps one that this store never had: a restore may bring it."""

@@ -381,7 +381,9 @@ class Inventory:
         """
         old_store, self.store, self.awaited_store = self.store, self.awaited_store, ""
         delayed = {name for name, code in self.denied.items() if code in (reasons.SEALED, reasons.APPLIER)}
-        self.former = {name for name in self.held if not self._is_restored or name in delayed}
+        self.former = set(self.held)
+        if self._is_restored:
+            self._staged = dict.fromkeys(sorted(self.former - delayed)) | self._staged
         self.written_index, self._floors = 0, {}
         self._committed, self._committed_removals = self._pending_removals(), {}
         self._last_with_field.clear()
@@ -409,13 +411,15 @@ class Inventory:
             withdrawn=self._replaced_withdrawals(),
         )
 
-    def removals(self, has_failed: bool = False) -> FilesUpdate | None:
+    def removals(self, has_failed: bool = False, withdrawn: Iterable[str] = ()) -> FilesUpdate | None:
         """Return a partial update with only the committed removals, or None if there are none.
 
         It is used when the rest cannot be written. It does not complete a SYNC, so it keeps the written index.
         What a new version would replace or remove counts only once a write `has_failed`, not while it is slow.
+        `withdrawn` is that of the failed update, to which the writer may have added former secrets.
         """
         removals = {name: None for name in self._pending_removals() if has_failed or self._committed[name] is None}
+        removals.update(dict.fromkeys(self.former.intersection(withdrawn)))
         changed = self._committed.keys() - removals.keys() if has_failed else ()
         fields = {name: removed for name in changed if (removed := self._removed_fields(name))}
         if not removals and not fields:

@@ -88,11 +88,15 @@ class Manifest:
         """Return the paths of all files, relative to the generation."""
         return {path for entry in self.secrets.values() for _, path in entry.files()} | self.rendered.keys()
 
+    def former_secrets(self, store: str) -> frozenset[str]:
+        """Return the secrets whose value in the files is not from `store`."""
+        return self.former if self.store in ("", store) else frozenset(self.secrets)
+
     def misses_version(self, update: "FilesUpdate") -> bool:
         """Return whether a secret may have had a version between the one in the files and the one in `update`."""
-        is_from_other_store = self.store not in ("", update.store)
+        former = self.former_secrets(update.store)
         return any(
-            is_from_other_store or name in self.former or secret.version > self.secrets[name].version + 1
+            name in former or secret.version > self.secrets[name].version + 1
             for name, secret in update.changes.items()
             if secret is not None and name in self.secrets
         )

@@ -116,7 +116,7 @@ class WriteSchedule:
         if code == reasons.NO_SPACE:
             # Make room by removing other namespaces' secrets that are left from a store that was replaced.
             self._inventory.evict_former_secrets()
-        removals = None if update.partial else self._inventory.removals(has_failed=True)
+        removals = None if update.partial else self._inventory.removals(has_failed=True, withdrawn=update.withdrawn)
         if removals is not None:
             return self._start(now, removals)
         next_writes = self._start_queued(now)

@@ -9,124 +9,18 @@ import dataclasses
 import errno
 import random
 
-import msgpack
 import pytest
 
-from node.delivery.hub import Hub
 from node.store import commands as c
-from node.store.records import Limits
-from sidecar.file_writer import FileWriter
 from sidecar.files import tree
-from sidecar.files.inventory import Inventory
-from sidecar.files.schedule import WriteSchedule
 from sidecar.settings import render_rules
-from sidecar.settings.environment import Settings
-from sidecar.wire import messages as m
 
-from ...unit.node.delivery.conftest import World
-from ...unit.node.store.conftest import Log
-
-GRANTS = ("shop/web",)
-HISTORY = Limits().history
-OBSTACLES = ("", "applier", "no key", "old sidecar", "not renderable", "not writable")
+from .histories import GRANTS, HISTORY, KEY, OBSTACLES, PODS, History
 
 
-class Pod:
-    """A pod with one secret, and a file that is rendered from it."""
-
-    def __init__(self, world, root, name, is_named):
-        self.world, self.root, self.number = world, root, 0
-        rules = (render_rules.RenderRule("all.json", "json", (name,) if is_named else ()),)
-        self.settings = Settings("run", str(root), secrets=(name,) if is_named else (), render=rules)
-        self.unwritable = set()
-        self.is_slow, self.unfinished = False, []
-
-    def start(self):
-        self.writer = FileWriter(self, self.settings, lambda: 0.5)
-        self.inventory = Inventory(self.settings.secrets, self.writer.recover())
-        self.schedule = WriteSchedule(self.inventory)
-        self.connect()
-
-    def connect(self):
-        have = self.inventory.start_stream_with_hello()
-        self.number = self.world.join(pod="web", instance="1", want=self.settings.secrets, have=have, protocol=2)
-
-    def stop(self):
-        self.world.hub.unsubscribe(self.number, self.world.wall_ms)
-        self.number = 0
-
-    def catch_up(self):
-        """Return everything in the volume."""
-        if not self.number:
-            self.start()
-        self.world.later(6000)
-        for message in self.world.take(self.number):
-            if isinstance(message, m.Secret):
-                self.inventory.stage_secret(message)
-            elif isinstance(message, m.Gone):
-                self.inventory.stage_removal(message)
-            elif isinstance(message, m.Sync):
-                self.inventory.commit(message)
-                self.write(self.schedule.on_committed(0))
-        self.writer.files.sweep()
-        return b" ".join(path.read_bytes() for path in self.root.rglob("*") if path.is_file())
-
-    def write(self, updates):
-        for update in updates:
-            if self.is_slow and not update.partial:
-                self.unfinished.append(update)
-            elif any(secret and secret.version in self.unwritable for secret in update.changes.values()):
-                self.write(self.schedule.on_failed(0, update, "no_space"))
-            else:
-                self.writer.write(update, "shop")
-
-    def finish_writing(self):
-        self.is_slow = False
-        self.write([self.unfinished.pop()])
-
-    def on_written(self, update, dropped, swapped, failed, *_):
-        self.write(self.schedule.on_written(0, update, dropped, failed))
-
-    def on_write_failed(self, update, code):
-        self.write(self.schedule.on_failed(0, update, code))
-
-
-class History:
-    def __init__(self, root, name, is_named):
-        self.log, self.world, self.name = Log(), World(), name
-        self.world.hub = Hub(self.log.store, self.world.opener, "safe-0")
-        self.pod = Pod(self.world, root, name, is_named)
-        self.values, self.withdrawn = [], []
-
-    def put(self, obstacle="", extra=(), **more):
-        self.values.append(value := b"<value %d>" % len(self.values))
-        others = {"old sidecar": {".hidden": b""}, "not renderable": {"keystore": b"\xff"}}
-        fields = others.get(obstacle, {}) | {"password": value} | dict(extra)
-        content = {
-            "fields": tuple((field, len(data)) for field, data in fields.items()),
-            "sealed": b"\xc1" if obstacle == "no key" else msgpack.packb(fields),
-            "write_id": value,
-            **more,
-        }
-        applier = {"applier": "shop/applier"} if obstacle == "applier" else {"removes_applier": True}
-        version = self.log.version(self.log.put(self.name, len(self.values), grants=GRANTS, **content, **applier))
-        if obstacle == "not writable":
-            self.pod.unwritable.add(version)
-        return value
-
-    def withdraw(self, command):
-        self.log.version(self.log.make(command, self.name))
-        self.withdrawn = [*self.values]
-
-    def check(self):
-        volume = self.pod.catch_up()
-        assert not [value for value in self.withdrawn if value in volume]
-        return volume
-
-
-@pytest.fixture(params=[("shop/db", True), ("shop/db", False), ("other/db", False)], ids=["named", "own", "foreign"])
+@pytest.fixture(params=PODS)
 def history(request, tmp_path):
-    return History(tmp_path, *request.param)
+    return History(tmp_path, *PODS[request.param])
 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES[1:])
@@ -163,7 +57,6 @@ async def test_random_histories(history, seed):
         assert value in history.check() or obstacle
 
 
-KEY = {"token": b"<token>"}
 WAITS = {
     "applier": {"obstacle": "applier"},
     "trial": {"canary": True},

@@ -6,6 +6,7 @@ A state is a dict of immutable secrets. Each command is a function from a secret
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from . import limits
 
@@ -96,7 +97,16 @@ def delivered(secret, pod, now):
 def withdraws(secret, pod, now):
     """Whether `pod` loses the file that it has kept from a lost store, now that the new store has this secret."""
     settled = secret.settled()
+    if not secret.find(1) or _has_lost_a_field(secret):
+        return True
     return not settled or not is_open(settled[1], now) or not (secret.undecided or reaches(secret.grants, pod))
+
+
+def _has_lost_a_field(secret):
+    is_released = not secret.trial and secret.released is None
+    versions = secret.versions if is_released else secret.versions[:-1]
+    fields = [dict(one.fields).keys() for one in versions if one.past != "tried"]
+    return any(earlier - later for earlier, later in pairwise(fields))
 
 
 def merged_window(window, change):
