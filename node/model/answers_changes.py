@@ -54,9 +54,7 @@ class InProgress(Answer, frozen=True, kw_only=True, omit_defaults=True):
     outside_window: Annotated[bool, doc("Neither the applier nor applications get the version at this time.")] = False
     valid_from_ms: Annotated[int, doc("The version that waits is not valid before this time.")] = 0
     outlasts_expiry: Annotated[bool, doc("The replaced value stays valid for its overlap, even if it expires.")] = False
-    is_cleanup: Annotated[bool, doc("What continues or is paused is the overlap after a write, not a rotation.")] = (
-        False
-    )
+    is_cleanup: Annotated[bool, doc("What continues or is paused is only the overlap after a write.")] = False
 
 
 Progress = Annotated[InProgress, doc("Only if a canary or a rotation was in progress.")]
