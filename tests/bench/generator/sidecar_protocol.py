@@ -1,4 +1,4 @@
-"""Speaks the wire protocol (docs/internals/wire.md) as a 0.3.0 sidecar does that asks for all its secrets and notifies nobody.
+"""Speaks the wire protocol (docs/internals/wire.md) as a sidecar does that asks for all its secrets and notifies nobody.
 
 It writes no files, and does not validate what the node sends, which is most of what a real sidecar spends its time on.
 """
@@ -11,12 +11,12 @@ from typing import Any, Final
 
 import msgpack
 
+from sidecar.session import AGENT
 from sidecar.wire import frames
 from sidecar.wire import messages as m
 
 from .conversation import StreamEnded, Totals
 
-AGENT: Final = "safe-sidecar/0.3.0"
 VERSIONS: Final = (1, 2, 3)
 LENGTH_BYTES: Final = 4
 VOLUME_BYTES: Final = 16 << 20
