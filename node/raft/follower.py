@@ -12,6 +12,8 @@ space for writes) on this volume.
 
 from __future__ import annotations
 
+import math
+
 from node.raft.interfaces import MEMBERSHIP, LogEntry, Message
 from node.raft.membership import Membership
 from node.raft.proposals import Proposals
@@ -31,6 +33,8 @@ class Follower:
         """The first commit index that a leader reported to this process; None until then."""
         self.leader_commit = 0
         """The commit index that a leader reported last."""
+        self.leader_commit_at = -math.inf
+        """When it did."""
         self._catch_up_target = 0, 0.0
         """(A commit index that this member must reach, when the leader reported it)."""
 
@@ -55,9 +59,9 @@ class Follower:
 
     def _record_leader_commit(self, committed: int) -> None:
         """Record the leader's commit index. If the previous target has been applied, this becomes the next one."""
-        self.leader_commit = committed
+        self.leader_commit, self.leader_commit_at = committed, self._state.clock.now()
         if self._catch_up_target[0] <= self._state.last_applied < committed:
-            self._catch_up_target = committed, self._state.clock.now()
+            self._catch_up_target = committed, self.leader_commit_at
         if self.first_leader_commit is None:
             self.first_leader_commit = committed
 

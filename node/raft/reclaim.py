@@ -10,6 +10,9 @@ a later entry is committed, a majority of the voters has every earlier write on 
 files are gone, and the member acknowledges nothing until they are rewritten. A second member can therefore follow only
 if there is a majority without both.
 
+That commit must be recent, or the others may have lost a disk since. So a pause begins only just after a leader has
+reported its commit index, and a report that is read after the pause's deadline does not count.
+
 A member that cannot write receives only one window of entries, which may end before the purge. It then takes the
 leader's snapshot instead of its own state. Leaders before 0.6.0 ignore "out_of_space", so that a pause succeeds only
 with an ordinary write.
@@ -31,7 +34,7 @@ from node.raft.state import RaftState
 _DELAY_SECONDS = (6.0, 9.0)
 """The range of the wait before each pause. A failed snapshot is retried sooner, and members rarely pause at once."""
 _PAUSE_SECONDS = 1.0
-"""The longest pause. If the store needs this member for its majority, writes wait that long."""
+"""The longest pause, unless the election timeout is longer. If the majority needs this member, writes wait so long."""
 
 
 class Shortage(NamedTuple):
@@ -105,10 +108,10 @@ class Reclaim:
             self._pause, self._pause_at, self._handed_over = None, math.inf, False
         elif self._pause is None:
             self._begin_pause_if_due()
-        elif self._others_have_committed(self._pause.mark):
-            self._pause, self._due, self.deleting = None, True, True
         elif self._state.clock.now() >= self._pause.until:
             self._pause = None
+        elif self._others_have_committed(self._pause.mark):
+            self._pause, self._due, self.deleting = None, True, True
         if is_out_of_space or self.rewriting:
             self._report()
 
@@ -128,14 +131,17 @@ class Reclaim:
     def _begin_pause_if_due(self) -> None:
         """Pause after a random delay, if the others may be able to commit. A leader hands over first."""
         state, now = self._state, self._state.clock.now()
-        follows = state.leader is not None and not state.leading
+        knows_commit = now - self._follower.leader_commit_at < state.timing.election_min
+        follows = state.leader is not None and not state.leading and knows_commit
         if self._pause_at == math.inf:
             self._pause_at = now + state.clock.uniform(*_DELAY_SECONDS)
         if now < self._pause_at and not (self._handed_over and follows):
             return
         self._pause_at, self._handed_over = math.inf, False
         if follows and self._membership.is_majority(state.connected):
-            self._pause = _Pause(max(state.log.last_index, self._follower.leader_commit), now + _PAUSE_SECONDS)
+            mark = max(state.log.last_index, self._follower.leader_commit)
+            self._pause = _Pause(mark, until=now + max(_PAUSE_SECONDS, state.timing.election_min))
+            self._report_at = now
         elif state.leading and self._handover.target is None and self._membership.is_majority(self._current_peers()):
             self._handed_over = self._handover.begin()
 

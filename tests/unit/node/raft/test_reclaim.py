@@ -9,8 +9,9 @@ import random
 import pytest
 
 from node.raft import wal_reader
+from node.raft.interfaces import DiskTrouble, Timing
 from node.raft.reclaim import Shortage
-from node.raft.wal import Wal
+from node.raft.wal import VOLUME_FULL, Wal
 
 from ....model.simulation.disk import Died, MemoryFiles, PlainKeys
 from .rig import Rig, append
@@ -35,6 +36,37 @@ def test_files_are_deleted_only_after_a_new_commit_without_this_member(rig: Rig)
     beat(rig, 7)
     assert not rig.core.reclaim.deleting, "the others may have lost a disk since that commit"
     beat(rig, 8)
+    assert rig.core.reclaim.deleting
+
+
+def test_commit_that_a_stalled_member_reads_after_the_pause_proves_nothing(rig: Rig) -> None:
+    assert pauses(rig, FITS)
+    rig.clock.seconds += 600
+    beat(rig, 3)
+    assert not rig.core.reclaim.deleting
+
+
+def test_commit_that_a_member_missed_while_it_was_cut_off_proves_nothing() -> None:
+    for seconds in range(5, 11):
+        rig = Rig()
+        rig.receive("b.1", **append(1, (1, 0), [(b"\1", 2, 1)], commit=2))
+        rig.core.disk_checked(DiskTrouble(VOLUME_FULL, ""))
+        rig.core.reclaim.shortage = FITS
+        rig.idle(seconds + 0.25)
+        beat(rig, 7)
+        assert not rig.core.reclaim.deleting, seconds
+
+
+def test_leader_learns_of_a_pause_at_once_whatever_the_election_timeout(rig: Rig) -> None:
+    rig.core.state.timing = Timing(election_min=30, election_max=60)
+    assert pauses(rig, FITS)
+
+
+def test_pause_outlasts_a_slow_heartbeat_that_reports_the_commit(rig: Rig) -> None:
+    rig.core.state.timing = Timing(heartbeat=1, election_min=4, election_max=8)
+    assert pauses(rig, FITS)
+    rig.idle(1.5)
+    beat(rig, 3)
     assert rig.core.reclaim.deleting
 
 
