@@ -113,6 +113,30 @@ def those_who_heard(campaign: Any) -> float:
     return 1.7
 
 
+def laggard_campaigns(campaign: Any) -> float:
+    """A follower misses some commits. It is back when the leader dies, and is the first to ask for votes."""
+    world = campaign.world
+    leader = world.leader()
+    if leader is None or not (voters := followers(world, leader)):
+        return 0.1
+    laggard = voters[0]
+    world.faults.cut.add((leader.name, laggard.name))
+    write(leader, SOME)
+
+    def strike() -> None:
+        world.faults.cut.discard((leader.name, laggard.name))
+        campaign.kill(leader, back=0.4)
+        world.at(0.002, time_out)
+
+    def time_out() -> None:
+        if laggard.up and not laggard.paused:
+            laggard.core.election.reset_timer(0.0, 0.0)
+            laggard.step()
+
+    world.at(0.1, strike)
+    return 0.5
+
+
 def process_then_power(campaign: Any) -> float:
     """A process dies with its last batch in the page cache alone, goes on from there, and then the power fails."""
     world = campaign.world

@@ -103,6 +103,7 @@ class Campaign:
             lambda: ambush.after_a_promise(self), lambda: ambush.after_a_promise(self),
             lambda: ambush.process_then_power(self), lambda: ambush.left_alone(self),
             lambda: ambush.overtaken_install(self), lambda: ambush.frozen_after_a_broadcast(self),
+            lambda: ambush.laggard_campaigns(self),
         ]  # fmt: skip
 
         def strike() -> None:
@@ -336,6 +337,8 @@ class Campaign:
         nodes = [node for node in world.nodes.values() if node.up]
         for node in world.rng.sample(nodes, world.rng.randint(min(1, len(nodes)), len(nodes))):
             node.vanish(everything=world.rng.random() < 0.7)
+            if world.rng.random() < 0.5:
+                node._look_later(0.001)  # by its next regular look, compaction may have replaced those files
         world.counts["deleted"] = world.counts.get("deleted", 0) + 1
         return self._later(world.rng.uniform(1.3, 2.0), self.kill_all) + 0.5
 

@@ -37,6 +37,7 @@ class Witness:
         # Committed configurations by log index, in this order.
         self.configs: dict[int, Config] = {0: Config()}
         self._counted_by = Config()  # the configuration of the leader that committed last
+        self._commits: dict[int, int] = {}  # by term, the last index that its leader committed
 
     # -- what is on the disks ------------------------------------------------------------------------------------
     def begun(self, core: Any, ops: list[Op]) -> None:
@@ -88,13 +89,17 @@ class Witness:
         )
 
     def leads(self, core: Any) -> None:
-        """A majority has voted for it, on disk."""
+        """A majority has voted for it, on disk, and it has every entry that was committed in an earlier term."""
         votes = sum(
             self.votes.get((member, core.state.term)) == core.member for member in core.membership.config.voters
         )
         assert votes > len(core.membership.config.voters) // 2, (
             f"{core.member} leads term {core.state.term} with {votes} votes"
         )
+        for term, index in self._commits.items():
+            assert term >= core.state.term or index < core.log.base_index or core.log.term_at(index) == term, (
+                f"{core.member} leads term {core.state.term} without committed entry {index}"
+            )
 
     def commits(self, core: Any) -> None:
         """A majority has the newest entry that its leader calls committed, on disk; and it is one of the leader's term
@@ -107,6 +112,7 @@ class Witness:
         disks = [self.disks[member] for member in voters if member in self.disks]
         copies = sum(index <= disk.covered or disk.terms.get(index) == term for disk in disks)
         assert copies > len(voters) // 2, f"{core.member} committed entry {index}, which {copies} of {len(voters)} hold"
+        self._commits[term] = index
 
     def discards(self, core: Any, committed: dict[int, tuple[int, bytes]]) -> None:
         """A member deletes its files: a majority has the newest committed entry on other disks."""
