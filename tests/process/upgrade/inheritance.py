@@ -123,10 +123,14 @@ def short(answer: object) -> str:
     return json.dumps(answer)[:200]
 
 
-def contains(found: Any, wanted: Any) -> bool:
-    """A later version may say more; what was said stays as it was."""
+def contains(found: Any, wanted: Any, field: str = "") -> bool:
+    """A later version may say more, and reword a hint, which is meant for people. The rest stays as it was."""
+    if field == "hint":
+        return isinstance(found, str) and bool(found) == bool(wanted)
     if isinstance(wanted, dict):
-        return isinstance(found, dict) and all(key in found and contains(found[key], wanted[key]) for key in wanted)
+        return isinstance(found, dict) and all(
+            key in found and contains(found[key], wanted[key], key) for key in wanted
+        )
     if isinstance(wanted, list):
         return isinstance(found, list) and len(found) == len(wanted) and all(map(contains, found, wanted))
     return bool(found == wanted)

@@ -103,3 +103,10 @@ def test_a_revision_that_is_not_here_is_said_in_one_line(tmp_path: Path) -> None
         builds.of_revision("no-such-revision", tmp_path)
     assert "\n" not in str(missing.value)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_hint_may_be_reworded_but_not_dropped():
+    before = {"verdicts": [{"code": "expired", "hint": "renew it"}]}
+    assert contains({"verdicts": [{"code": "expired", "hint": "put a new value"}]}, before)
+    assert not contains({"verdicts": [{"code": "expired", "hint": ""}]}, before)
+    assert not contains({"verdicts": [{"code": "deleted", "hint": "renew it"}]}, before)
