@@ -48,13 +48,29 @@ class Logins:
         Without an applier or overlap, the store does not know how long an old value works, so none has ended.
         """
         released, trial = self._record.released(), self._record.released_trial()
-        older = [old for number in set(versions) if number < released.version and (old := self._record.find(number))]
+        older = {number for number in versions if number < released.version}
         if not older or not (released.attributes.applier or released.attributes.overlap):
             return set()
         accepting, names = [self._open(each.content()) for each in (released, trial) if each], _login_fields(released)
         if not all(accepting):
             return set()
-        return {old.version for old in older if not any(_accepts(each, self._open(old), names) for each in accepting)}
+        return {number for number in older if self._has_ended(number, accepting, names)}
+
+    def _has_ended(self, version: int, accepting: list[Fields], names: set[str]) -> bool:
+        """Return whether none of the `accepting` versions, of which the released one is first, has a version's login.
+
+        The values of a version that has left the history are unknown. Its login has ended if the only login of the
+        released version was written after it.
+        """
+        if old := self._record.find(version):
+            return not any(_accepts(each, self._open(old), names) for each in accepting)
+        released = self._record.released()
+        if len(overlap.logins_of(accepting[0], names)) > 1:
+            return False
+        if released.rotation is None:  # every field is a password, so every version writes the login
+            return True
+        later = (each for each in (*self._record.history, released.content()) if each.version > version)
+        return any(each.created_ms <= released.rotation.rotated_ms for each in later)
 
     def keeps_released(self) -> bool:
         """Return whether every version that the applier may have applied accepts the login that applications have."""

@@ -97,6 +97,17 @@ def test_change_that_keeps_the_login_waits_for_the_pause(shop):
     assert not shop.restarts()
 
 
+def test_login_is_known_to_have_ended_after_its_version_has_left_the_history(shop):
+    shop.write("PUT", OTHER, fields={"value": "YWJj"}, canary=True)
+    for host in ["ZGIx", "ZGIy"] * 6:
+        shop.write("PATCH", SECRET, fields={"host": host})
+        shop.write("POST", f"{SECRET}/rotate", force=True)
+    assert shop.node.store.get(SECRET).find(shop.started["web-0"][SECRET]) is None
+    assert not shop.restarts(), "the login still works"
+    shop.end_login()
+    assert shop.restarts() and not shop.restarts()
+
+
 @pytest.mark.parametrize(("period", "restarts"), [(None, True), ("30d", True), ("5m", False)])
 def test_rotation_without_applier_or_overlap_skips_the_pause_unless_it_is_frequent(shop, period, restarts):
     shop.write("PUT", OTHER, generate={"token": "bytes:16"}, rotate_every=period)
