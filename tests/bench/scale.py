@@ -1,6 +1,6 @@
 """Measures a large cluster: this checkout, release 0.3.0 and etcd, one after another, each with three members.
 
-    python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations | --no-kill] [--json FILE]
+    python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations | --no-kill] [--profile] [--json FILE]
 
 The pods are simulated (generator/). Each result is printed as soon as it is known, and a table follows at the end. Run
 it on an idle host. The exit code is 0 whatever the figures are, 1 if something could not be measured, and 3 if no
@@ -13,18 +13,19 @@ import argparse
 import functools
 import json
 import resource
+import shutil
 import signal
 import sys
 import time
 import traceback
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Final
 
 from .children import BenchError, disk
 from .generator import fleet
-from .large import results, systems, writes
+from .large import profile, results, systems, writes
 from .large.operations import Operations
 from .large.phases import Phases
 from .large.results import CHECKOUT, ETCD, RELEASE, Figure
@@ -60,7 +61,10 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--spread", type=positive, default=240, help="seconds to wait for streams to even out")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to this file")
+    parser.add_argument("--profile", action="store_true", help="sample the members with perf, which slows them")
     options = parser.parse_args()
+    if options.profile and shutil.which("perf") is None:
+        parser.error("--profile needs perf, which Debian has in the package linux-perf")
     if options.json is not None:
         try:
             options.json.open("a").close()  # fail now, and not after the measurements
@@ -94,8 +98,10 @@ class Run:
     def _run_phases(self, phases: Phases, empty_kib: int) -> None:
         options, system = self._options, phases.system
         phases.connect()
-        phases.rest(min(options.rest, ETCD_REST_SECONDS) if self._name == ETCD else options.rest, empty_kib)
-        phases.changes(options.changes)
+        with self._profiled("at rest", system):
+            phases.rest(min(options.rest, ETCD_REST_SECONDS) if self._name == ETCD else options.rest, empty_kib)
+        with self._profiled("of the changes", system):
+            phases.changes(options.changes)
         if options.no_kill:
             return
         if not options.operations or self._name != CHECKOUT:
@@ -106,6 +112,11 @@ class Run:
         for operation in (operations.commands, operations.rotation, operations.canary):
             self._attempt(operation)
         self._attempt(lambda: operations.node_returns(phases.kill_follower(), options.spread))
+
+    def _profiled(self, phase: str, system: systems.System) -> AbstractContextManager[None]:
+        if not self._options.profile:
+            return nullcontext()
+        return profile.printed(f"{self._name}: profile {phase}", system.pids().values())
 
     def _attempt(self, measurement: Callable[[], None]) -> None:
         """Run a measurement whose failure does not prevent the following ones."""
