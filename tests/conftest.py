@@ -15,11 +15,7 @@ from typing import NoReturn
 
 import pytest
 from hypothesis import HealthCheck, settings
-
-# Hypothesis fails a test that takes 200 ms for a case or is slow to draw one. On a busy machine, that says nothing about
-# the test. A test that hangs still meets the timeout in pyproject.toml.
-settings.register_profile("no-clock", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("no-clock")
+from hypothesis.internal.conjecture import providers
 
 # Tables wrap if COLUMNS is set, and pytest's workers inherit it from readline.
 os.environ.pop("COLUMNS", None)
@@ -27,6 +23,20 @@ os.environ.pop("COLUMNS", None)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="run only fast tests that start no process")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Make property tests draw the same cases in every run, unless `--hypothesis-seed` asks for others."""
+    repeatable = config.getoption("hypothesis_seed") is None
+    # Hypothesis fails a test that takes 200 ms for a case or is slow to draw one. On a busy machine, that says nothing
+    # about the test. A test that hangs still meets the timeout in pyproject.toml.
+    settings.register_profile(
+        "no-clock", derandomize=repeatable, database=None, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    )
+    settings.load_profile("no-clock")
+    if repeatable:
+        # Hypothesis also draws constants from the local modules that happen to be imported, and has no setting for it.
+        providers.is_local_module_file = lambda _path: False
 
 
 def pytest_make_parametrize_id(val: object) -> str | None:

@@ -146,7 +146,6 @@ def test_every_operation_does_what_it_says(served: Any, call: Any, path: str, me
     @settings(
         max_examples=EXAMPLES // 4 if path == MANY else EXAMPLES,
         deadline=None,
-        derandomize=True,
         suppress_health_check=list(HealthCheck),
         phases=[Phase.generate],
         database=None,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 import statefulset
@@ -51,7 +51,6 @@ def test_invalid_duration_is_refused_by_the_parser_and_the_schema(text):
     assert not re.fullmatch(duration.POSITIVE, text)
 
 
-@settings(derandomize=True)
 @given(st.integers(1, 10**10))
 def test_stored_form_is_readable_by_older_nodes_and_never_shorter(seconds):
     stored = durations.to_stored(f"{seconds // 3600}h{seconds // 60 % 60}m{seconds % 60}s")
@@ -59,7 +58,6 @@ def test_stored_form_is_readable_by_older_nodes_and_never_shorter(seconds):
     assert seconds <= milliseconds(stored) / 1000 <= seconds * 1.0001
 
 
-@settings(derandomize=True)
 @given(st.text("0123456789.smhdwyn-µ", max_size=70))
 def test_any_text_is_converted_or_refused(text):
     try:

@@ -8,7 +8,7 @@ import re
 import string
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from node.errors import Rejected
@@ -87,7 +87,6 @@ def test_pattern_with_only_one_value_is_rejected():
     assert patterns.make("[ab]{64}") != patterns.make("[ab]{64}")
 
 
-@settings(derandomize=True)
 @given(st.text(string.printable[:95], min_size=1, max_size=20))
 def test_negated_set_has_the_printable_characters_that_a_regular_expression_matches(excluded):
     pattern = "[^" + "".join(each if each.isalnum() else f"\\{each}" for each in excluded) + "]"

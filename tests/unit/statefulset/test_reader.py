@@ -10,7 +10,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from statefulset import reader
@@ -32,7 +32,6 @@ def pipe_with(data: bytes):
     os.close(source)
 
 
-@settings(derandomize=True)
 @given(st.binary(max_size=20), st.integers(0, 20), st.integers(1, 8))
 def test_an_input_is_whole_or_refused(data, limit, size):
     try:

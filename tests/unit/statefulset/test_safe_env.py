@@ -117,7 +117,7 @@ FIELDS = st.dictionaries(
 )
 
 
-@settings(max_examples=60, derandomize=True)
+@settings(max_examples=60)
 @example({"value": b"\xff"}, True)
 @example({"a.b": b"1", "a-b": b"2"}, True)
 @example({"path": b"no folder"}, True)

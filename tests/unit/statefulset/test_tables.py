@@ -14,7 +14,7 @@ HEAD = ("NAME", "STATE", "WHY")
 CELL = st.lists(st.text("abc/-", min_size=2, max_size=40), min_size=1, max_size=6).map(", ".join)
 
 
-@settings(max_examples=60, derandomize=True, deadline=None)
+@settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(CELL, CELL, CELL), max_size=4), st.integers(50, 120))
 def test_a_fitted_table_stays_within_the_limit_and_keeps_every_word(rows, limit):
     text = tables.fitted(HEAD, rows, limit)

@@ -13,7 +13,7 @@ from node.errors import Rejected
 
 KEY, HEADER = bytes(range(32)), b"a header\n"
 SIZES = st.sampled_from([0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 2 * PIECE_BYTES, 2 * PIECE_BYTES + 7])
-quick = settings(max_examples=60, deadline=None, derandomize=True, database=None)
+quick = settings(max_examples=60, deadline=None, database=None)
 
 
 def write(plain: bytes, step: int = 50_000, key: bytes = KEY, header: bytes = HEADER) -> bytes:

@@ -168,7 +168,7 @@ def test_block_without_any_one_of_its_lines_is_truncated(case):
         assert found({"value": without_line(block, number)}) == [("pem_truncated", True)], number
 
 
-@settings(derandomize=True, max_examples=100, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(st.binary(min_size=9, max_size=60).filter(lambda rest: not rest.startswith(b"\0")))
 def test_ssh_key_with_impossible_lengths_is_truncated(rest):
     assert found({"value": armored(b"OPENSSH PRIVATE KEY", b"openssh-key-v1\0" + rest)}) == [("pem_truncated", True)]
@@ -211,7 +211,7 @@ async def test_other_tasks_run_while_a_large_trust_store_is_checked():
     assert turns >= 400 // contents.BLOCKS_PER_TURN
 
 
-@settings(derandomize=True, max_examples=150, deadline=None)
+@settings(max_examples=150, deadline=None)
 @given(st.integers(len(b"-----BEGIN CERTIFICATE-----"), len(CHAIN)))
 def test_chain_is_truncated_wherever_it_is_cut_within_a_block(size):
     between_blocks = len(WEB.crt) - 1 <= size <= len(WEB.crt) + len(b"-----") or size >= len(CHAIN) - 1
@@ -219,7 +219,7 @@ def test_chain_is_truncated_wherever_it_is_cut_within_a_block(size):
 
 
 @pytest.mark.extended
-@settings(derandomize=True, max_examples=150, deadline=None)
+@settings(max_examples=150, deadline=None)
 @given(st.integers(0, 3000), st.integers(0, 80), st.binary(max_size=4) | st.sampled_from([b"A", b"/", b"-----"]))
 def test_damaged_bundle_never_raises_or_shows_its_content(position, removed, inserted):
     bundle = CHAIN + RSA.key

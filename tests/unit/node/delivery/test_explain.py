@@ -74,9 +74,7 @@ def test_many_grants_are_not_all_quoted(make_record):
 
 
 def test_verdict_matches_the_policy_and_names_a_matching_grant(make_record):
-    seed = random.randrange(1 << 32)
-    print("seed", seed)
-    rng = random.Random(seed)
+    rng = random.Random(1)
     parts = ["*", "pay", "api", "shop"]
     for _ in range(2000):
         grants = tuple({f"{rng.choice(parts)}/{rng.choice(parts)}" for _ in range(rng.randrange(4))})

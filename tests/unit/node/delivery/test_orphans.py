@@ -29,7 +29,7 @@ def orphans_of(packed):
     return {(*receipt.key, receipt.mode) for receipt in orphans.receipts()["c"][1]}
 
 
-@settings(max_examples=50, derandomize=True)
+@settings(max_examples=50)
 @given(st.sets(st.tuples(NAME, NAME, st.text("ab/", max_size=5), st.sampled_from(["run", "init"]))), st.integers(1, 9))
 def test_pod_list_is_decoded_completely_or_not_at_all(pods, cut):
     assert orphans_of(pack(pods)) == pods

@@ -123,7 +123,7 @@ async def test_absent_hung_or_malformed_plugin_is_reported(socket):
         assert "returned an invalid response to Status" in await refusal_of(socket, answer, 30)
 
 
-@settings(max_examples=25, derandomize=True)
+@settings(max_examples=25)
 @given(st.dictionaries(st.text(max_size=8), st.binary(max_size=8), max_size=3), st.text(max_size=8), st.data())
 def test_encrypted_identity_decrypts_to_its_files_or_fails(files, key_id, data):
     key, wrapped = bytes(range(32)), WrappedKey(key_id, b"wrapped", files)

@@ -132,7 +132,7 @@ def drawn(log, what, name, number):
 
 @pytest.mark.slow
 @given(st.integers(0, 3), st.integers(0, 900), st.lists(PUTS | OTHERS | st.lists(PUTS, min_size=1), max_size=25))
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=100, derandomize=True)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], max_examples=100)
 def test_put_is_refused_only_if_it_exceeds_the_limit_without_older_versions(make_log, secrets, size, steps):
     log, limits = make_log(history=2), {"secrets": secrets, "bytes": size}
     limited(log, ("*", "secrets", secrets), ("*", "bytes", size))

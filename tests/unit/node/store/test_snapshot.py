@@ -247,7 +247,7 @@ def test_newer_format_is_fatal_with_a_hint(log: Any) -> None:
 
 @pytest.mark.slow
 @given(st.data())
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=300)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], max_examples=300)
 def test_snapshot_with_a_changed_byte_is_fatal_or_loads(make_log: Any, data: st.DataObject) -> None:
     parts(log := make_log())
     chunks = [bytearray(chunk) for chunk in log.store.capture()]

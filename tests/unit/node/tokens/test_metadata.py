@@ -21,7 +21,7 @@ def event_line(uid: str, note: str = SENSITIVE, **metadata: object) -> bytes:
     return json.dumps({"type": "ADDED", "object": {"metadata": metadata}}, ensure_ascii=False).encode() + b"\n"
 
 
-@settings(derandomize=True, max_examples=60, deadline=None)
+@settings(max_examples=60, deadline=None)
 @given(st.lists(st.text(), max_size=5), st.lists(st.integers(0, 600)))
 def test_events_do_not_depend_on_chunk_boundaries(notes, cuts):
     body = b"".join(event_line(f"u{number}", note) for number, note in enumerate(notes))
@@ -31,7 +31,7 @@ def test_events_do_not_depend_on_chunk_boundaries(notes, cuts):
     assert uids == [f"u{number}" for number in range(len(notes))] and parser.is_between_events
 
 
-@settings(derandomize=True, max_examples=100, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(st.integers(0, 110), st.binary(min_size=1, max_size=3))
 def test_damaged_event_is_malformed_or_has_a_uid(position, damage):
     line = event_line("u")

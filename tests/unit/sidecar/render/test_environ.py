@@ -94,7 +94,7 @@ FIELDS = st.dictionaries(st.from_regex(r"[a-cA-C0_][a-cA-C._-]{0,2}", fullmatch=
 
 
 @pytest.mark.extended
-@settings(max_examples=40, derandomize=True)
+@settings(max_examples=40)
 @given(first=FIELDS, second=FIELDS, added=st.sampled_from(["b:*", "key", "key as X", "other/b:*"]))
 def test_adding_a_secret_renames_nothing(first, second, added):
     secrets = {**SECRETS, "shop/a": first, "shop/b": second, "other/b": second}

@@ -72,7 +72,7 @@ def test_object_that_is_not_data_is_an_error(expression):
 
 
 @pytest.mark.extended
-@settings(max_examples=40, derandomize=True, deadline=None)
+@settings(max_examples=40, deadline=None)
 @given(st.lists(DATA, max_size=3))
 def test_structure_is_read_back_by_the_parser_of_each_format(data):
     secrets = {"shop/data": {"value": json.dumps(data).encode()}}

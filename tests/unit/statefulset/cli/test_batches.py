@@ -8,7 +8,7 @@ import os
 import signal
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from node.api import decoding
@@ -28,7 +28,6 @@ def declared(count: int, **last: object) -> bytes:
     return json.dumps({"secrets": secrets}).encode()
 
 
-@settings(derandomize=True)
 @given(st.lists(st.integers(0, 60), max_size=12))
 def test_each_batch_fits_and_has_no_room_for_the_next_secret(sizes):
     def fits(batch):

@@ -93,7 +93,7 @@ def test_a_kubernetes_secret_is_accepted_with_a_note_about_what_is_ignored(text,
     assert list(secret.fields) == ["user"] and len(notes) == 1 and note in notes[0] and "hunter2" not in notes[0]
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=300, deadline=None)
 @given(st.lists(st.sampled_from(["hunter2", ": ", "\n", " ", "- ", "---\n", *"\t'\"[]{},&*!|%?\\#"]), max_size=12))
 def test_any_text_is_parsed_or_refused_without_being_quoted(parts):
     text, messages = "".join(parts), []

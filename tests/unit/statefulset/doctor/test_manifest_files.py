@@ -18,7 +18,7 @@ VALUE = "hunter2hunter2"
 SECRET = manifest("Secret", f"db, annotations: {{applied: {VALUE}}}", f"stringData: {{password: {VALUE}}}")
 TEXT = WEB + SUB_PATH + NIGHTLY + ALLOW + DECLARED + SECRET
 DOCUMENTS = list(yaml.safe_load_all(TEXT))
-QUICK = settings(max_examples=150, derandomize=True, deadline=None)
+QUICK = settings(max_examples=150, deadline=None)
 
 
 def contents(text):

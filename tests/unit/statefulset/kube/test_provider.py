@@ -6,7 +6,7 @@ import json
 
 import pytest
 import yaml
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from statefulset.kube.provider import with_tokens
@@ -28,7 +28,6 @@ def document(config):
 
 
 @pytest.mark.extended
-@settings(derandomize=True)
 @given(st.dictionaries(st.sampled_from(["id-token", "a", "z"]), TEXT), TEXT, TEXT, st.sampled_from(STYLES))
 def test_only_the_tokens_change(config, one, two, style):
     config, tokens = {**config, "refresh-token": "old"}, {"id-token": one, "refresh-token": two}

@@ -135,7 +135,7 @@ def test_other_formats_are_refused(data, cause):
 PARTS = st.lists(st.sampled_from([*"an'\"\\$#{}~=:%* \t\nä", " # "]), max_size=6).map("".join)
 
 
-@settings(derandomize=True, max_examples=300, deadline=None)
+@settings(max_examples=300, deadline=None)
 @given(st.sampled_from(["", "'", '"']), PARTS, st.sampled_from(["", " # c"]))
 def test_values_without_a_warning_match_what_a_shell_reads(quote, text, comment):
     line = f"A={quote}{text}{quote}{comment}\n"

@@ -51,7 +51,7 @@ FIELDS = st.one_of(
 SECRETS = st.one_of(
     st.sampled_from(["n/y", "1e3/0o7", "on/null"]), st.from_regex(r"[a-z0-9]{1,3}/[a-z0-9.]{1,5}", fullmatch=True)
 )
-seeded = settings(derandomize=True, max_examples=150)
+thorough = settings(max_examples=150)
 
 
 def declared(text: str) -> tuple[str, dict[str, bytes]] | None:
@@ -67,7 +67,7 @@ def declared(text: str) -> tuple[str, dict[str, bytes]] | None:
     return secret.name, secret.fields
 
 
-@seeded
+@thorough
 @given(SECRETS.filter(names.is_secret), FIELDS.filter(names.is_field), TEXTS)
 def test_values_round_trip_through_a_declaration(name: str, field: str, text: str) -> None:
     document = {"secrets": {name: {"fields": {field: text}}}}
@@ -80,7 +80,7 @@ def test_values_round_trip_through_a_declaration(name: str, field: str, text: st
     assert plain is None or plain == (name, {field: read.encode()})
 
 
-@seeded
+@thorough
 @given(FIELDS.filter(names.is_field), TEXTS)
 def test_values_round_trip_through_env_and_json_files(field: str, text: str) -> None:
     wanted = [(field, text.encode())]
@@ -98,7 +98,7 @@ def test_values_round_trip_through_env_and_json_files(field: str, text: str) -> 
         )
 
 
-@seeded
+@thorough
 @given(SECRETS.filter(names.is_secret), FIELDS.filter(names.is_field), st.binary(max_size=40))
 def test_values_round_trip_through_a_sealed_manifest(name: str, field: str, value: bytes) -> None:
     text = manifests.render([manifest(name, seal(KEY.public, name, {field: value}), (), KEPT, "Delete")])

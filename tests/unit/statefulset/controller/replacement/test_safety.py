@@ -98,7 +98,7 @@ class Judged(World):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("story", STORIES, ids="-".join)
-@settings(max_examples=15, derandomize=True)
+@settings(max_examples=15)
 @given(members=st.sampled_from([3, 3, 5]), spare=st.sampled_from([1, 2, 0]), volumes=VOLUMES, events=EVENTS)
 def test_no_deletion_breaks_a_rule(story: list[str], members: int, spare: int, volumes: str, events: list[Any]) -> None:
     world = Judged(members, spare, volumes)
@@ -106,7 +106,7 @@ def test_no_deletion_breaks_a_rule(story: list[str], members: int, spare: int, v
         world.happens(*event)
 
 
-@settings(max_examples=12, derandomize=True)
+@settings(max_examples=12)
 @given(st.text("abc", min_size=5, max_size=5), VOLUMES, EVENTS)
 def test_no_deletion_breaks_a_rule_with_required_zone_spread(zones: str, volumes: str, events: list[Any]) -> None:
     world = Judged(3, 2, volumes, zones)
@@ -116,7 +116,7 @@ def test_no_deletion_breaks_a_rule_with_required_zone_spread(zones: str, volumes
 
 
 @pytest.mark.extended
-@settings(max_examples=15, derandomize=True)
+@settings(max_examples=15)
 @given(st.sampled_from(["local", "none"]), st.sets(st.integers(0, 4), min_size=1, max_size=2), EVENTS)
 def test_failed_minority_is_replaced_onto_free_nodes(volumes: str, dead: set[int], events: list[Any]) -> None:
     world = Judged(5, 2, volumes)

@@ -219,7 +219,7 @@ LAYOUTS = st.text("abc", min_size=5, max_size=8)
 
 
 @pytest.mark.extended
-@settings(max_examples=15, derandomize=True)
+@settings(max_examples=15)
 @given(st.sampled_from([3, 5]), LAYOUTS, VOLUMES)
 def test_each_command_that_doctor_names_reduces_the_majority(members: int, layout: str, volumes: str) -> None:
     world = World(members, zones=layout, volumes=volumes)
@@ -238,7 +238,7 @@ def test_each_command_that_doctor_names_reduces_the_majority(members: int, layou
 
 
 @pytest.mark.extended
-@settings(max_examples=25, derandomize=True)
+@settings(max_examples=25)
 @given(
     layout=st.text("abcd-", min_size=4, max_size=7),
     rule=st.sampled_from([require_spread, require_anti_affinity, lambda world: None]),
