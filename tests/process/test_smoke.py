@@ -18,8 +18,15 @@ from ..fakes.namespaces import unshare
 UNAVAILABLE = 3
 """The exit code of a program that lacks something on this host."""
 
-RUNS = {  # the longest first
+pytestmark = pytest.mark.timeout(600)
+
+RUNS = {  # Each worker starts with two entries, so each of the longest is followed by a short one.
+    "tests.process.chaos.canary": "--pods 5 --rounds 1 --seed 1",
+    "tests.model.fuzz": "--seed 1 --seconds 2 --only frames",
+    "tests.process.daytwo": "--seed 1",
+    "tests.bench.certificates": "",
     "tests.process.chaos.rotation": "--seed 1 --pods 4 --rotations 1 --only kill_leader",
+    "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
     "tests.process.soak": "--smoke --minutes 0.3",
     "tests.bench.teams": "--quick --only small --rotations 2 --pods 1",
     "tests.bench.one_sidecar": "--updates 10 --secrets 2 --idle 1 --steady 1",
@@ -29,10 +36,7 @@ RUNS = {  # the longest first
     "tests.bench.audit": "--quick --only rotation",
     "tests.bench.footprint": "--quick --only node --only version",
     "tests.bench.aged_node": "--quick",
-    "tests.bench.certificates": "",
     "tests.process.product": "--seeds 1 --first 3 --steps 5",
-    "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
-    "tests.model.fuzz": "--seed 1 --seconds 2 --only frames",
 }
 
 
