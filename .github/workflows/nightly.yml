@@ -56,6 +56,9 @@ jobs:
           - twins
           - applications
           - charts
+          - unit -- --hypothesis-seed ${{ github.run_id }}
+          - api -- --hypothesis-seed ${{ github.run_id }}
+          - model -- --hypothesis-seed ${{ github.run_id }}
           - exhaustive
           - logins
           - product
