@@ -255,10 +255,7 @@ class FileWriter:
     def _changed_files(self, plan: RenderPlan) -> set[str]:
         """Return the paths of the rendered files that the plan changes, or whose new content is unknown."""
         unknown = plan.failures.keys() | (plan.dropped.keys() - plan.optional)
-        added_or_removed = plan.rendered.keys() ^ self.files.manifest.rendered.keys()
-        contents = {path: file.data for path, file in plan.rendered.items() if file.data is not None}
-        rewritten = {path for path, data in contents.items() if not self.files.has_content(path, data)}
-        return unknown | added_or_removed | rewritten
+        return unknown | self.files.differing_files(plan.rendered)
 
     def _needs_notification(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> bool:
         """Return whether the application must be notified of this update.

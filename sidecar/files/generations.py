@@ -210,9 +210,13 @@ class Generations:
 
     def has_rendered_files(self, rendered: Mapping[str, RenderedFile]) -> bool:
         """Return whether the current generation has exactly these rendered files, byte for byte."""
-        return rendered.keys() == self.manifest.rendered.keys() and all(
-            file.data is None or self.has_content(path, file.data) for path, file in rendered.items()
-        )
+        return not self.differing_files(rendered)
+
+    def differing_files(self, rendered: Mapping[str, RenderedFile]) -> set[str]:
+        """Return the paths that these rendered files would add to the current generation, remove or rewrite."""
+        contents = {path: file.data for path, file in rendered.items() if file.data is not None}
+        rewritten = {path for path, data in contents.items() if not self.has_content(path, data)}
+        return rewritten | (rendered.keys() ^ self.manifest.rendered.keys())
 
     def has_content(self, path: str, data: bytes) -> bool:
         """Return whether a file of the current generation holds exactly these bytes."""
