@@ -17,7 +17,7 @@ from node.store.store import Store
 def affected(store: Store, command: commands.Command) -> set[str]:
     """Return the secrets of `command` that are in a cleanup. Call it before the command is applied."""
     names = set()
-    for change in command.changes if isinstance(command, commands.Batch) else (command,):
+    for change in commands.parts_of(command):
         record = store.get(change.name) if isinstance(change, commands.Single) else None
         if record is not None and (record.rotation or record.canary):
             rotation = state_of(record).rotation

@@ -17,7 +17,7 @@ def affected(store: Store, command: commands.Command) -> set[str]:
     if store.level >= Level.EVIDENCE:
         return set()
     names = set()
-    for change in command.changes if isinstance(command, commands.Batch) else (command,):
+    for change in commands.parts_of(command):
         if isinstance(change, commands.Put | commands.PatchMeta):
             record = store.get(change.name)
             if any(change.attributes.window) or (record is not None and any(record.attributes.window)):
