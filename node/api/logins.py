@@ -67,7 +67,7 @@ class Logins:
         released = self._record.released()
         if len(overlap.logins_of(accepting[0], names)) > 1:
             return False
-        if released.rotation is None:  # every field is a password, so every version writes the login
+        if released.rotation is None:  # any version may have replaced it, and a late restart would lock the pod out
             return True
         later = (each for each in (*self._record.history, released.content()) if each.version > version)
         return any(each.created_ms <= released.rotation.rotated_ms for each in later)

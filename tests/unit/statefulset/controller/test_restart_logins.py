@@ -108,6 +108,18 @@ def test_login_is_known_to_have_ended_after_its_version_has_left_the_history(sho
     assert shop.restarts() and not shop.restarts()
 
 
+def test_login_that_is_not_generated_counts_as_ended_once_it_cannot_be_compared(shop):
+    shop.write("PATCH", OTHER, applier="shop/applier")
+    shop.write("PATCH", SECRET, fields={"host": "ZGI="}, canary=True)
+    shop.write("POST", f"{SECRET}/rotate", force=True)
+    for number in range(11):
+        assert not shop.restarts(), "the login is known to work"
+        shop.write("PATCH", OTHER, fields={f"note-{number}": "ZGI="})
+        shop.write("POST", f"{OTHER}/rotate", force=True)
+    assert shop.node.store.get(OTHER).find(shop.started["web-0"][OTHER]) is None
+    assert shop.restarts() and not shop.restarts()
+
+
 @pytest.mark.parametrize(("period", "restarts"), [(None, True), ("30d", True), ("5m", False)])
 def test_rotation_without_applier_or_overlap_skips_the_pause_unless_it_is_frequent(shop, period, restarts):
     shop.write("PUT", OTHER, generate={"token": "bytes:16"}, rotate_every=period)
