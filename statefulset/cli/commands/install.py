@@ -210,7 +210,7 @@ def install(
       kubectl -n raftsafe rollout status statefulset/safe
     With 5 nodes, pass --replicas 5 each time: applying 3 again scales down to 3.
     \b
-    Keep a copy of the root key, because losing it loses every secret:
+    Keep a copy of the root key, because the store's volumes cannot be read without it:
       (umask 077; kubectl -n raftsafe get secret raftsafe-identity -o yaml > ~/raftsafe-key.yaml)
     \b
     Review before you apply:
