@@ -109,6 +109,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
         quotas=restorer.quotas,
         recovery_keys_in_use=restorer.recovery_keys_in_use(),
         recovery_key_restored=restorer.restored_recovery_key is not None,
+        from_lost_store=restorer.is_from_lost_store(),
     )
 
 
@@ -259,6 +260,10 @@ class Restorer:
         written = (note for note in contents.notes if (note.name, note.note) not in untouched)
         count = contents.notes_count - len(untouched) + self._notes_count
         return replace(contents, notes=(*written, *self._notes)[:MAX_LISTED_SECRETS], notes_count=count)
+
+    def is_from_lost_store(self) -> bool:
+        """Return whether the backup is from another store, whose values running pods may still have."""
+        return self._comparison.is_from_lost_store()
 
     def recovery_keys_in_use(self) -> tuple[str, ...]:
         """Return the IDs of the recovery keys that backups are encrypted for after this restore."""

@@ -252,6 +252,7 @@ class Restored(Contents, frozen=True, kw_only=True):
         | UnsetType
     ) = UNSET
     recovery_key_restored: Annotated[bool, doc("The store takes its recovery key from the backup.")] | UnsetType = UNSET
+    from_lost_store: Annotated[bool, doc("The backup is from another store, and no restore of it is complete.")] = False
 
 
 class Share(Answer, frozen=True, kw_only=True):

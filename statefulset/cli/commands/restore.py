@@ -40,6 +40,10 @@ HINTS: Final = {
 }
 MAX_NAMES_SHOWN: Final = 10
 """The number of names in one line."""
+_NEWER_VALUES_WARNING: Final = (
+    "warning: this backup is from another store, whose running pods can lose what was written after the backup\n"
+    "their files may be the last copies, so copy any newer values from the pods first"
+)
 
 
 @parsing.command(short_help="Restore secrets from a backup.")
@@ -70,11 +74,11 @@ def restore(
 
     The first restore of another store's backup, even an unrelated one, also replaces values that `safe apply` or a
     SafeSecret generated, and adds the backup's grants to recreated secrets. Read the dry run first. Other existing
-    secrets are unchanged.
+    secrets are unchanged. Pods of a lost store take the backup's values, and lose the secrets that this store lacks.
 
-    Nothing is deleted. --replace makes the store match the backup, and asks before it replaces or deletes anything.
-    --secret and --namespace, both repeatable, select a part. A secret that was deleted since the backup is restored
-    only with --secret or --replace.
+    Nothing is deleted from the store. --replace makes the store match the backup, and asks before it replaces or
+    deletes anything. --secret and --namespace, both repeatable, select a part. A secret that was deleted since the
+    backup is restored only with --secret or --replace.
 
     The whole backup is verified before anything is changed. To finish an interrupted restore, run it again. Exit code
     1, also for a dry run: the named secrets were skipped, and all others are restored.
@@ -93,8 +97,8 @@ def restore(
         needs_plan = dry_run or replace
         result = _plan(client, backup, query) if needs_plan else _verify(client, backup, query)
         is_destructive = replace and result.replaced + result.removed > 0
-        if not as_json and (dry_run or (is_destructive and not yes)):
-            output.advise(format_report(str(file), result, replace))
+        if dry_run or (is_destructive and not yes):
+            _show_plan(file, result, replace, as_json)
         if needs_plan:
             show_notes(result)
         if not dry_run:
@@ -120,6 +124,14 @@ def restore(
 def _plan(client: Client, backup: Backup, query: RestoreQuery) -> Restored:
     """Verify the backup, and return what a restore would do."""
     return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True))
+
+
+def _show_plan(file: Path, plan: Restored, replace: bool, as_json: bool) -> None:
+    """Print what the user should read before agreeing to the restore."""
+    if not as_json:
+        output.advise(format_report(str(file), plan, replace))
+    if plan.from_lost_store:
+        output.note(_NEWER_VALUES_WARNING)
 
 
 def _verify(client: Client, backup: Backup, query: RestoreQuery) -> Restored:

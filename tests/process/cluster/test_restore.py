@@ -72,6 +72,7 @@ def test_pods_follow_a_restored_store_at_once(cluster: DevCluster, saved: Path, 
     assert "secrets of a former store" in said and "keygen" not in said, said
     planned = cluster.safe("backup", "restore", str(saved / "backup"), "--dry-run")
     assert planned.code == 0 and "demo/changed" in planned.out and cluster.safe("get", "demo/changed").code == 1
+    assert "copy any newer values from the pods first" in planned.err
     done = cluster.safe("backup", "restore", str(saved / "backup"))
     assert done.code == 0 and f"{3 if early else 4} secrets are restored" in done.out, done
     assert poll(lambda: files(mount) == WHOLE), files(mount)
@@ -80,6 +81,7 @@ def test_pods_follow_a_restored_store_at_once(cluster: DevCluster, saved: Path, 
     assert poll(lambda: "former store" not in cluster.safe("doctor", "--json").out)
     assert "keygen" not in cluster.safe("doctor").out, "the recovery key is back"
     assert "0 secrets are restored" in cluster.safe("backup", "restore", str(saved / "backup")).out
+    assert "from the pods" not in cluster.safe("backup", "restore", str(saved / "backup"), "--dry-run").err
     assert put(cluster, "changed", b"goes on") == 2 and poll(lambda: files(mount)["changed"] == b"goes on")
     put(cluster, "changed", b"as in the backup")
 
