@@ -271,6 +271,12 @@ def _continue(facts: Facts, member: Member, current: Replacement) -> _Step:
         return _Step(f"{prefix}the old pod is stopping", current, action)
     if has_old_claim:
         return _Step(f"{prefix}the old PersistentVolumeClaim is terminating", current)
+    return _await_new_pod(facts, member, current, prefix)
+
+
+def _await_new_pod(facts: Facts, member: Member, current: Replacement, prefix: str) -> _Step:
+    """Return the next step once the old pod and PVC are gone. A new pod that cannot get its volume is recreated."""
+    pod = member.pod
     if pod is None:
         return _Step(f"{prefix}the StatefulSet has not created the new pod yet", current)
     if not member.machine and member.claim is None and current.claim:
@@ -279,6 +285,9 @@ def _continue(facts: Facts, member: Member, current: Replacement) -> _Step:
         return _Step(f"{prefix}the StatefulSet has not created the new pod yet", current, recreate)
     if pod_status.ready(pod):
         return _Step(done=True)
+    if _is_scheduled_without_volume(member, current):
+        note = f"{prefix}the new pod was scheduled without a volume, and is recreated"
+        return _Step(note, current, _delete_pod(facts, member))
     if absence(facts, member) is not None:  # the new Kubernetes node has failed too, which starts a new outage
         return _Step()
     state = (
@@ -287,6 +296,15 @@ def _continue(facts: Facts, member: Member, current: Replacement) -> _Step:
         else "the new pod is pending"
     )
     return _Step(prefix + state + (f" ({problem})" if (problem := pod_status.problem(pod)) else ""), current)
+
+
+def _is_scheduled_without_volume(member: Member, current: Replacement) -> bool:
+    """Return whether the scheduler has assigned the new pod while it still saw the old PVC, which has the same name.
+
+    Such a pod never starts, because a PVC that waits for its first consumer is bound only during scheduling.
+    """
+    is_bound = member.claim is not None and bool(member.claim["spec"].get("volumeName"))
+    return bool(current.claim and member.machine) and not is_bound
 
 
 def _delete_pod(facts: Facts, member: Member) -> DeletePod | None:
@@ -346,7 +364,7 @@ def _keep_clear(facts: Facts, current: Replacement) -> frozenset[str]:
     member = facts.members[current.member]
     has_old_objects = uid(member.pod) == current.pod or (bool(current.claim) and uid(member.claim) == current.claim)
     others = facts.others(member)
-    # The first case is that the new pod has been scheduled.
-    if (member.machine and not has_old_objects) or any(rules.needs_machine(facts, other) for other in others):
+    is_placed = bool(member.machine) and not has_old_objects and not _is_scheduled_without_volume(member, current)
+    if is_placed or any(rules.needs_machine(facts, other) for other in others):
         return frozenset()
     return frozenset(other.name for other in others if other.machine)

@@ -47,7 +47,7 @@ def write_is_due(facts: Facts) -> bool:
 def check_majority(facts: Facts, member: Member, index: int = 0) -> HealthyMajority | str:
     """Verify that the other members are a healthy majority that has applied the log up to `index`, or say why not."""
     if (store := facts.store) is None:
-        return "the store has no majority, so this member's volume may hold the only copy of a write"
+        return "no ready member reports a majority, so this member's volume may hold the only copy of a write"
     healthy = [
         other.name
         for other in facts.others(member)
@@ -64,7 +64,7 @@ def check_majority(facts: Facts, member: Member, index: int = 0) -> HealthyMajor
     voters = max(len(store.voters), len(facts.members))
     if 2 * len(healthy) > voters:
         return HealthyMajority()
-    return f"without {member.name} only {len(healthy)} of {voters} voters are healthy, which is not a majority"
+    return f"without {member.name} only {len(healthy)} of {voters} voters are ready and healthy, not a majority"
 
 
 def why_no_majority(facts: Facts, member: Member) -> str:

@@ -115,7 +115,7 @@ OBSTACLES: list[tuple[Callable[[World], Any], str]] = [
     (lambda world: world.storage.update(allowedTopologies=ELSEWHERE), "cannot provision"),
     (lambda world: capacity(world, "1Gi"), "cannot provision"),
     (driver, "cannot provision"),
-    (lambda world: world.off("m2"), "the store has no majority"),
+    (lambda world: world.off("m2"), "no ready member reports a majority"),
     (lambda world: setattr(world, "commits", False), "did not commit a write without safe-1"),
     (lambda world: world.claim("safe-2")["metadata"].update(deletionTimestamp=stamp(world.now)), "only 1 of 3"),
     (lambda world: setattr(world, "size", 5), "being scaled"),
@@ -217,6 +217,32 @@ def test_pod_created_with_the_terminating_pvc_is_recreated() -> None:
     assert world.claim("safe-1") is None and "safe-1" in world.all("pods")
     world.run(0)
     assert world.deleted == [*BOTH, "safe-1"] and is_replaced(world)
+
+
+@pytest.mark.parametrize("has_pvc", [True, False])
+@pytest.mark.parametrize("by_command", [False, True])
+def test_pod_scheduled_without_a_bound_pvc_is_recreated_on_a_free_node(has_pvc: bool, by_command: bool) -> None:
+    world = dead(volumes="local")
+    act = (lambda: world.command("safe-1")) if by_command else world.control
+    world.run(rounds=0)
+    act()
+    world.stale_scheduler = True
+    world.kubernetes(stale_cache=not has_pvc)
+    world.kubernetes()
+    world.stale_scheduler = False
+    assert world.machine("safe-1") and not world.runs("safe-1") and bool(world.claim("safe-1")) == has_pvc
+    act()
+    world.run(0)
+    assert world.deleted == [*BOTH, "safe-1"] and is_replaced(world)
+
+
+def test_refusal_does_not_claim_a_lost_majority_while_members_are_only_unready() -> None:
+    world = World()
+    for machine in world.all("nodes"):  # as after an outage of the API server
+        world.ready(machine, "Unknown")
+    world.kubernetes()
+    assert world.has_majority()
+    assert world.command("safe-1").refused.startswith("no ready member reports a majority")
 
 
 def crashed(at: int) -> World:

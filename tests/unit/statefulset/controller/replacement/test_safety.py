@@ -15,7 +15,7 @@ from statefulset.kube.scheduling import OUT_OF_SERVICE
 from .world import WAIT, World
 
 KINDS = ["off"] * 4 + ["wait"] * 4 + ["crash"] * 3 + ["round"] * 3
-KINDS += ["on", "kubelet", "drain", "fence", "remove", "stale", "stall", "command"]
+KINDS += ["on", "kubelet", "drain", "fence", "remove", "stale", "unbound", "stall", "command"]
 STORIES = [["off"], ["kubelet"], ["drain", "off"], ["drain", "off", "remove"], ["off", "fence"], ["off", "wait", "on"]]
 """What happens to the machine of safe-1 first: chance alone rarely tells one of these."""
 VOLUMES = st.sampled_from(["local", "zonal", "network", "none"])
@@ -39,6 +39,8 @@ class Judged(World):
         if name == member and not machine:
             assert claim is None, "a pending pod is deleted although it has a claim"
             return
+        if name == member and not self.has_volume(member):
+            return  # it has never started
         reused = name == member and claim is not None and "deletionTimestamp" not in claim["metadata"]
         at, holders = self.written
         assert self.now - at <= 10 and 2 * len(holders - {member}) > len(self.names), "no write without it"
@@ -88,7 +90,9 @@ class Judged(World):
 
     def passes(self, kind: str, number: int) -> None:
         self.commits = kind != "stall"
+        self.stale_scheduler = kind == "unbound"
         self.kubernetes(stale_cache=kind == "stale")
+        self.stale_scheduler = False
         if kind in ("wait", "crash"):
             self.control()
             self.now += WAIT * (0.6, 1.0, 1.0)[number % 3]
@@ -123,7 +127,7 @@ def test_failed_minority_is_replaced_onto_free_nodes(volumes: str, dead: set[int
     for number in dead:
         world.happens("off", number)
     for kind, number in events:
-        if kind in ("wait", "crash", "round", "stale", "stall"):
+        if kind in ("wait", "crash", "round", "stale", "unbound", "stall"):
             world.happens(kind, number)
     world.run(rounds=7)
     assert len(world.up()) == 5 and len(set(map(world.machine, world.names))) == 5

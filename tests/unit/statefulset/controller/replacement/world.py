@@ -55,6 +55,8 @@ class World:
         self.objects: dict[str, dict[str, Any]] = {}
         self.dead: dict[str, float] = {}
         self.deleted: list[str] = []
+        self.stale_scheduler = False
+        """It still sees the old, bound PVC, so it assigns a pod without having the new one bound."""
         self.requests_left: float = float("inf")
         self.index, self.size, self.commits = 1, members, True
         self.written: tuple[float, set[str]] = (0.0, set())
@@ -156,7 +158,7 @@ class World:
                 self._create(name)
             if terminating and not self.machine(name):
                 del self.all("persistentvolumeclaims")[f"data-{name}"]
-            elif name in pods and not self.machine(name) and (self.claim(name) or self.volumes == "none"):
+            elif name in pods and not self.machine(name) and self._scheduler_sees_claim(name):
                 self._schedule(name)
         if self.has_majority():
             self.voters = {name: self.disk(name) if self.runs(name) else self.voters.get(name) for name in self.names}
@@ -173,6 +175,9 @@ class World:
         if self.volumes != "none" and self.claim(name) is None:
             self.add("persistentvolumeclaims", f"data-{name}", spec={})
         self.add("pods", name, {"labels": dict(installation.NODE_LABELS)}, spec={"containers": []})
+
+    def _scheduler_sees_claim(self, name: str) -> bool:
+        return bool(self.claim(name)) or self.volumes == "none" or self.stale_scheduler
 
     def _schedule(self, name: str) -> None:
         volume = self.all("persistentvolumes").get((self.claim(name) or {"spec": {}})["spec"].get("volumeName"))
@@ -219,7 +224,7 @@ class World:
 
     def _bind(self, name: str, machine: str) -> None:
         self.all("pods")[name]["spec"]["nodeName"] = machine
-        if (claim := self.claim(name)) and not claim["spec"]:
+        if (claim := self.claim(name)) and not claim["spec"] and not self.stale_scheduler:
             zone = self.zone(machine)
             key, at = {"local": (HOST, machine), "zonal": (ZONE, zone)}.get(self.volumes, ("", None))
             claim["spec"]["volumeName"] = volume = f"pv-{claim['metadata']['uid']}"
@@ -229,7 +234,10 @@ class World:
 
     # -- the store, as Store has it ----------------------------------------------------------------------------------
     def runs(self, name: str) -> bool:
-        return bool(self.machine(name)) and self.machine(name) not in self.dead
+        return bool(self.machine(name)) and self.machine(name) not in self.dead and self.has_volume(name)
+
+    def has_volume(self, name: str) -> bool:
+        return self.volumes == "none" or bool((self.claim(name) or {}).get("spec"))
 
     def up(self) -> list[str]:
         return [name for name, disk in self.voters.items() if self.runs(name) and disk == self.disk(name)]
