@@ -18,6 +18,7 @@ from node.delivery import policy
 from node.model import pods
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS
+from node.model.workloads import wants_pods
 from node.rotations.census import Census, Pod, list_objects, scopes
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -87,7 +88,7 @@ class ConsumerFinder:
         metadata, spec = workload["metadata"], workload["spec"]
         if kind == "CronJob":
             spec = spec["jobTemplate"]["spec"]
-        elif workload["status"].get("desiredNumberScheduled") if kind == "DaemonSet" else spec.get("replicas", 1):
+        elif wants_pods(kind, workload):
             return None
         namespace, template = metadata["namespace"], spec["template"]
         account = template["spec"].get("serviceAccountName") or "default"

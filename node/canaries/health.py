@@ -57,6 +57,8 @@ class Listing(NamedTuple):
     """The `minReadySeconds` of each workload, by namespace/Kind/name."""
     wall_ms: int = 0
     """`began` as Unix time."""
+    podless: Mapping[str, str] = MappingProxyType({})
+    """The service account of each workload that is between two pods, by namespace/Kind/name."""
 
     def by_workload(self) -> dict[str, list[Pod]]:
         """Return the pods by `Pod.group`."""

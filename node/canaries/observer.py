@@ -7,11 +7,13 @@ if safe-control, the controller, restarts their workload.
 from __future__ import annotations
 
 import asyncio
+import functools
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final
 
 from node.canaries.health import Listing
+from node.canaries.podless import PodlessWorkloads
 from node.canaries.workloads import WorkloadLists
 from node.clock import Clock
 from node.delivery import policy
@@ -40,6 +42,7 @@ class _Watch:
     """Identifies the version on trial."""
     changed_at: float
     """When its pods last differed from the list before, in monotonic seconds."""
+    podless: PodlessWorkloads
     listing: Listing = field(default_factory=Listing)
     due: float = 0.0
     """When the next list may start, in monotonic seconds."""
@@ -57,6 +60,7 @@ class PodObserver:
 
     def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
         self._api, self._namespace, self._clock = api, namespace or DEFAULT_NAMESPACE, clock
+        self._new_podless = functools.partial(PodlessWorkloads, api, namespace)
         self._census = Census(api, namespace, clock, with_finished=True)
         """Lists the pods that use a secret."""
         self._workloads = WorkloadLists(api, clock, self._census.turns)
@@ -73,7 +77,8 @@ class PodObserver:
         if watch is None or watch.put_index != record.trying.index:
             # Cancel any list that is still running for the previous version.
             self.keep_only(self._watches.keys() - {record.name})
-            watch = self._watches[record.name] = _Watch(record.trying.index, self._clock.now())
+            watch = _Watch(record.trying.index, self._clock.now(), self._new_podless(record))
+            self._watches[record.name] = watch
         if (watch.task is None or watch.task.done()) and self._clock.now() >= watch.due:
             namespaces = {account.partition("/")[0] for account in candidates}
             watch.task = asyncio.create_task(self._refresh(watch, record, namespaces))
@@ -98,6 +103,8 @@ class PodObserver:
                 listed = await self._census.of(record, with_unscheduled=True)
                 pods = [pod for pod in listed if _takes_part(record, pod)]
                 namespaces |= {pod.namespace for pod in pods if pod.restarts}
+                podless = await watch.podless.find(record, pods)
+                namespaces |= {group.partition("/")[0] for group in podless}
                 for namespace in sorted(namespaces - may_restart.keys()):
                     may_restart[namespace] = await self._api.may_restart(self._namespace, CONTROL_ACCOUNT, namespace)
                 may_start = (pod for pod in pods if pod.restarts or pod.created_ms > record.written_ms)
@@ -111,6 +118,7 @@ class PodObserver:
                 # One failed read must not shorten an observation.
                 min_ready_seconds={**watch.listing.min_ready_seconds, **workloads.min_ready_seconds},
                 wall_ms=wall_ms,
+                podless={group: each for group, each in podless.items() if may_restart[group.partition("/")[0]]},
             )
         except ApiUnavailable as error:
             watch.listing = watch.listing._replace(error=error.reason)

@@ -64,7 +64,9 @@ def restartable_workloads(secret: str, reports: Collection[CanaryReport], listin
         return proof_of(facts).tries and names.is_secret(pod.account)
 
     trying = [pod for pod in listing.pods if pod.restarts and pod.workload and tries(pod)]
-    return {pod.group: False for pod in trying} | {pod.group: True for pod in trying if pod.uid in uids}
+    between_pods = [group for group, account in listing.podless.items() if names.is_secret(account)]
+    unconfirmed = dict.fromkeys([*between_pods, *(pod.group for pod in trying)], False)
+    return unconfirmed | {pod.group: True for pod in trying if pod.uid in uids}
 
 
 class StartupStage:
@@ -112,7 +114,7 @@ class StartupStage:
         by_workload = listing.by_workload() if self.updates else {}
         for name, update in self.updates.items():
             pods = [pod for pod in by_workload.get(name, ()) if pod.restarts]
-            update.follow(canary, pods, states, listing, now)
+            update.follow(canary, pods, states, listing, now, listing.podless.get(name, ""))
 
     def unfinished(self, excused: Set[str]) -> dict[str, Update]:
         """Return the workloads that have still to try the version. Those in `excused` were already unhealthy."""

@@ -48,19 +48,30 @@ class Update:
         self._awaited: set[str] = set()
         """The new pods at the end of the update. Later ones can fail the canary, but scaling must not prolong it."""
         self._is_complete = False
+        self._exists = True
+        """It has a pod, or is going to get one."""
         self._progress: object = None
         """Changes whenever the update advances. Only compared for equality."""
         self._progress_at = 0.0
 
     def follow(
-        self, canary: Canary, pods: Sequence[Pod], states: Mapping[str, HolderState], listing: Listing, now: float
+        self,
+        canary: Canary,
+        pods: Sequence[Pod],
+        states: Mapping[str, HolderState],
+        listing: Listing,
+        now: float,
+        next_account: str = "",
     ) -> None:
-        """Set `phase` and `skipped_as` from the workload's pods. `states` has all new pods of any workload, by UID."""
+        """Set `phase` and `skipped_as` from the workload's pods. `states` has all new pods of any workload, by UID.
+
+        If the workload is between two pods, `next_account` is its service account.
+        """
         if self._is_complete:
             return
-        self.pods = pods
-        if pods:
-            self.account = max(pods, key=lambda pod: pod.created_ms).account
+        self.pods, self._exists = pods, bool(pods or next_account)
+        if self._exists:
+            self.account = next_account or max(pods, key=lambda pod: pod.created_ms).account
         new = {pod.uid: states[pod.uid] for pod in pods if pod.uid in states}
         old = [pod for pod in pods if pod.uid not in new and pod.uid not in listing.kept]
         is_running = any(state in _RUNNING for state in new.values())
@@ -98,7 +109,7 @@ class Update:
 
     def _patience(self, is_running: bool) -> float:
         """Return how long the update may stand still."""
-        if not self.pods:
+        if not self._exists:
             return POD_GONE_SECONDS
         if not all(pod.scheduled for pod in self.pods):
             return UNSCHEDULED_SECONDS
@@ -108,7 +119,7 @@ class Update:
     def _conclude(self, phase: Phase, is_running: bool, *, is_overdue: bool) -> None:
         """Stop waiting for an update that has stood still for too long. It stays skipped until it moves again."""
         if phase is Phase.UPDATING:
-            outcome = Phase.PASSED if is_running else Phase.STALLED if self.pods else Phase.GONE
+            outcome = Phase.PASSED if is_running else Phase.STALLED if self._exists else Phase.GONE
             if is_overdue or self.skipped_as == outcome:
                 phase = outcome
         is_stuck = phase is Phase.PENDING and (is_overdue or self.skipped_as == phase)

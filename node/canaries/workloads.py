@@ -15,7 +15,7 @@ import msgspec
 
 from node.clock import Clock
 from node.model.evidence import RESTARTABLE_KINDS
-from node.model.workloads import RESTARTED_AT, not_replaced, restarted_at
+from node.model.workloads import RESTARTED_AT, not_replaced, restarted_at, wants_pods
 from node.rotations.census import Pod, scopes
 from node.rotations.object_list import ObjectList, Turns, path_of
 from node.rotations.shared_lists import SharedLists
@@ -131,12 +131,27 @@ def _compare(by_workload: Mapping[_Key, list[Pod]], specs: Mapping[_Key, Spec]) 
 
 async def _read_spec(api: KubeApi, namespace: str, kind: str, name: str) -> Spec | None:
     """Return the spec of a workload, or None if it is missing or unreadable, as with an older release's ClusterRole."""
-    path = f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}"
     with contextlib.suppress(ApiUnavailable, msgspec.DecodeError):
-        status, _, body = await api.request("GET", path, most=MAX_RESPONSE_BYTES)
+        status, _, body = await api.request("GET", _path(namespace, kind, name), most=MAX_RESPONSE_BYTES)
         if status == 200:
             return msgspec.json.decode(body, type=_Workload).spec
     return None
+
+
+async def is_gone(api: KubeApi, namespace: str, kind: str, name: str) -> bool:
+    """Return whether a workload is known not to exist, or to want no pod."""
+    if not _OBJECT_NAME.fullmatch(name):
+        return True
+    with contextlib.suppress(ApiUnavailable, msgspec.DecodeError):
+        status, _, body = await api.request("GET", _path(namespace, kind, name), most=MAX_RESPONSE_BYTES)
+        if status == 200:
+            return not wants_pods(kind, msgspec.json.decode(body, type=dict[str, Any]))
+        return status == 404
+    return False
+
+
+def _path(namespace: str, kind: str, name: str) -> str:
+    return f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}"
 
 
 class _Workload(msgspec.Struct):

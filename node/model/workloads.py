@@ -31,3 +31,10 @@ def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tu
     ordinals = ((pod, pod["name"].rpartition("-")[2]) for pod in pods)
     kept = [pod for pod, ordinal in ordinals if partition and ordinal.isdecimal() and int(ordinal) < first_replaced]
     return kept, f"its partition keeps the pods below ordinal {first_replaced}; lower the partition, or delete them"
+
+
+def wants_pods(kind: str, workload: Mapping[str, Any]) -> bool:
+    """Return whether a Deployment, StatefulSet or DaemonSet is meant to have at least one pod."""
+    if kind == "DaemonSet":
+        return bool((workload.get("status") or {}).get("desiredNumberScheduled"))
+    return bool((workload.get("spec") or {}).get("replicas", 1))

@@ -231,3 +231,51 @@ def test_scaling_drains_and_leader_changes_do_not_change_the_verdict(seed: int, 
         for _ in range(10):
             shop.step(4)
     assert shop.outcome.endswith("exited with code 1" if is_wrong else "passed")
+
+
+def between_pods() -> tuple[Shop, Workload]:
+    """One workload has passed. Another has stopped its only pod, and its controller is slow to create the next."""
+    shop = Shop()
+    Workload(shop, "api")
+    web = Workload(shop, "web", strategy={"type": "Recreate"})
+    web.restartable = False
+    shop.begin()
+    shop.run(130)
+    assert shop.record.trying.restart_stage == "all"
+    (old,) = web.pods
+    restarted = {"annotations": {RESTARTED_AT: timestamp(shop.now)}}
+    web.spec["template"] = {"metadata": restarted, "spec": old.object["spec"]}
+    web.remove(old)
+    return shop, web
+
+
+@pytest.mark.parametrize("trouble", ["", "new leader", "unreadable workload"])
+@pytest.mark.parametrize("is_wrong", [False, True])
+def test_workload_between_two_pods_is_waited_for(trouble: str, is_wrong: bool) -> None:
+    shop, web = between_pods()
+    web.crashes_after = 0 if is_wrong else None
+    if trouble == "new leader":
+        shop.leader = "safe-2"
+    elif trouble:
+        shop.workload_status = 500
+    for _ in range(50):
+        shop.step(4)
+    assert shop.outcome == "running"
+    web.add_pod()
+    assert shop.finish().endswith("exited with code 1" if is_wrong else "passed") and not shop.record.skipped
+
+
+def test_workload_that_never_gets_its_new_pod_is_named_as_skipped() -> None:
+    shop, _ = between_pods()
+    assert (shop.finish(), shop.record.skipped) == ("passed", (("shop/Deployment/web", "stalled"),))
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_workload_that_wants_no_pod_is_not_waited_for(is_deleted: bool) -> None:
+    shop, web = between_pods()
+    if is_deleted:
+        del shop.workloads["deployments/web"]
+    else:
+        web.spec["replicas"] = 0
+    shop.run(30)
+    assert (shop.outcome, shop.record.skipped) == ("passed", ())
