@@ -271,12 +271,12 @@ class PodHealth:
             return True
         if self._listing.error:
             return state is not HolderState.OBSERVED or now >= held.observed_until
-        if state is None:
-            # It is not listed. It is gone, unless the list is older than the first report of it.
+        if state in (None, HolderState.IGNORED):
+            # It is gone or proves nothing, unless the list is older than the first report of it.
             return self._listing.began >= held.seen_at
         if state is HolderState.PENDING:
             return now - held.seen_at >= PROGRESS_TIMEOUT_SECONDS
-        return state in (HolderState.HEALTHY, HolderState.IGNORED)
+        return state is HolderState.HEALTHY
 
     def _is_latecomer(self, uid: str) -> bool:
         """Whether a Ready pod started long after the first that did so with the version.
