@@ -64,9 +64,12 @@ class Stuck(Folder):
         super().__init__(path)
         self.flowing = threading.Event()
         self.flowing.set()
+        self.has_hung = False
 
     def sync(self, handle: int) -> None:
-        self.flowing.wait()
+        if not self.flowing.is_set():
+            self.has_hung = True
+            self.flowing.wait()
         super().sync(handle)
 
 
@@ -100,7 +103,7 @@ async def test_stop_on_a_hung_disk_keeps_the_directory_locked(trio: Trio, monkey
     try:
         leader.core.propose(b"last", None)
         leader.kick()
-        await trio.eventually(lambda: not leader.disk.free)
+        await trio.eventually(lambda: disk.has_hung)
         await trio.nodes.pop(leader.settings.name).stop(0.1)
         with pytest.raises(Fatal, match="in use"):
             Folder(disk.path)
