@@ -135,6 +135,8 @@ class Offers:
             # The pod has a version that this node does not know.
             if held_version > newest.version:
                 self._context.counters["ahead"] += 1
+            if due.trying is not None and name not in (subscriber.trial_indexes or ()):
+                subscriber.record_trial(name, self._now.index)  # it got the version on an earlier stream
             return CHECK_COST
         if not held_version and name in subscriber.kept and _awaits_restore(due, newest):
             return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST
@@ -193,6 +195,8 @@ class Offers:
         elif old_sidecars.is_old(subscriber) and self._holds_removed_field(subscriber, newest):
             old_sidecars.follow(subscriber, name, Withdrawal(self._now.index, is_whole=False))
         subscriber.record_delivery(name, due.version)
+        if due.trying is not None:
+            subscriber.record_trial(name, self._now.index)
         context.counters["secrets_sent"] += 1
         self.send(subscriber, frame, due)
         return SEND_COST + len(frame) // BYTES_PER_UNIT

@@ -99,6 +99,8 @@ class Receipt:
     """How it notifies its application, or "" if it is too old to report that."""
     verifies: bool = False
     """Whether it reports that it has a `verify` check."""
+    trial_indexes: Mapping[str, int] | None = None
+    """By secret, the log index from which its files have the version on trial, as far as this node knows."""
 
     @property
     def key(self) -> tuple[str, str, str]:

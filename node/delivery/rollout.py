@@ -323,10 +323,12 @@ def _in_use(name: str, receipt: Receipt) -> int | None:
 def application_health(record: Record, receipt: Receipt, wall_ms: int, since: int) -> tuple[bool | None, str]:
     """Return whether the application is healthy with this version (None if unknown), and the problem if it is not.
 
-    `since` is the log index from which the pod was meant to have the version. A report about an earlier index
-    describes the previous version, unless the files have that index too, as when a wave was widened after the pod got
-    the version.
+    `since` is the log index at which a canary admitted the pod, or 0. The version arrives later if an applier, a grant
+    or the validity window holds it back. A report about an index before both describes the previous version, unless
+    the files have that index too, as when a wave was widened after the pod got the version.
     """
+    if since and receipt.trial_indexes:
+        since = max(since, receipt.trial_indexes.get(record.name, 0))
     unknown = None, ""
     report, report_age_ms = receipt.report, wall_ms - receipt.at_ms
     if not receipt.connected or not receipt.at_ms or receipt.error not in ("", reasons.RENDER_FAILED):

@@ -194,6 +194,7 @@ class Subscriber:
         "serviceaccount",
         "since_ms",
         "stale",
+        "trial_indexes",
         "tries_at_startup",
         "unanswered_syncs",
         "unconfirmed",
@@ -241,6 +242,8 @@ class Subscriber:
         """The withdrawals that an older sidecar has not confirmed. Receipts change them too (old_sidecars.py)."""
         self.withdrawn: dict[str, int] | None = None
         """The versions on trial that were removed from the pod."""
+        self.trial_indexes: Mapping[str, int] | None = None
+        """The log index at which each version on trial was sent, or was found in the pod when this stream began."""
         self.denied: dict[str, str] | None = None
         """The last reason code sent for each secret that it asked for and does not get."""
         self.overflow = False
@@ -376,6 +379,10 @@ class Subscriber:
         if self.withdrawn is not None:
             self.withdrawn.pop(name, None)
 
+    def record_trial(self, name: str, index: int) -> None:
+        """Record that the pod has a version on trial from this log index on. Receipts share the mapping."""
+        self.trial_indexes = {**(self.trial_indexes or {}), name: index}
+
     def record_denial(self, name: str, code: str) -> bool:
         """Record why a secret is not sent, and return whether that differs from the last recorded reason."""
         if self.denied is None:
@@ -454,4 +461,5 @@ class Subscriber:
             tries_at_startup=self.tries_at_startup,
             notify_kind=self.notify_kind,
             verifies=self.verifies,
+            trial_indexes=self.trial_indexes,
         )

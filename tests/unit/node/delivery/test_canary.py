@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from node.canaries.holders import holdings
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, standing_of
 from node.model.attributes import NONE
@@ -118,6 +119,39 @@ def test_pod_is_up_to_date_when_it_has_the_version_meant_for_it(record: Any) -> 
 def test_pod_health_follows_its_receipt(record: Any, more: dict[str, Any], well: bool | None, unwell: str) -> None:
     found = standing(record, "a", 2, **more)
     assert (found.well, found.unwell) == (well, unwell)
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+@pytest.mark.parametrize("obstacle", ["grant", "window"])
+def test_health_from_before_the_version_arrived_does_not_count(world: Any, obstacle: str, reconnects: bool) -> None:
+    world.source.put("shop/db", b"1", grants=("shop/web",))
+    world.source.tried("shop/db", b"2", "shop/a")
+    world.source.put("shop/db", **{"grants": ()} if obstacle == "grant" else {"not_before_ms": world.wall_ms + 5000})
+    world.source.put("shop/other", b"1", grants=("shop/web",))
+    number = world.join(pod="a")
+    checked = world.take(number)[-1].index  # the pod is in the canary, and healthy without the version
+    world.source.put("shop/other", b"2")
+    if obstacle == "grant":
+        world.source.put("shop/db", grants=("shop/web",))
+    world.later(5001)
+    messages, placed = world.take(number), {"shop/db": 2, "shop/other": 2}
+    assert ("shop/db", 2) in world.said(messages)
+    if reconnects:
+        world.hub.unsubscribe(number, world.wall_ms)
+        number = world.join(pod="a", have=placed)
+        messages = world.take(number)
+    arrived = messages[-1].index
+
+    def health(told: int, index: int = arrived) -> tuple[bool | None, bool]:
+        world.hub.record_receipt(number, m.Receipt(index, placed, "", NOW, m.Report(told=told)), NOW)
+        record, receipt = world.source.get("shop/db"), dataclasses.replace(world.receipts()[0], pod_uid="uid")
+        return standing_of(record, receipt, NOW, False, index).well, holdings(record, [receipt], NOW).holders[
+            0
+        ].confirmed
+
+    assert health(told=checked) == (None, False)
+    assert health(told=arrived) == (True, True)
+    assert health(told=arrived, index=arrived + 5) == (True, True), "other secrets may change without a pause"
 
 
 async def test_connected_pods_are_counted_once(site: Any, eventually: Any) -> None:
