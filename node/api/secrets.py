@@ -282,7 +282,7 @@ def _matching_records(store: Store, query: ListQuery, due: Iterable[str]) -> lis
     filters are applied to those.
     """
     if query.expiring:
-        records = [record for name in due if (record := store.get(name)) and (record.canary or not query.canary)]
+        records = [record for name in due if (record := store.get(name)) and (not query.canary or record.last_canary)]
     elif query.canary:
         records = store.canaries()
     elif query.generated:

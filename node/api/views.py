@@ -84,7 +84,7 @@ def version(stored: Version) -> answers.Version:
 
 def canary(record: Record) -> answers.Canary | None:
     """Return the secret's canary, if any. It names pods of any namespace, so responses must use node.api.privacy."""
-    if (stored := record.canary) is None:
+    if (stored := record.last_canary) is None:
         return None
     before = record.find(stored.before)
     starts_later = not stored.undone and not stored.pods and record.attributes.starts_after(stored.since_ms)

@@ -21,6 +21,8 @@ MAX_BATCH: Final = 256
 """Secrets in one batch. Applying it blocks the event loop for a few milliseconds."""
 MAX_WHY: Final = 1024
 """The maximum number of characters in a reason, which may quote a program's output."""
+WHY_NOT_KEPT: Final = "the audit log has the reason"
+"""The reason that is shown for an undone canary once the cleanup after it has ended."""
 
 END: Final = r"$(?!\n)"
 """The end of the text, in Python and in JSON Schema alike. In Python, `$` alone also matches before a last newline."""

@@ -18,7 +18,7 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import force_setattr, replace
 
 from node.model.attributes import Attributes
-from node.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
+from node.model.basic import WHY_NOT_KEPT, Count, Grant, Mark, Millis, Name, Positive, since
 from node.model.levels import Level
 from node.store.applier import Applying
 from node.store.canary import Canary, Skipped
@@ -250,6 +250,26 @@ class Record(Stored, frozen=True):
     def trying(self) -> Canary | None:
         """The running canary, or None if there is none or it was undone."""
         return self.canary if self.canary is not None and not self.canary.undone else None
+
+    @property
+    def last_canary(self) -> Canary | None:
+        """The canary that users see. The cleanup after an undo clears `canary`, but is not a user's next write."""
+        if self.canary is not None or not self._ends_cleanup_after_undo():
+            return self.canary
+        *earlier, tried, undo = self.history
+        settled = (old.version for old in earlier if old.mark not in (UNDONE, SUPERSEDED))
+        before = max(settled, default=tried.version - 1)
+        return Canary(tried.version, before, self.attributes, 0, undo.created_ms, undone=True, why=WHY_NOT_KEPT)
+
+    def _ends_cleanup_after_undo(self) -> bool:
+        """Return whether the store wrote this version to end the overlap that an undo had begun."""
+        if self.rotation is None or self.rotation.step or len(self.history) < 2:
+            return False
+        tried, undo = self.history[-2:]
+        had_cleanup = tried.mark == UNDONE and undo.recipe is not None and undo.recipe.overlapping
+        # A user ends a cleanup early by replacing the generated values, turning the overlap off, or restoring.
+        keeps_values = self.rotation.rotated_ms < self.written_ms and bool(self.attributes.overlap)
+        return had_cleanup and keeps_values and undo.access is None
 
     def settled(self) -> Record:
         """Return the secret as the pods outside a canary have it."""

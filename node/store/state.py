@@ -142,9 +142,8 @@ class State:
             self.weight -= old.weight
             self.live -= not old.deleted
             self.skipped -= len(old.skipped)
-            if old.canary is not None:
+            if old.canary is not None or old.rotation is not None:
                 self.canaries.discard(record.name)
-            if old.rotation is not None:
                 self.rotations.discard(record.name)
             if old.attributes.applier:
                 self.with_applier.discard(record.name)
@@ -152,7 +151,7 @@ class State:
             self.with_applier.add(record.name)
         if record.rotation is not None:
             self.rotations.add(record.name)
-        if record.canary is not None:
+        if record.canary is not None or (record.rotation is not None and record.last_canary is not None):
             self.canaries.add(record.name)
         self.records[record.name] = record
         namespace = namespace_of(record.name)

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from node.model import queries, routes
 from node.model.answers import Canary
+from node.model.basic import WHY_NOT_KEPT
 from statefulset.client.canaries import describe_canary, describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule
@@ -139,6 +140,8 @@ class CanaryEvents:
 
     def _needs_event(self, secret: str, canary: Canary) -> bool:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
+        if canary.why == WHY_NOT_KEPT:  # the undo had its Event before the cleanup
+            return False
         # `restarting` is set while pods have to be restarted to try the version, so no pod may have it yet.
         has_begun = bool(canary.pod or canary.restarting) or canary.state == "undone"
         namespace, _ = _subject(secret, canary)

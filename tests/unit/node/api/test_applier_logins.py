@@ -127,6 +127,36 @@ async def test_refusal_says_how_to_list_pods_that_the_leader_has_not_recorded(db
     assert f"pods that `safe history {NAME} --pods` lists" in str(refusal.json)
 
 
+@pytest.mark.parametrize("write", [None, "patch", "put", "rotate --now", "rollback"])
+async def test_undo_is_reported_beyond_its_cleanup_until_a_user_writes(db, write):
+    async def reported():
+        canary = (await db.api.call("GET", PATH)).json["canary"]
+        listed = (await db.api.call("GET", "/v1/secrets?canary=true")).json["secrets"]
+        is_counted = b'raftsafe_canaries{state="undone"} 1.0' in (await db.api.call("GET", "/metrics")).body
+        assert bool(listed) == is_counted == bool(canary)
+        return canary and tuple(canary[key] for key in ("state", "version", "before", "since_ms"))
+
+    old, tried = await db.put(), await db.put(canary=True)
+    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
+    await db.send("POST", "/undo", {})
+    undo = await reported()
+    assert undo[:3] == ("undone", 2, 1) and db.accepted == {old, tried}
+    match write:
+        case "patch":
+            await db.send("PATCH", "", {"fields": {"host": "ZGI="}})
+        case "put":
+            await db.put(confirmed=False)
+        case "rotate --now":
+            await db.send("POST", "/rotate", {"now": True})
+        case "rollback":
+            await db.send("POST", "/rollback", {"to": 1})
+    await db.confirm()
+    while db.record.rotation.step:
+        await db.step()
+    assert tried not in db.accepted
+    assert await reported() == (None if write else undo)
+
+
 def test_keep_values_in_use_takes_the_arguments_of_its_release():
     attributes = Attributes(generate={"key": "bytes:8"}, overlap="1h")
     old, new = ({f"key{slot}": value for slot in overlap.SLOTS} for value in (b"old", b"new"))

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from node.model.answers import Canary
+from node.model.basic import WHY_NOT_KEPT
 from statefulset.client import canaries
 from statefulset.controller.canary_events import EVENT_TTL_SECONDS, CanaryEvents, event
 from statefulset.kube.api import Api
@@ -59,6 +60,12 @@ def test_only_recent_canaries_in_served_namespaces_get_events_even_without_their
     assert said(api) == []
     replica().reconcile()
     assert len(said(api)) == 1
+
+
+def test_undo_gets_no_second_event_after_its_cleanup(api, store, replica, monkeypatch):
+    undone = made(Canary, state="undone", pod="", since_ms=int(time.time() * 1000), why=WHY_NOT_KEPT)
+    monkeypatch.setattr(store, "canaries", lambda: {"shop/db": undone})
+    assert replica().reconcile() and said(api) == []
 
 
 def test_refusal_by_the_store_raises_no_error(server, replica):
