@@ -145,7 +145,7 @@ class Rotation(Answer, frozen=True, kw_only=True):
             "canary: some pods are testing it, without overlap.",
         ),
     ]
-    until_ms: Annotated[Time | None, doc("When the old value is dropped; null until all pods use the new one.")]
+    until_ms: Annotated[Time | None, doc("When the old value is dropped; null while pods are awaited.")]
     waiting: Annotated[tuple[Holdup, ...], doc("The first few things that block the step.")]
     waiting_count: int
     overdue: bool

@@ -6,10 +6,12 @@ skipped. An *applier* is the workload that installs a new value in an external s
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from typing import Final
 
 from node.model.answers_changes import AppliedSecret, Change, Granted, InProgress, Written, describe_brought_back
+from node.model.attributes import Attributes
 from statefulset import output
 from statefulset.client import appliers
 
@@ -84,6 +86,20 @@ def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
         output.note(
             f"warning: the canary of {answer.name} version {answer.version} {was} undone before any pod had it, and "
             f"{kept}; to deliver it anyway, write it without a canary"
+        )
+
+
+def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
+    """Warn if the not-before time of a change to an existing secret takes it from the pods that have it.
+
+    With a canary, they keep their version. For a secret with an applier, the store reports what they lose.
+    """
+    report = answer.in_progress or InProgress()
+    is_covered = canary or report.applier or report.outside_window or report.canary == "joined"
+    if change.starts_after(int(time.time() * 1000)) and not is_covered:
+        output.note(
+            f"warning: pods lose {answer.name} until {output.when(change.start_ms)}; to deliver it now: "
+            f"safe patch {answer.name} --not-before never; a write with a canary keeps their version until its date"
         )
 
 

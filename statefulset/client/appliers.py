@@ -26,8 +26,11 @@ if TYPE_CHECKING:
 MAX_PAGES: Final = 20
 LATE_AFTER_MS: Final = 30_000
 """How long a change may wait before it is reported even without a cause."""
+VERIFY_CAUSES: Final = ("not_notified", "unhealthy")
+"""The causes that mean that an applier's pod has the version, but its verify has not passed."""
 WITHOUT_OVERLAP: Final = (
-    "without overlap, its applier replaces a value while applications still use it; add --generate and --overlap"
+    "without overlap, its applier replaces a value while applications still use it, or refuses the version; "
+    "`safe patch` with --generate and --overlap adds an overlap, and keeps the value"
 )
 
 
@@ -131,4 +134,6 @@ def describe_wait(secret: Secret) -> str:
     canary = secret.canary
     if canary and canary.state == "running" and 0 < waiting.released < canary.before:
         meanwhile += f"; version {canary.before} must be confirmed first, or replaced by a write without a canary"
+    if not secret.overlap and waiting.cause in VERIFY_CAUSES and not is_outside_window(secret):
+        meanwhile += "; the applier may need the fields of an overlap, which `safe patch --generate --overlap` adds"
     return f"version {secret.version} waits for {applier}; applications {meanwhile}"

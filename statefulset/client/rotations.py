@@ -55,7 +55,7 @@ def describe_step(rotation: Rotation, namespace: str = "") -> str:
     if rotation.failure:
         parts.append(f"failed, and the old value is kept: {rotation.failure}")
     if rotation.until_ms is not None:
-        parts.append(f"all pods use the new value; previous is dropped at {output.when(rotation.until_ms)}")
+        parts.append(f"no longer waiting for pods; the replaced value is dropped at {output.when(rotation.until_ms)}")
     elif rotation.step == "canary":
         parts.append("testing the new value in a canary")
     elif rotation.step != "idle":

@@ -28,8 +28,7 @@ REMEDIES: Final = {
 }
 """The remedy for each reason why a change waits for its applier."""
 OTHER_REMEDY: Final = "`safe rollout status {name}` shows its pods"
-VERIFY_CAUSES: Final = ("not_notified", "unhealthy")
-"""The causes that mean that an applier's pod has the version, but its verify has not passed."""
+VERIFY_CAUSES: Final = words.VERIFY_CAUSES
 
 
 def appliers(facts: Facts) -> Iterator[Finding]:

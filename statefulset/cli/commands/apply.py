@@ -162,6 +162,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
             cluster_notes.warn_of_applied(client, secrets, outcome.applied)
             rotation_warnings.warn_declared(client, [] if outcome.error else secrets)
             _note_canaries(client, secrets, ((secret.name, secret.result, secret) for secret in outcome.applied))
+    _warn_of_later_starts(secrets, outcome.applied)
     _note_side_effects(outcome.applied, {secret.name for secret in secrets if secret.canary}, as_json)
     if outcome.error is not None:
         if len(secret_batches) > 1:
@@ -200,6 +201,14 @@ def _note_side_effects(applied: list[AppliedSecret], canaries: set[str], as_json
         effects.warn(secret)
     for secret in () if as_json else applied:
         effects.note(secret)
+
+
+def _warn_of_later_starts(secrets: list[Declared], applied: list[AppliedSecret]) -> None:
+    declared = {secret.name: secret for secret in secrets}
+    for entry in applied:
+        if entry.result in ("updated", "changed"):  # only a new version goes through a canary
+            secret = declared[entry.name]
+            effects.warn_of_later_start(entry, secret, canary=secret.canary and entry.result == "updated")
 
 
 def _check_with_store(
@@ -291,6 +300,7 @@ def _show_preview(
     entries = _build_previews(client, secrets, predicted)
     for prediction in predicted or ():
         effects.warn(prediction, dry_run=True)
+    _warn_of_later_starts(secrets, predicted or [])
     _note_canaries(client, secrets, ((entry.name, entry.result, entry.predicted) for entry in entries))
     if as_json:
         output.say_json({"dry_run": True, "secrets": [entry.as_json() for entry in entries]})

@@ -268,6 +268,8 @@ def put(
         output.note(f"note: this put removed the validity window of {name}; --keep-window keeps it")
     _warn_about_applier(client, name, change, answer)
     times.note_resolved(name)
+    if answer.version > 1:
+        effects.warn_of_later_start(answer, change, canary=canary)
     if body.rotate_every:
         rotation_warnings.warn_with_stored(client, name, change)
     values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
@@ -335,6 +337,7 @@ def patch(
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     _warn_about_applier(client, name, change, answer)
     _note_patched_attributes(client, name, change)
+    effects.warn_of_later_start(answer, change, canary=canary)
     if stored is not None:
         _note_patched_fields(name, stored, body)
     if values is not None:

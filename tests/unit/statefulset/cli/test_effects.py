@@ -5,6 +5,11 @@ from __future__ import annotations
 import json
 
 import pytest
+from msgspec.structs import replace
+
+from node.api import views
+from node.store.applier import Applying
+from statefulset.client import appliers
 
 NAME = "payments/db"
 ROTATING = ("--generate", "key=bytes:16", "--rotate-every", "30d", "--overlap", "1h")
@@ -74,3 +79,47 @@ def test_undone_canary_names_who_undid_it_once(notes, safe):
     notes("put", *ROTATING, "--canary")
     notes("rollout undo")
     assert "the canary of version 2 was undone by " in safe("get", NAME).text
+
+
+LATER = json.dumps({"secrets": {NAME: {"fields": {"value": "declared"}, "not-before": "2099-01-01"}}}).encode()
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("put NAME --not-before 2h", True),
+        ("patch NAME --not-before 2h", True),
+        ("patch NAME --field user --not-before 2h", True),
+        ("apply -f -", True),
+        ("apply -f - --dry-run", True),
+        ("put NAME --not-before 2020-01-01", False),
+        ("put NAME --not-before 2h --canary", False),
+        ("put NAME --not-before 2h --applier payments/applier", False),
+        ("put payments/new --not-before 2h", False),
+    ],
+)
+def test_write_for_a_later_time_warns_if_pods_lose_their_version(notes, safe, server, line, warns):
+    result = safe(*line.replace("NAME", NAME).split(), stdin=LATER)
+    assert result.code == 0, result.error
+    assert ("pods lose payments/" in result.error) == warns
+    has_value = server.node.store.get(NAME).released().is_valid(server.node.clock.wall_ms())
+    assert has_value == (not warns or "--dry-run" in line)
+
+
+def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
+    notes("patch", "--applier", "payments/applier")
+    warning = notes("put", "--field", "key", stdin=b"chosen")
+    assert "refuses" in warning and "`safe patch` with --generate and --overlap" in warning
+    stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))
+    assert "may need the fields of an overlap" in appliers.describe_wait(views.secret(stalled, None))
+    notes("patch", *ROTATING)
+    assert server.node.value(NAME)["key"] == b"chosen"
+    stalled = replace(stalled, attributes=server.node.store.get(NAME).attributes)
+    assert "may need the fields" not in appliers.describe_wait(views.secret(stalled, None))
+
+
+def test_forced_overlap_does_not_claim_that_all_pods_have_moved(notes, safe):
+    for options in ((), ("--force",), ("--force",)):
+        notes("rotate", *options)
+    shown = safe("get", NAME).text
+    assert "the replaced value is dropped at" in shown and "all pods" not in shown
