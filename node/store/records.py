@@ -257,9 +257,10 @@ class Record(Stored, frozen=True):
         if self.canary is not None or not self._ends_cleanup_after_undo():
             return self.canary
         *earlier, tried, undo = self.history
-        settled = (old.version for old in earlier if old.mark not in (UNDONE, SUPERSEDED))
-        before = max(settled, default=tried.version - 1)
-        return Canary(tried.version, before, self.attributes, 0, undo.created_ms, undone=True, why=WHY_NOT_KEPT)
+        settled = [old.version for old in earlier if old.mark not in (UNDONE, SUPERSEDED)]
+        if not settled:  # it has left the history
+            return None
+        return Canary(tried.version, settled[-1], self.attributes, 0, undo.created_ms, undone=True, why=WHY_NOT_KEPT)
 
     def _ends_cleanup_after_undo(self) -> bool:
         """Return whether the store wrote this version to end the overlap that an undo had begun."""

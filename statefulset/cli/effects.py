@@ -95,11 +95,11 @@ def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, 
     With a canary, they keep their version. For a secret with an applier, the store reports what they lose.
     """
     report = answer.in_progress or InProgress()
-    is_covered = canary or report.applier or report.outside_window or report.canary == "joined"
+    is_covered = canary or report.applier or report.outside_window
     if change.starts_after(int(time.time() * 1000)) and not is_covered:
         output.note(
-            f"warning: pods lose {answer.name} until {output.when(change.start_ms)}; to deliver it now: "
-            f"safe patch {answer.name} --not-before never; a write with a canary keeps their version until its date"
+            f"warning: pods that have {answer.name} lose it until {output.when(change.start_ms)}, unlike after a new "
+            f"value with a canary; to deliver it now: safe patch {answer.name} --not-before never"
         )
 
 

@@ -28,9 +28,10 @@ LATE_AFTER_MS: Final = 30_000
 """How long a change may wait before it is reported even without a cause."""
 VERIFY_CAUSES: Final = ("not_notified", "unhealthy")
 """The causes that mean that an applier's pod has the version, but its verify has not passed."""
+_ADD_OVERLAP: Final = "`safe patch NAME --generate FIELD=PATTERN --overlap DURATION` adds one, and keeps the value"
 WITHOUT_OVERLAP: Final = (
-    "without overlap, its applier replaces a value while applications still use it, or refuses the version; "
-    "`safe patch` with --generate and --overlap adds an overlap, and keeps the value"
+    "without an overlap, its applier replaces a value while applications still use it, or refuses the version; "
+    + _ADD_OVERLAP
 )
 
 
@@ -135,5 +136,5 @@ def describe_wait(secret: Secret) -> str:
     if canary and canary.state == "running" and 0 < waiting.released < canary.before:
         meanwhile += f"; version {canary.before} must be confirmed first, or replaced by a write without a canary"
     if not secret.overlap and waiting.cause in VERIFY_CAUSES and not is_outside_window(secret):
-        meanwhile += "; the applier may need the fields of an overlap, which `safe patch --generate --overlap` adds"
+        meanwhile += f"; the applier may need the fields of an overlap; {_ADD_OVERLAP}"
     return f"version {secret.version} waits for {applier}; applications {meanwhile}"

@@ -157,6 +157,20 @@ async def test_undo_is_reported_beyond_its_cleanup_until_a_user_writes(db, write
     assert await reported() == (None if write else undo)
 
 
+async def test_undo_names_no_tried_version_as_the_one_before_it(db):
+    await db.put()
+    await db.put(canary=True)
+    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
+    for number in range(9):
+        await db.send("PATCH", "", {"fields": {f"field{number}": "ZGI="}})
+        await db.confirm()
+    await db.send("POST", "/undo", {})
+    await db.confirm()
+    while db.record.rotation.step:
+        await db.step()
+    assert db.record.find(1) is None and (await db.api.call("GET", PATH)).json["canary"] is None
+
+
 def test_keep_values_in_use_takes_the_arguments_of_its_release():
     attributes = Attributes(generate={"key": "bytes:8"}, overlap="1h")
     old, new = ({f"key{slot}": value for slot in overlap.SLOTS} for value in (b"old", b"new"))

@@ -101,15 +101,28 @@ LATER = json.dumps({"secrets": {NAME: {"fields": {"value": "declared"}, "not-bef
 def test_write_for_a_later_time_warns_if_pods_lose_their_version(notes, safe, server, line, warns):
     result = safe(*line.replace("NAME", NAME).split(), stdin=LATER)
     assert result.code == 0, result.error
-    assert ("pods lose payments/" in result.error) == warns
+    assert (" lose it until " in result.error) == warns
     has_value = server.node.store.get(NAME).released().is_valid(server.node.clock.wall_ms())
     assert has_value == (not warns or "--dry-run" in line)
+
+
+@pytest.mark.parametrize("command", ["apply", "patch"])
+def test_later_time_warns_although_the_change_joins_a_canary(notes, safe, command):
+    def apply(date):
+        declared = {"fields": {"value": "tried"}, "canary": True, "not-before": date}
+        return safe("apply", "-f", "-", stdin=json.dumps({"secrets": {NAME: declared}}).encode()).error
+
+    assert " lose it until " not in apply("2099-01-01" if command == "apply" else "never")
+    said = (
+        apply("2099-02-01") if command == "apply" else notes("patch", "--field", "x", "--not-before", "1h", stdin=b"x")
+    )
+    assert "has joined the canary" in said and " lose it until " in said
 
 
 def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
     notes("patch", "--applier", "payments/applier")
     warning = notes("put", "--field", "key", stdin=b"chosen")
-    assert "refuses" in warning and "`safe patch` with --generate and --overlap" in warning
+    assert "refuses" in warning and "--generate FIELD=PATTERN --overlap DURATION" in warning
     stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))
     assert "may need the fields of an overlap" in appliers.describe_wait(views.secret(stalled, None))
     notes("patch", *ROTATING)
