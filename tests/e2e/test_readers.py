@@ -90,6 +90,8 @@ def namespace() -> Iterator[Namespace]:
         listed = space.safe("list", "-o", "name").split()
         space.lab.kubectl("delete", "namespace", space.name, "--wait=false")
         space.safe("purge", *(name for name in listed if name.startswith(f"{space.name}/")), "--yes")
+        # Later tests count the pods of all namespaces.
+        space.wait("its pods are gone", lambda: not space.kubectl("get", "pods", "-o", "name"), pause=1)
 
 
 @pytest.fixture(scope="module")
