@@ -2,7 +2,7 @@
 
 `--quick` deselects the tests that are marked `slow` or `extended`. A test is marked `extended` automatically if it uses
 the `real_time` fixture, directly or through another fixture. A remaining test is skipped when it tries to start a
-process.
+process. A test that is marked `nightly` is also `slow`.
 """
 
 from __future__ import annotations
@@ -61,6 +61,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if "real_time" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.extended)
+        if item.get_closest_marker("nightly"):
+            item.add_marker(pytest.mark.slow)
     if config.getoption("quick"):
         config.hook.pytest_deselected(items=[item for item in items if not _is_quick(item)])
         items[:] = filter(_is_quick, items)

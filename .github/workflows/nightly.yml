@@ -59,6 +59,7 @@ jobs:
           - unit -- --hypothesis-seed ${{ github.run_id }}
           - api -- --hypothesis-seed ${{ github.run_id }}
           - model -- --hypothesis-seed ${{ github.run_id }}
+          - slow
           - exhaustive
           - logins
           - product
@@ -99,6 +100,8 @@ jobs:
       - run: sudo tests/lab/install && sudo tests/lab/kms/install
       - if: matrix.run == 'applications'
         run: sudo tests/process/integrations/install-databases
+      - if: matrix.run == 'slow'
+        run: sudo tests/process/cluster/install-nginx
       - if: matrix.run == 'integrations'
         run: sudo tests/process/integrations/install
       - run: python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'

@@ -66,6 +66,10 @@ def test_scheduled_workflows_run_those_environments_and_only_ones_that_exist():
     assert set(SCHEDULED_ONLY) <= scheduled_environments() <= set(ENVIRONMENTS)
 
 
+def test_a_scheduled_workflow_runs_the_tests_that_are_marked_nightly():
+    assert "slow" in scheduled_environments()
+
+
 @pytest.mark.parametrize("suite", ["tests.e2e.new", "tests.process", "tests/process/new", "tests/unity"])
 def test_new_suite_without_a_smoke_form_is_noticed(suite):
     assert missing_from_ci(f"pytest tests/unit/node\nrun {suite}") == {suite}

@@ -49,7 +49,7 @@ CASES = [
 ]
 # Invalid requests take about twice as long to generate as valid ones.
 CASES += [
-    pytest.param(path, method, GenerationMode.NEGATIVE, id=f"{method} {path} negative", marks=pytest.mark.slow)
+    pytest.param(path, method, GenerationMode.NEGATIVE, id=f"{method} {path} negative", marks=pytest.mark.nightly)
     for path, method in OPERATIONS
     if path not in NOTHING
 ]
