@@ -63,7 +63,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         is_hidden = namespace and not canary.restarting.startswith(f"{namespace}/")
         account = "a service account in another namespace" if is_hidden else canary.restarting
         return f"version {canary.version} is in a canary; new pods of {account} start with it"
-    wave = f"wave {canary.wave} of {canary.waves}"
+    # A canary ends early once all pods are in it, and the number of pods is not known here.
+    wave = f"wave {canary.wave} of {'at most ' if canary.wave < canary.waves else ''}{canary.waves}"
     kept = "do not get the secret" if canary.absent else f"have version {canary.before}"
     if canary.wave == 1 and not canary.pod:  # if all pods read the secret only at startup, no wave follows
         return f"version {canary.version} is in a canary that no pod has joined yet; pods {kept}"

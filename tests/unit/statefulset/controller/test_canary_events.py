@@ -45,9 +45,9 @@ def test_each_step_is_one_event_at_the_first_pod(api, store, admit, replica):
     assert first == (
         "Normal",
         "CanaryWave",
-        "shop/db: version 2 is in a canary, wave 1 of 3; the others have version 1",
+        "shop/db: version 2 is in a canary, wave 1 of at most 3; the others have version 1",
     )
-    assert "wave 2 of 3" in second[2]
+    assert "wave 2 of at most 3" in second[2]
     assert undone[:2] == ("Warning", "CanaryUndone") and "orders have stopped" in undone[2]
     assert {each["involvedObject"]["uid"] for each in api.cluster.list("", "events", "")} == {pod["metadata"]["uid"]}
     assert api.cluster.denied == []

@@ -59,7 +59,10 @@ def test_rollout_status_shows_canary_pods_and_their_health(safe, tried):
 def test_sidecars_explains_versions_that_differ_during_a_canary(safe, tried):
     assert not safe("sidecars").error
     says(tried)
-    assert safe("sidecars").error == "payments/db: version 2 is in a canary, wave 1 of 3; the others have version 1\n"
+    assert (
+        safe("sidecars").error
+        == "payments/db: version 2 is in a canary, wave 1 of at most 3; the others have version 1\n"
+    )
     assert not safe("sidecars", "--json").error
     safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
     assert safe("sidecars").error == "payments/db: the canary of version 2 was undone: the orders stopped\n"
@@ -137,7 +140,7 @@ def test_read_commands_mark_a_version_in_its_canary(safe, tried):
     """They showed version 2 like one that all pods have."""
     assert "payments/db  2 canary " in safe("list").text
     assert (
-        "canary:      version 2 is in a canary, wave 1 of 3; the others have version 1"
+        "canary:      version 2 is in a canary, wave 1 of at most 3; the others have version 1"
         in safe("get", "payments/db").text
     )
     assert [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()] == ["STATE", "canary", "kept"]
