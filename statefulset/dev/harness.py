@@ -168,7 +168,7 @@ class DevCluster:
             self.folders = folders.open_(memory, private=options.private, keep=options.keep, nodes=options.nodes)
             self._closing.callback(self.folders.close)
             self._opened = True
-        self.ports = ports.select(options.port, options.nodes, random.SystemRandom())
+        self.ports = ports.select(options.port, options.nodes, random.SystemRandom(), self._closing)
         self.log(f"starting {counted(options.nodes, 'node')} and {counted(options.workloads, 'workload')}")
         self.folders.make_identity()
         with shield():

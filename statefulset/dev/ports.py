@@ -1,7 +1,8 @@
 """Choose the loopback ports of a development cluster.
 
 The ports are outside the kernel's range for outgoing connections where possible, because a node that is killed and
-restarted must find its ports free.
+restarted must find its ports free. For the same reason, a cluster reserves its ports against other clusters: it binds
+the UDP ports with the same numbers. That leaves the TCP ports to its nodes, and ends with its process.
 """
 
 from __future__ import annotations
@@ -68,6 +69,17 @@ def taken(ports: Ports) -> list[int]:
     return busy
 
 
+def _reserve(ports: Ports, reservations: contextlib.ExitStack) -> bool:
+    """Reserve the ports until `reservations` is closed, and return whether that succeeded for all of them."""
+    for port in ports.all():
+        marker = reservations.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+        try:
+            marker.bind((HOST, port))
+        except OSError:
+            return False
+    return True
+
+
 def _lowest_ephemeral_port(source: Path) -> int:
     """Return the lowest port for outgoing connections, or Linux's default if it cannot be read."""
     try:
@@ -76,25 +88,37 @@ def _lowest_ephemeral_port(source: Path) -> int:
         return 32768
 
 
-def choose(nodes: int, rng: random.Random, source: Path = _EPHEMERAL_RANGE_FILE) -> Ports:
-    """Choose free ports at random, below the range for outgoing connections if there is room. Raise DevError."""
+def choose(
+    nodes: int,
+    rng: random.Random,
+    source: Path = _EPHEMERAL_RANGE_FILE,
+    reservations: contextlib.ExitStack | None = None,
+) -> Ports:
+    """Choose free ports at random, below the range for outgoing connections if there is room. Raise DevError.
+
+    They stay reserved until `reservations` is closed.
+    """
     max_base = _lowest_ephemeral_port(source) - ISSUER_OFFSET - 1
     # If fewer than 1000 choices remain below that range, use ports inside it too.
     if max_base < MIN_RANDOM_PORT + 1000:
         max_base = 65535 - ISSUER_OFFSET
     for _ in range(MAX_ATTEMPTS):
         candidate = plan(rng.randrange(MIN_RANDOM_PORT, max_base), nodes)
-        if not taken(candidate):
-            return candidate
+        with contextlib.ExitStack() as attempt:
+            # Reserve first, because `taken` briefly binds the ports, which a restarting node may need.
+            if _reserve(candidate, attempt) and not taken(candidate):
+                if reservations is not None:
+                    reservations.push(attempt.pop_all())
+                return candidate
     raise DevError(
         f"could not find {len(candidate.all())} free ports on {HOST} in {MAX_ATTEMPTS} attempts", code="port"
     )
 
 
-def select(base: int, nodes: int, rng: random.Random) -> Ports:
+def select(base: int, nodes: int, rng: random.Random, reservations: contextlib.ExitStack | None = None) -> Ports:
     """Return the ports for `--port BASE`, where 0 means any free ports. Raise DevError if one is in use."""
     if base == 0:
-        return choose(nodes, rng)
+        return choose(nodes, rng, reservations=reservations)
     planned = plan(base, nodes)
     if busy := taken(planned):
         which = f"port {busy[0]}" if len(busy) == 1 else f"ports {', '.join(map(str, busy))}"
@@ -103,4 +127,6 @@ def select(base: int, nodes: int, rng: random.Random) -> Ports:
             f"{which} on {HOST} {verb} in use: choose another range with --port BASE, or any free ports with --port 0",
             code="port_in_use",
         )
+    if reservations is not None:
+        _reserve(planned, reservations)  # the user's choice stands even if another program has a UDP port
     return planned

@@ -11,7 +11,6 @@ import json
 import os
 import select
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -24,6 +23,7 @@ from sidecar.settings import mounts
 from statefulset.dev.processes import bound
 
 from ..checkout import ROOT
+from ..fakes.reserved_port import reserved_port
 
 HOST = "127.0.0.1"
 PATIENCE = 120.0
@@ -114,12 +114,7 @@ def disk() -> Iterator[Path]:
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports on loopback that are free now."""
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind((HOST, 0))
-        return [each.getsockname()[1] for each in sockets]
+    return [reserved_port() for _ in range(count)]
 
 
 def stop_all(children: Mapping[str, Child]) -> None:

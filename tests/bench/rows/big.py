@@ -81,7 +81,7 @@ def three(most: int = Limits().secrets) -> Iterator[Nodes]:
     """Started and ready."""
     with disk() as folder, contextlib.ExitStack() as stack:
         create_identity(folder / "identity", programs.CLUSTER)
-        ports = dev_ports.choose(3, random.SystemRandom())
+        ports = dev_ports.choose(3, random.SystemRandom(), reservations=stack)
         issuer = Issuer(folder / "issuer", ports.issuer)
         issuer.start()
         stack.callback(issuer.stop)

@@ -7,7 +7,6 @@ import os
 import secrets
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from statefulset.dev.processes import bound
 
+from ...fakes.reserved_port import reserved_port
 from .. import host
 from . import plugin
 
@@ -23,11 +23,6 @@ MISSING = "Vault is not installed: run tests/lab/kms/install"
 KEY = "raftsafe"
 OFFLINE = {"SNOWFLAKE_DISABLE_PLATFORM_DETECTION": "true"}
 """Every `vault` process needs this: otherwise its Snowflake driver queries cloud metadata services at startup."""
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
 
 
 @contextlib.contextmanager
@@ -96,7 +91,7 @@ class Vault:
 @contextlib.contextmanager
 def running(folder: Path, namespace: str = "", address: str = "127.0.0.1") -> Iterator[Vault]:
     """On loopback, or on all addresses of a network `namespace`, of which `address` is reachable from here."""
-    port, entering = (8200, [shutil.which("nsenter"), f"--net={namespace}"]) if namespace else (free_port(), [])
+    port, entering = (8200, [shutil.which("nsenter"), f"--net={namespace}"]) if namespace else (reserved_port(), [])
     vault = Vault(f"{address}:{port}")
     options = ("-dev", "-dev-no-store-token", f"-dev-listen-address={'0.0.0.0' if namespace else address}:{port}")
     env = {"VAULT_DEV_ROOT_TOKEN_ID": vault.env["VAULT_TOKEN"], "HOME": str(folder), **OFFLINE}

@@ -19,7 +19,6 @@ from statefulset.dev import claims, programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ... import waiting
-from ...fakes.own_ports import own_ports  # noqa: F401  (an automatic fixture)
 
 PATIENCE = 90.0
 

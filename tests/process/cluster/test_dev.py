@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import itertools
 import os
 import shutil
 import signal
@@ -10,12 +12,13 @@ import socket
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from sidecar.settings import mounts
-from statefulset.dev import claims, programs
+from statefulset.dev import claims, ports, programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.statuses import statuses
@@ -213,3 +216,14 @@ def test_options_that_do_not_fit_are_refused(memory: Path, arguments: tuple[str,
     done = run(memory, *arguments)
     assert done.returncode == 2
     assert words in done.stderr
+
+
+def test_another_cluster_does_not_choose_the_ports_of_a_dead_node() -> None:
+    with DevCluster(Options(1, 0, port=0, private=True, restart=False)) as cluster, contextlib.ExitStack() as held:
+        cluster.kill_all()
+        # The first attempt overlaps only with the dead node's admin port.
+        bases = itertools.chain([cluster.ports.nodes[0].admin], itertools.count(ports.MIN_RANDOM_PORT))
+        other = ports.choose(1, SimpleNamespace(randrange=lambda *_: next(bases)), reservations=held)
+        with socket.create_server((ports.HOST, other.nodes[0].peer)):
+            cluster.restart(*cluster.names)
+            cluster.wait_ready(cluster.names)

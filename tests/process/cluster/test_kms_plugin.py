@@ -15,6 +15,7 @@ import pytest
 from node.keys import kms
 from node.keys.kms_grpc import GrpcPlugin
 
+from ...fakes.reserved_port import reserved_port
 from ...lab import host
 from ...lab.kms import vault as vaults
 
@@ -30,7 +31,7 @@ SECRETS = "/api/v1/namespaces/default/secrets"
 @pytest.fixture
 def etcd(memory: Path):
     """Its URL. It also listens on the socket `etcd:1`."""
-    url, peer = (f"http://127.0.0.1:{vaults.free_port()}" for _ in range(2))
+    url, peer = (f"http://127.0.0.1:{reserved_port()}" for _ in range(2))
     flags = [
         f"--listen-client-urls={url},unix://etcd:1",
         f"--advertise-client-urls={url}",
@@ -61,7 +62,7 @@ def test_vault_runs_with_its_cloud_metadata_queries_turned_off(memory: Path) -> 
 
 
 async def test_kube_apiserver_accepts_the_plugin_as_its_kms_provider(memory: Path, etcd: str) -> None:
-    token, port, value = secrets.token_hex(16), vaults.free_port(), secrets.token_hex(16).encode()
+    token, port, value = secrets.token_hex(16), reserved_port(), secrets.token_hex(16).encode()
     data = {"value": base64.b64encode(value).decode()}
     (memory / "tokens.csv").write_text(f"{token},admin,1,system:masters\n")
     host.run("openssl", "genrsa", "-out", memory / "tokens.key", "2048")

@@ -7,7 +7,6 @@ import functools
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -18,6 +17,7 @@ import pytest
 from statefulset.dev.processes import bound
 
 from ... import waiting
+from ...fakes.reserved_port import reserved_port
 
 HOST = "127.0.0.1"
 ROOT = Path(__file__).parents[3]
@@ -32,8 +32,7 @@ def need(*names: str) -> None:
 
 
 def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(count)]
+    return [reserved_port() for _ in range(count)]
 
 
 until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2)

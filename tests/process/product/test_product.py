@@ -4,7 +4,6 @@ from collections import Counter
 
 import pytest
 
-from ...fakes.own_ports import own_ports  # noqa: F401  (an automatic fixture)
 from .run import Result, play, shrunk
 from .steps import QUICK, ROUND, SLOW, Step, drawn
 from .world import Violation

@@ -79,7 +79,10 @@ class Control:
 def running(cluster: SoakCluster, folder: Path) -> Iterator[Control]:
     """Start the API server and the replicas. The cluster's supervisor stops the replicas."""
     nodes = {name: node.admin for name, node in zip(cluster.names, cluster.ports.nodes, strict=True)}
-    with installed.installation(folder, nodes, cluster.folders.ca_file.read_text()) as api:
+    with (
+        installed.installation(folder, nodes, cluster.folders.ca_file.read_text()) as api,
+        contextlib.ExitStack() as reservations,
+    ):
         api.cluster.put("", "namespaces", {"metadata": {"name": NAMESPACE}})
         cluster.issuer.api.bind("raftsafe-operator", f"system:serviceaccount:{STORE}:safe-control")
 
@@ -97,7 +100,8 @@ def running(cluster: SoakCluster, folder: Path) -> Iterator[Control]:
             "SAFE_CA_FILE": str(cluster.folders.ca_file),
             "SAFE_TOKEN_FILE": str(token_file),
         }
-        webhook_ports = [free.admin for free in ports.choose(len(REPLICAS), random.SystemRandom()).nodes]
+        chosen = ports.choose(len(REPLICAS), random.SystemRandom(), reservations=reservations)
+        webhook_ports = [free.admin for free in chosen.nodes]
         for name, port in zip(REPLICAS, webhook_ports, strict=True):
             own = {"SAFE_NAME": name, "SAFE_WEBHOOK_PORT": str(port)}
             cluster.start_process(name, (sys.executable, "-m", "statefulset", "run"), env | own)

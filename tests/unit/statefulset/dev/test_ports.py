@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import contextlib
 import random
 import socket
 from pathlib import Path
@@ -8,6 +9,12 @@ import pytest
 
 from statefulset.dev import ports
 from statefulset.dev.errors import DevError
+
+
+@pytest.fixture
+def reservations():
+    with contextlib.ExitStack() as stack:
+        yield stack
 
 
 def test_the_plan_is_the_documented_one() -> None:
@@ -24,8 +31,8 @@ def test_a_base_without_room_is_refused(base: int) -> None:
         ports.plan(base, 3)
 
 
-def test_a_taken_port_is_named() -> None:
-    free = ports.choose(3, random.Random())
+def test_a_taken_port_is_named(reservations) -> None:
+    free = ports.choose(3, random.Random(), reservations=reservations)
     assert ports.taken(free) == []
     with socket.create_server((ports.HOST, free.nodes[1].admin)):
         assert ports.taken(free) == [free.nodes[1].admin]
@@ -51,5 +58,11 @@ def test_an_unusual_range_does_not_stop_the_choice(tmp_path: Path, text: str) ->
     assert ports.choose(1, random.Random(1), tmp_path / "missing").nodes
 
 
-def test_port_0_settles_on_free_ones() -> None:
-    assert ports.taken(ports.select(0, 7, random.Random())) == []
+def test_port_0_settles_on_free_ones(reservations) -> None:
+    assert ports.taken(ports.select(0, 7, random.Random(), reservations)) == []
+
+
+def test_reserved_ports_are_not_chosen_again_but_can_be_named(reservations) -> None:
+    first, second = (ports.select(0, 3, random.Random(1), reservations) for _ in range(2))
+    assert not set(first.all()) & set(second.all())
+    assert ports.select(first.nodes[0].peer, 3, random.Random(), reservations) == first
