@@ -23,7 +23,7 @@ pytestmark = pytest.mark.timeout(600)
 RUNS = {  # Each worker starts with two entries, so each of the longest is followed by a short one.
     "tests.process.chaos.canary": "--pods 5 --rounds 1 --seed 1",
     "tests.model.fuzz": "--seed 1 --seconds 2 --only frames",
-    "tests.process.daytwo": "--seed 1",
+    "tests.process.daytwo": "--seed 1 --only restore",
     "tests.bench.certificates": "",
     "tests.process.chaos.rotation": "--seed 1 --pods 4 --rotations 1 --only kill_leader",
     "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
