@@ -169,7 +169,8 @@ class Row:
             yield from (f"a command failed: {error}" for error in self._errors.values())
         for twin in TWINS:
             if self._trouble.spares_pods and len(self._scene.report("running", twin).starts) > 1:
-                yield f"the running {twin} twin was restarted"
+                evicted = [each["involvedObject"]["name"] for each in self._scene.events("Evicted")]
+                yield f"the running {twin} twin was restarted; evicted pods: {', '.join(evicted) or 'none'}"
             for role in ("running", "restarted", "new"):
                 if count := self._scene.report(role, twin).wrong_values():
                     yield f"the {role} {twin} twin read {count} missing or wrong values"
