@@ -126,12 +126,20 @@ class MemoryPressure(Crowding):
         toleration = {"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}
         return on(self.machine.name) | {"tolerations": [toleration]}
 
+    def _measured_pods(self) -> set[str]:
+        """Return the names of the pods that use memory, according to the kubelet's statistics."""
+        summary = self.lab.kubectl("get", "--raw", f"/api/v1/nodes/{self.machine.name}/proxy/stats/summary")
+        pods = json.loads(summary)["pods"]
+        return {each["podRef"]["name"] for each in pods if each.get("memory", {}).get("workingSetBytes")}
+
     def begin(self) -> None:
-        self.start(pod("bystander", pod_spec(IDLE, {}, **on(self.machine.name))))
-        script = f"exec python3 -c 'import time; held = b\"x\" * {self.ALLOCATABLE}; time.sleep(900)'"
-        # With a memory request, outdated statistics could show it within that, and the kubelet would evict the twins.
-        requests = {"cpu": "200m"}
-        self.add(pod("greedy", pod_spec(script, requests, **on(self.machine.name), **self.scene.priority(1000))))
+        grow = f"exec python3 -c 'import time; held = b\"x\" * {self.ALLOCATABLE}; time.sleep(900)'"
+        script = f"until [ -e /tmp/grow ]; do sleep 0.2; done; {grow}"
+        greedy = pod_spec(script, {"cpu": "200m"}, **on(self.machine.name), **self.scene.priority(1000))
+        self.start(pod("bystander", pod_spec(IDLE, {}, **on(self.machine.name))), pod("greedy", greedy))
+        # A new pod's statistics can show no memory in use for ten seconds. The kubelet would then evict the twins first.
+        until(lambda: {"bystander", "greedy"} <= self._measured_pods(), "the kubelet measures the new pods' memory")
+        self.scene.kubectl("exec", "greedy", "--", "touch", "/tmp/grow")
         # The kubelet evicts pods without statistics first, so no twin starts until it is done. The condition stays.
         until(self.evidence, "the kubelet evicts the greedy pod")
 
