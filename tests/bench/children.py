@@ -23,7 +23,6 @@ from sidecar.settings import mounts
 from statefulset.dev.processes import bound
 
 from ..checkout import ROOT
-from ..fakes.reserved_port import reserved_port
 
 HOST = "127.0.0.1"
 PATIENCE = 120.0
@@ -111,10 +110,6 @@ def disk() -> Iterator[Path]:
     places = [place for place in (usual, "/var/tmp") if mounts.file_system(Path(place)) not in mounts.MEMORY]
     with tempfile.TemporaryDirectory(prefix="raftsafe-bench-", dir=(places or [usual])[0]) as path:
         yield Path(path)
-
-
-def free_ports(count: int) -> list[int]:
-    return [reserved_port() for _ in range(count)]
 
 
 def stop_all(children: Mapping[str, Child]) -> None:

@@ -14,3 +14,7 @@ def reserved_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
         listener.accept()[0].close()
         return listener.getsockname()[1]
+
+
+def reserved_ports(count: int) -> list[int]:
+    return [reserved_port() for _ in range(count)]

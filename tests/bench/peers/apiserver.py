@@ -32,8 +32,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from statefulset.dev.processes import bound
 
+from ...fakes.reserved_port import reserved_port
 from ...waiting import until
-from ..children import HOST, BenchError, end, free_ports
+from ..children import HOST, BenchError, end
 from ..load.api import Kube, client_context
 from ..load.wire import Wire
 from ..runner import LeftOut
@@ -109,7 +110,7 @@ def server(folder: Path, said: Callable[[str], None]) -> Iterator[Server]:
     (folder / "etcd").mkdir()
     with etcd.cluster(database, folder / "etcd", ("etcd-0",)) as store:
         _secrets(folder)
-        (port,) = free_ports(1)
+        port = reserved_port()
         log = folder / "apiserver.log"
         options = _options(folder, port, store.ports["etcd-0"])
         with log.open("wb") as out:

@@ -17,8 +17,9 @@ import trustme
 
 from statefulset.dev.processes import bound
 
+from ...fakes.reserved_port import reserved_ports
 from ...waiting import until
-from ..children import HOST, BenchError, free_ports
+from ..children import HOST, BenchError
 from ..load.api import Etcd, client_context
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
@@ -54,7 +55,7 @@ def _command(program: str, name: str, folder: Path, client: dict[str, int], peer
 def cluster(program: str, folder: Path, names: tuple[str, ...] = NAMES) -> Iterator[Etcd]:
     """Its nodes, three unless told otherwise, once they answer. Raises BenchError."""
     ca_file, _ = certificates(folder)
-    ports = free_ports(2 * len(names))
+    ports = reserved_ports(2 * len(names))
     client = dict(zip(names, ports[: len(names)], strict=True))
     peer = dict(zip(names, ports[len(names) :], strict=True))
     running: list[subprocess.Popen[bytes]] = []

@@ -7,7 +7,8 @@ import dataclasses
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from ..children import HOST, Child, free_ports, stop_all
+from ...fakes.reserved_port import reserved_ports
+from ..children import HOST, Child, stop_all
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,7 +37,7 @@ TUNED: Mapping[str, Way] = {
 @contextlib.contextmanager
 def cluster(way: Way, folder: Path) -> Iterator[dict[str, Child]]:
     """Three nodes, plain TCP."""
-    addresses = [f"{HOST}:{port}" for port in free_ports(3)]
+    addresses = [f"{HOST}:{port}" for port in reserved_ports(3)]
     children: dict[str, Child] = {}
     try:
         for own in addresses:

@@ -15,8 +15,9 @@ import httpx
 from statefulset.dev.processes import bound
 
 from ... import waiting
+from ...fakes.reserved_port import reserved_ports
 from ...lab.kms.vault import MISSING, OFFLINE, PROGRAM
-from ..children import HOST, TAIL, BenchError, disk, free_ports
+from ..children import HOST, TAIL, BenchError, disk
 from ..load import pods
 from ..load.api import Vault, client_context
 from ..runner import LeftOut
@@ -101,7 +102,7 @@ class Cluster:
         self.ca_file, self._certificate = certificates(self.folder)
         self._context = client_context(self.ca_file)
         self._http = stack.enter_context(httpx.Client(verify=self._context, trust_env=False, timeout=READY))
-        free = free_ports(2 * len(NAMES))
+        free = reserved_ports(2 * len(NAMES))
         self.ports = dict(zip(NAMES, free[::2], strict=True))
         self.nodes: dict[str, Process] = {}
         for name, peer_port in zip(NAMES, free[1::2], strict=True):

@@ -18,7 +18,8 @@ import uvloop
 
 from node.crypto.identity import create_identity
 
-from ..children import BenchError, Child, disk, free_ports, stop_all
+from ...fakes.reserved_port import reserved_ports
+from ..children import BenchError, Child, disk, stop_all
 from ..load import wrk
 from ..load.api import OK, Api, Safe, client_context
 from ..load.wire import Wire
@@ -88,7 +89,7 @@ def floor(which: Floor) -> Iterator[Safe]:
         (folder / "token").write_text("x" * 900, "ascii")
         children: dict[str, Child] = {}
         stack.callback(stop_all, children)
-        free = free_ports(2 * len(raft.NAMES))
+        free = reserved_ports(2 * len(raft.NAMES))
         ports, peers = (dict(zip(raft.NAMES, some, strict=True)) for some in (free[::2], free[1::2]))
         common = {"cluster": raft.CLUSTER, "peers": peers, "identity": str(folder / "identity"), "part": which.part}
         for name, port in ports.items():

@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator, Mapping
 
 from node.crypto.identity import create_identity
 
+from ...fakes.reserved_port import reserved_ports
 from ...waiting import until
-from ..children import BenchError, Child, disk, free_ports, stop_all
+from ..children import BenchError, Child, disk, stop_all
 from ..peers import stock
 from ..plan import CALLERS, SIZES, Plan
 from ..table import Line, Sample
@@ -29,7 +30,7 @@ def ours() -> Iterator[dict[str, Child]]:
     """Three nodes of node.raft."""
     with disk() as folder:
         create_identity(folder / "identity", CLUSTER)
-        peers = dict(zip(NAMES, free_ports(len(NAMES)), strict=True))
+        peers = dict(zip(NAMES, reserved_ports(len(NAMES)), strict=True))
         common = {"cluster": CLUSTER, "peers": peers, "identity": str(folder / "identity")}
         children: dict[str, Child] = {}
         try:

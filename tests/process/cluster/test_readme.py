@@ -27,7 +27,8 @@ import yaml
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program, bound
 
-from ..integrations.programs import CACHE, HOST, ROOT, blocks, free_ports
+from ...fakes.reserved_port import reserved_ports
+from ..integrations.programs import CACHE, HOST, ROOT, blocks
 from .conftest import poll
 from .test_transcript import steps
 
@@ -122,7 +123,7 @@ def backend_port() -> Iterator[int]:
 
 @pytest.fixture
 def pods(tmp_path: Path) -> dict[str, Pod]:
-    return {name: Pod(tmp_path / name, port) for name, port in zip(PODS, free_ports(len(PODS)), strict=True)}
+    return {name: Pod(tmp_path / name, port) for name, port in zip(PODS, reserved_ports(len(PODS)), strict=True)}
 
 
 @pytest.fixture

@@ -16,7 +16,8 @@ import yaml
 from statefulset import installation
 from statefulset.dev.harness import DevCluster, Options
 
-from .programs import HOST, free_ports, need, serving, shell
+from ...fakes.reserved_port import reserved_ports
+from .programs import HOST, need, serving, shell
 
 PASSIVE = ("Namespace", "ServiceAccount", "Role", "CustomResourceDefinition")
 """Kinds that work without pods. `Role` also matches the other RBAC kinds."""
@@ -78,7 +79,7 @@ class ControlPlane:
 @contextlib.contextmanager
 def control_plane(folder: Path, *flags: str) -> Iterator[ControlPlane]:
     need("etcd", "kube-apiserver", "kubectl")
-    port, *others = free_ports(3)
+    port, *others = reserved_ports(3)
     client, peer = (f"http://{HOST}:{each}" for each in others)
     plane = ControlPlane(folder, port)
     etcd = f"""etcd --unsafe-no-fsync --listen-client-urls={client} --advertise-client-urls={client}

@@ -17,7 +17,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from .programs import CACHE, HOST, PATH, free_ports, need, serving, shell, until
+from ...fakes.reserved_port import reserved_port
+from .programs import CACHE, HOST, PATH, need, serving, shell, until
 from .test_appliers import UNPRIVILEGED, connect, listens
 
 ORIGINAL_PASSWORD = "set by/hand@100%é"
@@ -34,7 +35,7 @@ class Database(abc.ABC):
 
     def __init__(self, folder: Path, user: str) -> None:
         self.folder, self.user = folder, user
-        (self.port,) = free_ports(1)
+        self.port = reserved_port()
         self.run = functools.partial(shell, folder=folder)
 
     def admin(self, statements: str) -> str:

@@ -17,7 +17,6 @@ import pytest
 from statefulset.dev.processes import bound
 
 from ... import waiting
-from ...fakes.reserved_port import reserved_port
 
 HOST = "127.0.0.1"
 ROOT = Path(__file__).parents[3]
@@ -29,10 +28,6 @@ PATH = os.pathsep.join(map(str, (Path(sys.executable).parent, *sorted(CACHE.glob
 def need(*names: str) -> None:
     if missing := [name for name in names if not shutil.which(name, path=PATH)]:
         pytest.skip(f"{', '.join(missing)} not found: run tests/process/integrations/install")
-
-
-def free_ports(count: int) -> list[int]:
-    return [reserved_port() for _ in range(count)]
 
 
 until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2)

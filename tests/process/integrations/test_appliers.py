@@ -21,8 +21,9 @@ import yaml
 
 from statefulset.dev.harness import Options
 
+from ...fakes.reserved_port import reserved_port, reserved_ports
 from ..cluster.test_rotation import Cluster
-from .programs import CACHE, HOST, PATH, ROOT, free_ports, need, serving, shell, until
+from .programs import CACHE, HOST, PATH, ROOT, need, serving, shell, until
 
 EXAMPLES = ROOT / "docs" / "examples"
 # PostgreSQL and PgBouncer refuse to run as root.
@@ -101,7 +102,7 @@ def accepts(port, user, password):
 def database(tmp_path):
     """The port of a server that `admin`, who is no superuser, has prepared with setup.sql."""
     need("postgres", "pgbouncer", "lighttpd")
-    (port,) = free_ports(1)
+    port = reserved_port()
     run = functools.partial(shell, folder=tmp_path, PGHOST=HOST, PGPORT=port, PGDATABASE="postgres")
     run(" ".join([*UNPRIVILEGED, "initdb --no-sync -E UTF8 -U postgres data"]))
     (tmp_path / "data/pg_hba.conf").write_text("host all postgres,admin all trust\nhost all all all scram-sha-256\n")
@@ -117,7 +118,7 @@ def database(tmp_path):
 
 @pytest.fixture
 def pooler(database, tmp_path_factory):
-    (port,), folder = free_ports(1), tmp_path_factory.mktemp("pgbouncer")
+    port, folder = reserved_port(), tmp_path_factory.mktemp("pgbouncer")
     (folder / "ini").write_text(PGBOUNCER.format(host=HOST, port=port, database_port=database))
     with serving(folder, [*UNPRIVILEGED, shutil.which("pgbouncer", path=PATH), "ini"], lambda: listens(port)):
         yield port
@@ -168,7 +169,7 @@ def test_role_that_cannot_be_retired_keeps_no_other_valid(applier, database):
 
 def test_redis_server_that_is_down_keeps_no_password_valid_on_the_others(tmp_path, monkeypatch):
     need("redis-server")
-    down, up = free_ports(2)
+    down, up = reserved_ports(2)
     applier = load_applier("redis", tmp_path, monkeypatch, REDIS_HOSTS=f"{HOST}:{down}, {HOST}:{up}", REDIS_USER="shop")
     users = "user default off\nuser applier on >own +acl|setuser +acl|save\nuser shop on >old +@all\n"
     (tmp_path / "acl").write_text(users)
@@ -234,7 +235,7 @@ def shop(applier):
 @pytest.fixture
 def visit(shop, database, pooler, tmp_path_factory):
     """Start lighttpd, and return a function that requests a page and returns the status."""
-    (port,), folder = free_ports(1), tmp_path_factory.mktemp("lighttpd")
+    port, folder = reserved_port(), tmp_path_factory.mktemp("lighttpd")
     with connect(database, "admin") as admin:
         admin.execute("SET ROLE shop; CREATE TABLE visitors AS SELECT 'guest' AS name")
     (folder / "page").write_text("hello")

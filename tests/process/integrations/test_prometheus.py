@@ -21,8 +21,9 @@ import yaml
 
 from statefulset import installation
 
+from ...fakes.reserved_port import reserved_port
 from .control_plane import ControlPlane, Store, control_plane
-from .programs import HOST, blocks, free_ports, need, serving, until
+from .programs import HOST, blocks, need, serving, until
 
 INSTALL, VALUES = blocks("install.md", "6. Monitor the store")
 MINUTE = 3.0
@@ -130,7 +131,7 @@ def running(tmp_path_factory):
     need("prometheus")
     with contextlib.ExitStack() as stack:
         plane = stack.enter_context(control_plane(tmp_path_factory.mktemp("prometheus")))
-        (port,) = free_ports(1)
+        port = reserved_port()
         made = Prometheus(plane, port)
         stack.callback(made.http.close)
         made.mount_token()

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from ...fakes.reserved_port import reserved_ports
 from .control_plane import Store, control_plane
-from .programs import HOST, ROOT, blocks, free_ports, need, serving, shell
+from .programs import HOST, ROOT, blocks, need, serving, shell
 
 CONFIG, APPLY, RESTORE = blocks("beside-secrets.md", "Copy backups to S3")
 OLD = "raftsafe-20200101T000000Z.backup"
@@ -24,7 +25,7 @@ PORTS = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") fo
 def bucket(tmp_path: Path):
     """Writes rclone.conf. Its key can only read, write and list one bucket."""
     need("weed", "rclone")
-    ports = dict(zip(PORTS, free_ports(len(PORTS)), strict=True))
+    ports = dict(zip(PORTS, reserved_ports(len(PORTS)), strict=True))
     rights = {"ADMIN_KEY": ["Admin"], "ACCESS_KEY": [f"{each}:raftsafe-backups" for each in ("Read", "Write", "List")]}
     identities = [
         {"name": key, "credentials": [{"accessKey": key, "secretKey": "SECRET_KEY"}], "actions": actions}

@@ -20,7 +20,7 @@ from node.raft.node import RaftNode
 from node.settings import Address, Settings
 
 from .... import waiting
-from ....fakes.reserved_port import reserved_port
+from ....fakes.reserved_port import reserved_ports
 from .rig import Rig
 
 
@@ -45,10 +45,6 @@ class Machine:
         self.seen = state
 
 
-def free_ports(count: int) -> list[int]:
-    return [reserved_port() for _ in range(count)]
-
-
 class Trio:
     """Nodes by name; `start` and `kill` work on real sockets and files."""
 
@@ -58,13 +54,13 @@ class Trio:
         create_identity(folder / "identity", "test")
         self.root = RootKey.load(folder / "identity")
         names = [f"safe-{i}" for i in range(count)]
-        self.peers = {n: Address("127.0.0.1", p) for n, p in zip(names, free_ports(count), strict=True)}
+        self.peers = {n: Address("127.0.0.1", p) for n, p in zip(names, reserved_ports(count), strict=True)}
         self.nodes: dict[str, RaftNode] = {}
 
     def add_names(self, count: int) -> dict[str, Address]:
         """Allocate addresses for `count` nodes in total. `peers` selects the ones that a node is configured with."""
         names = [f"safe-{i}" for i in range(len(self.peers), count)]
-        more = {n: Address("127.0.0.1", p) for n, p in zip(names, free_ports(len(names)), strict=True)}
+        more = {n: Address("127.0.0.1", p) for n, p in zip(names, reserved_ports(len(names)), strict=True)}
         return {**self.peers, **more}
 
     async def start(self, name: str) -> RaftNode:

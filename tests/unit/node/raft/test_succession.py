@@ -14,7 +14,7 @@ from node.raft.membership import Config, is_older, new_member
 from node.raft.membership_manager import newcomers, next_step, replaced_by
 from node.settings import Address
 
-from .conftest import free_ports
+from ....fakes.reserved_port import reserved_port
 from .rig import Rig
 
 Trio = Any  # conftest.Trio
@@ -81,7 +81,7 @@ def test_scaled_down_learner_is_removed_after_the_voter_with_its_name() -> None:
 async def second_pod(trio: Trio, name: str, volume: str) -> AsyncIterator[Any]:
     """Another node of this name, at an address that nobody dials, on the volume in the folder `volume`."""
     first, peers, folder = trio.nodes.get(name), trio.peers, trio.folder
-    trio.peers, trio.folder = {**peers, name: Address("127.0.0.1", free_ports(1)[0])}, folder / volume
+    trio.peers, trio.folder = {**peers, name: Address("127.0.0.1", reserved_port())}, folder / volume
     if not trio.folder.exists():
         trio.folder.mkdir()
         (trio.folder / "identity").symlink_to(folder / "identity")

@@ -20,7 +20,7 @@ from node.raft.transport import PeerTransport
 from node.settings import Address
 
 from ....fakes.namespaces import unshare
-from .conftest import free_ports
+from ....fakes.reserved_port import reserved_port
 
 Trio = Any  # conftest.Trio
 
@@ -153,7 +153,7 @@ async def test_pod_with_an_unknown_new_address_reconnects_by_dialing(trio: Trio)
     await trio.start_all()
     await (await trio.leader()).propose(b"settled", 10.0)
     await trio.stop("safe-0")
-    trio.peers = {**trio.peers, "safe-0": Address("127.0.0.1", free_ports(1)[0])}  # the others have the old one
+    trio.peers = {**trio.peers, "safe-0": Address("127.0.0.1", reserved_port())}  # the others have the old one
     back = await trio.start("safe-0")
     await trio.eventually(lambda: len(back.core.state.connected) == 2)
 
