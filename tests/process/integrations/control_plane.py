@@ -19,7 +19,7 @@ from statefulset.dev.harness import DevCluster, Options
 from ...fakes.reserved_port import reserved_ports
 from .programs import HOST, need, serving, shell
 
-PASSIVE = ("Namespace", "ServiceAccount", "Role", "CustomResourceDefinition")
+PASSIVE = ("Namespace", "ServiceAccount", "Role", "CustomResourceDefinition", "PriorityClass")
 """Kinds that work without pods. `Role` also matches the other RBAC kinds."""
 
 

@@ -29,6 +29,15 @@ ARGO = ("--server-side", "--field-manager=argocd-controller")
 CA = trustme.CA().cert_pem.bytes().decode()
 
 
+def injection_timeout(configuration):
+    (hook,) = (hook for hook in configuration["webhooks"] if hook["name"] == "inject.raftsafe.io")
+    return hook["timeoutSeconds"]
+
+
+TIMEOUT = injection_timeout(manifests.webhook("raftsafe"))
+LATER_TIMEOUT, EDITED_TIMEOUT = TIMEOUT + 1, TIMEOUT + 2
+
+
 class Cluster:
     def __init__(self, kubeconfig):
         self.env = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
@@ -49,8 +58,7 @@ class Cluster:
         return found
 
     def timeout(self):
-        (hook,) = (hook for hook in self.keep()["webhooks"] if hook["name"] == "inject.raftsafe.io")
-        return hook["timeoutSeconds"]
+        return injection_timeout(self.keep())
 
     def edit(self, manager, seconds):
         patch = {"webhooks": [{"name": "inject.raftsafe.io", "timeoutSeconds": seconds}]}
@@ -73,11 +81,11 @@ def cluster(tmp_path):
 
 @pytest.fixture(scope="module")
 def charts(tmp_path_factory):
-    """A folder with today's chart, and a later one that changes the webhook's timeout from 5 to 9."""
+    """A folder with today's chart, and a later one that changes the webhook's timeout."""
     folder = tmp_path_factory.mktemp("charts")
     write(folder / "new", manifests.Options())
     template = shutil.copytree(folder / "new", folder / "later") / "templates" / "raftsafe.yaml"
-    template.write_text(template.read_text().replace("timeoutSeconds: 5", "timeoutSeconds: 9"))
+    template.write_text(template.read_text().replace(f"timeoutSeconds: {TIMEOUT}", f"timeoutSeconds: {LATER_TIMEOUT}"))
     return folder
 
 
@@ -97,7 +105,7 @@ def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, maj
     cluster.keep()
     # Here the controller runs as an administrator. With the role of 0.2.0, it could not have created this.
     cluster.api.delete(VALIDATING_HOOKS)
-    for chart, seconds in (("new", 5), ("later", 9)):
+    for chart, seconds in (("new", TIMEOUT), ("later", LATER_TIMEOUT)):
         assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reuse-values")
         assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
         assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
@@ -111,8 +119,8 @@ def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, maj
 @pytest.mark.parametrize("tool", [*host.HELM, "server-side apply"])
 def test_edits_by_hand_are_undone_until_another_tool_takes_over(cluster, charts, tool):
     cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
-    cluster.edit("kubectl-edit", 7)
-    assert applied.changed_objects({"hooks": cluster.api.get(HOOKS)}) and cluster.timeout() == 5
+    cluster.edit("kubectl-edit", EDITED_TIMEOUT)
+    assert applied.changed_objects({"hooks": cluster.api.get(HOOKS)}) and cluster.timeout() == TIMEOUT
     if tool in host.HELM:
         flags = ["--take-ownership", *(["--force-conflicts"] if tool > 3 else [])]
         for chart in ("new", "later"):
@@ -120,13 +128,13 @@ def test_edits_by_hand_are_undone_until_another_tool_takes_over(cluster, charts,
     else:
         later = cluster.helm(4, "template", charts / "later")
         cluster.kubectl("apply", *ARGO, "--force-conflicts", "-f", "-", stdin=later)
-    assert cluster.timeout() == 9 and not applied.changed_objects({"hooks": cluster.keep()})
+    assert cluster.timeout() == LATER_TIMEOUT and not applied.changed_objects({"hooks": cluster.keep()})
 
 
 def test_the_edit_of_another_controller_is_not_fought(cluster):
     cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
-    cluster.edit("admissionsenforcer", 7)
-    assert cluster.timeout() == 7
+    cluster.edit("admissionsenforcer", EDITED_TIMEOUT)
+    assert cluster.timeout() == EDITED_TIMEOUT
 
 
 def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cluster):
@@ -140,8 +148,8 @@ def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cl
     assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 4
     cluster.webhooks = Webhooks(cluster.api, "other")
     assert cluster.keep() == upgraded, "a restart changes nothing"
-    cluster.edit("kubectl-edit", 7)
-    assert cluster.timeout() == 5
+    cluster.edit("kubectl-edit", EDITED_TIMEOUT)
+    assert cluster.timeout() == TIMEOUT
 
 
 def test_server_side_apply_shows_no_drift_and_meets_no_conflict(cluster, charts):
@@ -166,11 +174,11 @@ def test_server_side_apply_shows_no_drift_and_meets_no_conflict(cluster, charts)
     cluster.api.delete(HOOKS)
     cluster.keep()
     apply("later")
-    assert cluster.timeout() == 9
+    assert cluster.timeout() == LATER_TIMEOUT
 
     # 0.2.0 owned every field of a configuration that it had recreated.
     cluster.api.delete(HOOKS)
     cluster.api.patch(HOOKS, manifests.webhook("raftsafe"), "apply", fieldManager="safe-control")
     cluster.keep()
     apply("later")
-    assert cluster.timeout() == 9
+    assert cluster.timeout() == LATER_TIMEOUT

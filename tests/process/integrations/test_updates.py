@@ -47,7 +47,7 @@ def releases(tmp_path_factory):
 
 
 def create_member(plane, name, state, *, ready=False, **metadata):
-    (owner,) = (each for each in manifests.load() if each["kind"] == "StatefulSet")
+    owner = plane.http.get("/apis/apps/v1/namespaces/raftsafe/statefulsets/safe").json()
     spec = owner["spec"]["template"]["spec"]
     spec["volumes"].append({"name": "data", "emptyDir": {}})
     pod = plane.create(PODS, metadata={"name": name, "labels": NODE_LABELS, **metadata}, spec=spec)
