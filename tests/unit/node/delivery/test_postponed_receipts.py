@@ -21,6 +21,8 @@ class Pod:
     def __init__(self, site):
         self.hub = site.world.hub
         (self.connection,) = site.server._roster.subscribed.values()
+        # Otherwise the client's answer to a ping could arrive, and any later message releases a postponed receipt.
+        self.connection._transport.pause_reading()
 
     def confirm(self, error=""):
         self.connection.data_received(m.pack(m.Receipt(1, {NAME: 1}, error, 1)))
