@@ -107,12 +107,15 @@ class Life:
     def _restart(self) -> list[str]:
         """Restart some containers. Compare whether they start, what they see, and the next probes of all that run."""
         restarted = self._chance.sample(self._containers, _RESTARTS)
+        # A startup probe runs again only in a restarted container.
+        containers = (*self._case.spec["initContainers"], *self._case.spec["containers"])
+        probed = [each["name"] for each in containers if each["name"] in restarted or "startupProbe" not in each]
         for pod in self._pods:
             for name in restarted:
                 (pod.out / f"{name}.hook").unlink(missing_ok=True)
                 pod.stop_container(name)
-            for report in pod.out.glob("*.probe"):
-                report.unlink()
+            for name in probed:
+                (pod.out / f"{name}.probe").unlink(missing_ok=True)
         waiting, found = ([name for name in restarted if not _starts_again(pod, name)] for pod in self._pods)
         if waiting != found:
             return [f"{waiting} cannot start again with the kubelet, but {found} with the store"]
