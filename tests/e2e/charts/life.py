@@ -108,7 +108,7 @@ class Life:
         """Restart some containers. Compare whether they start, what they see, and the next probes of all that run."""
         restarted = self._chance.sample(self._containers, _RESTARTS)
         # A startup probe runs again only in a restarted container.
-        containers = (*self._case.spec["initContainers"], *self._case.spec["containers"])
+        containers = self._case.spec["containers"]
         probed = [each["name"] for each in containers if each["name"] in restarted or "startupProbe" not in each]
         for pod in self._pods:
             for name in restarted:
