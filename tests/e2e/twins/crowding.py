@@ -135,6 +135,7 @@ class MemoryPressure(Crowding):
     def begin(self) -> None:
         grow = f"exec python3 -c 'import time; held = b\"x\" * {self.ALLOCATABLE}; time.sleep(900)'"
         script = f"until [ -e /tmp/grow ]; do sleep 0.2; done; {grow}"
+        # With a memory request, outdated statistics could show it within that, and the kubelet would evict the twins.
         greedy = pod_spec(script, {"cpu": "200m"}, **on(self.machine.name), **self.scene.priority(1000))
         self.start(pod("bystander", pod_spec(IDLE, {}, **on(self.machine.name))), pod("greedy", greedy))
         # A new pod's statistics can show no memory in use for ten seconds. The kubelet would then evict the twins first.
