@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 import ssl
 import subprocess
 import urllib.error
@@ -14,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from ...fakes.reserved_port import reserved_ports
 from ...waiting import until
 
 NAMES = ("node", "sidecar", "control")
@@ -172,16 +172,6 @@ def test_the_sidecar_checks_its_target(images):
     )  # fmt: skip
 
 
-def ports(count: int) -> list[int]:
-    held = [socket.socket() for _ in range(count)]
-    for each in held:
-        each.bind(("127.0.0.1", 0))
-    numbers = [each.getsockname()[1] for each in held]
-    for each in held:
-        each.close()
-    return numbers
-
-
 def status(port: int, ca: str) -> int:
     context = ssl.create_default_context(cadata=ca)
     try:
@@ -202,7 +192,7 @@ def resident(process: subprocess.Popen[str]) -> int:
 def test_three_pods_start_from_nothing_and_become_a_cluster(images, api, tmp_path, started):
     """Init container and node of each pod, in the image: identity from the API in memory, then a quorum."""
     (api.folder / "ca.crt").chmod(0o644)
-    addresses = ports(9)
+    addresses = reserved_ports(9)
     peers = ",".join(f"safe-{i}=127.0.0.1:{addresses[3 * i]}" for i in range(3))
     pods = []
     for i in range(3):
