@@ -34,5 +34,5 @@ spec:
       containers:
         - name: web
           # Any image works. This one is already in the cluster.
-          image: localhost/raftsafe/node:0.6.0
+          image: localhost/raftsafe/node:0.7.0
           command: [sleep, infinity]

@@ -70,6 +70,7 @@ jobs:
           - upgrade -- --from 4404b8ab
           - upgrade -- --from 6b76f071
           - upgrade -- --from e6555295
+          - upgrade -- --from 3639166c
           - daytwo
           - attacks
           - fuzz -- --guided

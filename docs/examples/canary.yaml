@@ -28,7 +28,7 @@ spec:
       containers:
         - name: web
           # Any image with Python works. This one is already in the cluster.
-          image: localhost/raftsafe/node:0.6.0
+          image: localhost/raftsafe/node:0.7.0
           command:
             - python3
             - -c
