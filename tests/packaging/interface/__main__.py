@@ -1,4 +1,4 @@
-"""Checks that the public Python names of the last release still exist, and accept the same calls.
+"""Checks that the public Python names of the last release still exist, accept the same calls, and unpack alike.
 
 Exits with 1 if one does not, and with 3 if this clone lacks the release. Return values are not compared."""
 

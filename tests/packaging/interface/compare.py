@@ -1,4 +1,4 @@
-"""Finds the imports and calls that work with one source tree and fail with another. griffe reads both statically."""
+"""Finds the imports, calls and unpackings that work with one source tree and fail with another, without running either."""
 
 from __future__ import annotations
 
@@ -11,17 +11,18 @@ import griffe
 
 _CHANGED_VALUES: Final = {"ATTRIBUTE_CHANGED_VALUE", "PARAMETER_CHANGED_DEFAULT"}
 """The kinds of griffe's findings after which every call still works."""
-_BASES_WITH_FIELDS: Final = {"typing.NamedTuple", "msgspec.Struct"}
+_NAMED_TUPLE: Final = "typing.NamedTuple"
+_BASES_WITH_FIELDS: Final = {_NAMED_TUPLE, "msgspec.Struct"}
 
 
 def breaks(old: Path, new: Path, packages: Sequence[str]) -> list[str]:
     """Return one line for each incompatible change of `packages` between two directories."""
-    found = (
-        breakage
-        for before, after in zip(_load(old, packages), _load(new, packages), strict=True)
-        for breakage in griffe.find_breaking_changes(before, after)
-    )
-    return sorted({_describe(breakage) for breakage in found if breakage.kind.name not in _CHANGED_VALUES})
+    found: set[str] = set()
+    for before, after in zip(_load(old, packages), _load(new, packages), strict=True):
+        breakages = griffe.find_breaking_changes(before, after)
+        found.update(_describe(breakage) for breakage in breakages if breakage.kind.name not in _CHANGED_VALUES)
+        found.update(_changed_tuples(before, after))
+    return sorted(found)
 
 
 def _load(folder: Path, packages: Sequence[str]) -> list[griffe.Object | griffe.Alias]:
@@ -34,6 +35,38 @@ def _describe(breakage: griffe.Breakage) -> str:
     subject = breakage.old_value or breakage.new_value
     parameter = f"({subject.name})" if isinstance(subject, griffe.Parameter) else ""
     return f"{breakage.obj.path}{parameter}: {breakage.kind.value}"
+
+
+def _changed_tuples(before: griffe.Object | griffe.Alias, after: griffe.Object | griffe.Alias) -> Iterator[str]:
+    """Describe each public named tuple whose items differ. Even a new last field with a default breaks `a, b = value`."""
+    for name, old in before.members.items():
+        new = after.members.get(name)
+        if new is None or not (isinstance(old, griffe.Module) or old.is_public):
+            continue
+        if (items := _items(old)) is not None and (now := _items(new)) != items:
+            result = "is no named tuple" if now is None else f"unpacks as ({', '.join(now)})"
+            yield f"{old.path}: Unpacked as ({', '.join(items)}), and now {result}"
+        if isinstance(old, griffe.Module | griffe.Class) and _target(new):
+            yield from _changed_tuples(old, new)
+
+
+def _target(member: griffe.Object | griffe.Alias) -> griffe.Object | None:
+    """Follow re-exports. Return None for a name from a package that is not compared."""
+    try:
+        return member.final_target if isinstance(member, griffe.Alias) else member
+    except (griffe.AliasResolutionError, griffe.CyclicAliasError):
+        return None
+
+
+def _items(member: griffe.Object | griffe.Alias) -> list[str] | None:
+    """Return the fields of a named tuple or of a subclass of one, and None for anything else."""
+    cls = _target(member)
+    if isinstance(cls, griffe.Class):
+        for each in (cls, *cls.mro()):
+            if any(base.canonical_path == _NAMED_TUPLE for base in each.bases):
+                attributes = (field for field in each.members.values() if isinstance(field, griffe.Attribute))
+                return [field.name for field in attributes if field.annotation and "property" not in field.labels]
+    return None
 
 
 class _PublicNames(griffe.Extension):

@@ -10,11 +10,16 @@ import pytest
 from .compare import breaks
 
 IMPORTS = "import dataclasses, msgspec\nfrom typing import NamedTuple\nfrom . import other\n"
-OTHER = "def f(a): pass\ndef g(a, b): pass\nclass Base:\n def m(self): pass"
+PAIR = "class Pair(NamedTuple):\n a: int\n b: int = 0"
+TRIPLE = PAIR + "\n c: int = 0"
+OTHER = (
+    "from typing import NamedTuple\ndef f(a): pass\ndef g(a, b): pass\nclass Base:\n def m(self): pass\n"
+    f"{PAIR}\n{TRIPLE.replace('Pair', 'Triple')}"
+)
+UNPACK = "a, b = m.Pair(1, 2)"
 F = "def f(a): pass"
 HEADERS = {
     "dataclass": "@dataclasses.dataclass\nclass C:",
-    "named tuple": "class C(NamedTuple):",
     "struct": "class C(msgspec.Struct):",
     "derived struct": "class B(msgspec.Struct): pass\nclass C(B, frozen=False):",
 }
@@ -87,3 +92,37 @@ def test_new_field_must_come_last(compare, header, names, expected):
 def test_keyword_only_fields_have_no_order(compare):
     header = "class C(msgspec.Struct, kw_only=True):"
     assert compare(with_fields(header, "ab"), with_fields(header, "acb"), "assert m.C(a=1, b=2).b == 2") == []
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "result"),
+    [
+        (PAIR, TRIPLE, "unpacks as (a, b, c)"),
+        (PAIR, "from .other import Triple as Pair", "unpacks as (a, b, c)"),
+        ("Pair = other.Pair", "Pair = other.Triple", "unpacks as (a, b, c)"),
+        (PAIR, "class Pair(other.Triple): pass", "unpacks as (a, b, c)"),
+        (PAIR, PAIR.replace("NamedTuple", "msgspec.Struct"), "is no named tuple"),
+    ],
+)
+def test_named_tuple_that_unpacks_differently_is_reported(compare, old, new, result):
+    assert f"shop.m.Pair: Unpacked as (a, b), and now {result}" in compare(old, new, UNPACK)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "program"),
+    [
+        (PAIR, PAIR + "\n @property\n def c(self) -> int: return 0\n def d(self): pass\n E = 1", UNPACK),
+        (PAIR, "from .other import Pair as Pair", UNPACK),
+        (PAIR.replace("Pair", "_Pair"), TRIPLE.replace("Pair", "_Pair"), "m"),
+    ],
+)
+def test_named_tuple_with_the_same_items_or_a_private_name_passes(compare, old, new, program):
+    assert compare(old, new, program) == []
+
+
+def test_named_tuple_with_a_moved_field_is_reported_for_calls_too(compare):
+    header = "class C(NamedTuple):"
+    assert compare(with_fields(header, "ab"), with_fields(header, "acb"), "assert m.C(1, 2).b == 2") == [
+        "shop.m.C.__init__(b): Positional parameter was moved",
+        "shop.m.C: Unpacked as (a, b), and now unpacks as (a, c, b)",
+    ]
