@@ -3,35 +3,7 @@
 No label names a secret, a workload or a user, and each label has only a few values. All values are constants, except
 those of `secret_namespace`, which names the largest namespaces and those near a limit.
 
-    raftsafe_leader, _quorum, _ready, _disk_ok               1 or 0
-    raftsafe_disk_trouble                                    1 if files are missing or the volume cannot be written
-    raftsafe_disk_losses_total                               how often files went missing from the volume
-    raftsafe_disk_repairs_total, _disk_repairing             damage that was repaired; 1 during a repair
-    raftsafe_disk_damage_timestamp_seconds                   when damage was last found
-    raftsafe_snapshot_failures_total, _snapshot_failing      snapshots that failed; 1 if the last one did
-    raftsafe_volume_full                                     1 if only the reserve is left
-    raftsafe_volume_bytes, _volume_free_bytes, _volume_needed_bytes, _set_aside_bytes   space, and damaged files kept
-    raftsafe_term, _commit_index, _applied_index, _last_index   positions in Raft's log
-    raftsafe_voters, _learners, _peers_connected, _secrets      counts
-    raftsafe_zone_majority                                   1 if a zone holds a majority while another is available
-    raftsafe_canaries{state}                                 secrets whose canary is running or was undone
-    raftsafe_canary_waves{wave}                              running canaries: on one pod, a quarter, or all
-    raftsafe_rotations{state}                                generated secrets: idle, running, overdue or failed
-    raftsafe_logins_at_risk                                  on the leader: secrets whose rotation will break a login
-    raftsafe_expiries{kind,state}                            secrets whose certificate or window is expiring or expired
-    raftsafe_secrets_limit, _stored_bytes, _stored_bytes_limit   how full the store is
-    raftsafe_stored_secrets                                      secrets, with deleted ones until they are purged
-    raftsafe_namespace_used{secret_namespace,resource}, _namespace_limit{...}   how full a namespace is
-    raftsafe_write_seconds, _sync_seconds, _delivery_seconds     histograms: time to respond, to sync, to deliver
-    raftsafe_backup_made_timestamp_seconds, _backup_bytes        the newest verified backup, 0 if there is none
-    raftsafe_certificate_expires_timestamp_seconds{certificate}  this node's certificate and both CAs
-    raftsafe_key_made_timestamp_seconds{key}                     when the active keys were created
-    raftsafe_kms_enabled, _kms_healthy                           1 or 0; only with a KMS plugin
-    raftsafe_delivery_now{what}                              connections, subscribers, handshakes, sealed
-    raftsafe_delivery_events_total{event}                    welcomed, refused, broken, silent, ... since the start
-    raftsafe_token_watch{state}                              1 for the state: off, starting, working or failing
-    raftsafe_refusals_total{event,code}                      rejections on both listeners, audited or not
-    raftsafe_audit_lines_total{to}, _queued_characters{to}, _dropped_total{to}, _stuck{to}   for each audit destination
+docs/reference/metrics.md lists the metrics, and is generated from their descriptions here.
 """
 
 from __future__ import annotations

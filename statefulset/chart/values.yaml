@@ -1,4 +1,4 @@
-# Three nodes survive the loss of one, and five the loss of two.
+# The number of store nodes. Three survive the loss of one, and five the loss of two.
 replicas: $replicas
 
 # The images follow the chart's version, or are those that Chart.yaml names.
@@ -18,8 +18,8 @@ images:
 # Added to global.imagePullSecrets. Injected pods get these names too, and need such a Secret in their own namespace.
 imagePullSecrets: []
 
-# StorageClass of the volumes. null: the cluster's default class. "": none, for static volumes.
-# Class and size cannot be changed after installation.
+# StorageClass and size of each store node's volume. The class null is the cluster's default, and "" is none, for
+# static volumes. Class and size cannot be changed after installation.
 storageClass: $storage_class
 storageSize: $storage_size
 # No volumes, for evaluation: a pod that is deleted loses its data. storageClass and storageSize are then ignored.
@@ -31,11 +31,12 @@ replaceAfter: $replace_after
 quota: $quota
 # Lets safe-control restart workloads that request it (raftsafe.io/notify: restart). With that permission it could run or delete any pod.
 restartWorkloads: $restart_workloads
-# Writes JSON into every file that Vault's annotations request, as 0.1.0 does. Otherwise only into files named *.json.
+# Writes JSON into every file that Vault's annotations request. Otherwise only into files named *.json.
 vaultJson: $vault_json
 # Delivers secrets only to tokens that are bound to a pod, so that the audit log always names one.
 requirePodTokens: $require_pod_tokens
-# null: 10250, which private GKE clusters need. On the host network the kubelet has that port, so use 9443.
+# The port of safe-control's webhook. null: 10250, which private GKE clusters need. On the host network the kubelet has
+# that port, so use 9443.
 webhookPort: $webhook_port
 # true: sets no user or group ID, so that the platform assigns them. false: runs as 65532. "auto": true on OpenShift.
 assignedUser: $assigned_user
@@ -56,7 +57,7 @@ namespaceOverride: ""
 # Whether the chart creates that namespace. It is kept on uninstall.
 createNamespace: true
 
-# For every object. The labels are also added to pods.
+# Metadata for every object. The labels are also added to pods.
 commonLabels: {}
 commonAnnotations: {}
 
@@ -73,14 +74,14 @@ priorityClassName: ""
 
 # The store's StatefulSet.
 node:
-  # For the workload object.
+  # Metadata of the workload object itself, not of its pods.
   labels: {}
   annotations: {}
   # Replaces the built-in constraints, which prefer different zones. Each needs a labelSelector: see docs/operating.md.
   topologySpreadConstraints: []
-  # These three apply to each of raftsafe's containers. Resources are merged with the defaults, which give way if a
-  # request would exceed its limit. Avoid a CPU limit for nodes, because throttling delays heartbeats. A variable
-  # replaces a built-in one of the same name.
+  # Resources, variables and mounts apply to each of raftsafe's containers. Resources are merged with the defaults, which
+  # give way if a request would exceed its limit. Avoid a CPU limit for nodes, because throttling delays heartbeats. A
+  # variable replaces a built-in one of the same name.
   resources: {}
   extraEnv: []
   extraVolumeMounts: []
@@ -94,11 +95,12 @@ control: {}
 
 # A CronJob that takes a backup and verifies it. Also takes the same keys as node.
 backup:
-  # Such as "17 3 * * *" for each night. "": no backups, and the other keys are ignored.
+  # A cron schedule, such as "17 3 * * *" for each night. "": no backups, and the other keys are ignored.
   schedule: $backup
-  # Of the schedule, such as Europe/Oslo. "": that of the control plane.
+  # The schedule's time zone, such as Europe/Oslo. "": that of the control plane.
   timeZone: $backup_time_zone
+  # The number of backups to keep.
   keep: $backup_keep
-  # Choose storage that is separate from the nodes'.
+  # StorageClass and size of the backup volume. Choose storage that is separate from the nodes'.
   storageClass: $backup_class
   storageSize: $backup_size

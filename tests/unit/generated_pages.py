@@ -1,0 +1,138 @@
+"""Writes the pages of the manual that are derived from the code: python -m tests.unit.generated_pages"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import re
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+
+import yaml
+from prometheus_client.core import Metric
+
+from node.api.metrics import AUTHORITIES, DELIVERY_GAUGES, Metrics
+from node.store import quotas
+from statefulset import manifests
+from statefulset.chart.schema import SCHEMA
+from statefulset.chart.write import write
+
+from ..fakes.admin_api import admin
+
+REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
+COMMAND = "python -m tests.unit.generated_pages"
+WORKLOADS = ("node", "control", "backup")
+CONSTANT_LABELS = ("state", "kind", "wave")
+"""The labels for which every node exports every value."""
+LABEL_VALUES = {"what": DELIVERY_GAUGES, "certificate": ("node", *AUTHORITIES)}
+
+HELM_VALUES = """\
+# Helm values
+
+<!-- Generated from statefulset/chart/values.yaml. Edit that, and run: {command} -->
+
+These are the values of the store's own [chart](../operating.md#with-helm). The options of `safe install --chart` change
+their defaults. The chart rejects unknown keys, but accepts `global` and `enabled` for a parent chart.
+
+| Value and default | Meaning |
+|---|---|
+{rows}
+
+`node`, `control` and `backup` each take these keys, as in `node.nodeSelector`: {shared}.
+"""
+METRICS = """\
+# Metrics
+
+<!-- Generated from node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
+
+Each store node serves these at `/metrics` on port 8500, to a client [with a token](../operating.md#monitoring). Sidecars
+and `safe-control` have none. A metric that says "whether" is 1 or 0. The `raftsafe_kms_` metrics exist only with a
+[KMS plugin](../kms.md).
+
+No label names a secret, a pod or a user. `secret_namespace` covers the {largest} largest namespaces and the {fullest} nearest
+to a [quota](../teams.md#quotas).
+
+| Metric | Type | Labels | Meaning | Used by the [alerts](../troubleshooting.md#alerts) |
+|---|---|---|---|---|
+{rows}
+"""
+
+
+def code(names: Iterable[str], separator: str = ", ") -> str:
+    return separator.join(f"`{name}`" for name in names)
+
+
+def default_values() -> str:
+    """The values.yaml of a chart that was written without options."""
+    with tempfile.TemporaryDirectory() as folder:
+        write(Path(folder), manifests.Options())
+        return (Path(folder) / "values.yaml").read_text("utf-8")
+
+
+def commented_keys(text: str) -> Iterator[tuple[str, list[str]]]:
+    """Each comment of values.yaml, with the keys between it and the next comment, as `parent.key`."""
+    parent = ""
+    for comment, lines in re.findall(r"((?:^ *#.*\n)+)((?:^(?! *#).*\n)+)", text, re.MULTILINE):
+        keys = []
+        for indent, key in re.findall(r"^( *)(\w+):", lines, re.MULTILINE):
+            parent = parent if indent else key
+            keys.append(f"{parent}.{key}" if indent else key)
+        yield " ".join(line.strip().removeprefix("# ") for line in comment.splitlines()), keys
+
+
+def helm_values() -> str:
+    text = default_values()
+    values, rows = yaml.safe_load(text), []
+    for comment, keys in commented_keys(text):
+        shown = []
+        for key in keys:
+            parent, _, child = key.partition(".")
+            default = values[parent][child] if child else values[parent]
+            if not (isinstance(default, dict) and default):
+                shown.append(f"{key}: {json.dumps(default)}")
+            elif len(keys) == 1:  # the comment describes a section
+                shown.append(key)
+        meaning = re.sub(r"docs/(\S+\.md)", r"[\1](../\1)", comment.replace("*", r"\*").replace("|", r"\|"))
+        rows.append(f"| {code(shown, '<br>')} | {meaning} |")
+    taken = [SCHEMA["properties"][name]["properties"] for name in WORKLOADS]
+    shared = [key for key in taken[0] if all(key in keys for keys in taken)]
+    return HELM_VALUES.format(command=COMMAND, rows="\n".join(rows), shared=code(shared))
+
+
+def families() -> list[Metric]:
+    """What a node with a KMS plugin exports."""
+    kms = SimpleNamespace(view=lambda: SimpleNamespace(enabled=True, trouble=""))
+    return list(Metrics(dataclasses.replace(admin.Node().services, kms=kms)).collect())
+
+
+def described_labels(family: Metric) -> Iterator[str]:
+    for label in family._labelnames:  # a family may have no sample yet
+        found = dict.fromkeys(sample.labels[label] for sample in family.samples) if label in CONSTANT_LABELS else ()
+        values = LABEL_VALUES.get(label, found)
+        yield f"`{label}`" + (f" ({', '.join(values)})" if values else "")
+
+
+def metrics() -> str:
+    (rules,) = (each for each in manifests.load(manifests.MONITORING) if each["kind"] == "PrometheusRule")
+    alerts = {rule["alert"]: rule["expr"] for group in rules["spec"]["groups"] for rule in group["rules"]}
+    rows = []
+    for family in families():
+        name = family.name + ("_total" if family.type == "counter" else "")
+        users = [alert for alert, expression in alerts.items() if re.search(rf"\b{name}(_bucket)?\b", expression)]
+        meaning = family.documentation[0].upper() + family.documentation[1:]
+        rows.append(f"| `{name}` | {family.type} | {', '.join(described_labels(family))} | {meaning} | {code(users)} |")
+    return METRICS.format(
+        command=COMMAND,
+        rows="\n".join(sorted(rows)),
+        largest=quotas.LARGEST_NAMESPACES,
+        fullest=quotas.FULLEST_NAMESPACES,
+    )
+
+
+PAGES: dict[str, Callable[[], str]] = {"helm-values.md": helm_values, "metrics.md": metrics}
+
+if __name__ == "__main__":
+    for page, generate in PAGES.items():
+        (REFERENCE / page).write_text(generate(), "utf-8")
