@@ -51,7 +51,7 @@ VERSION_NOTE = re.compile(
     re.IGNORECASE,
 )
 """A note that applies only to some releases or storage levels."""
-PAGES_WITH_RELEASES = ("upgrading.md", "compatibility.md", "measurements.md")
+PAGES_WITH_RELEASES = ("upgrading.md", "upgrading-older.md", "compatibility.md", "measurements.md")
 """The pages that may name an earlier release. measurements.md does so as a benchmark's baseline."""
 
 
@@ -197,6 +197,7 @@ def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
 )
 def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
     def code(text: str) -> list[str]:
+        text = text.replace(' "${my_options[@]}"', "")  # the README installs without options
         return [re.sub(" +# .*", "", line) for block in FENCE.findall(text) for line in block.splitlines()[1:-1]]
 
     shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
