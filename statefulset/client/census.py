@@ -4,7 +4,8 @@ A store node remembers a pod that vanished without shutting down, and the pods o
 respond, are not reported at all. Only Kubernetes knows which pods exist.
 
 A Kubernetes node without power cannot be told apart from a partitioned one, so a pod on a NotReady node is *stranded*:
-a rollout does not wait for it, but it may still be running with its old files.
+a rollout does not wait for it, but it may still be running with its old files. Any other running pod without a
+connection is *cut off* (cut_off.py), and a rollout waits for it.
 
 A rollout waits for the pods whose report has `counts` set. Its `away` maps each stranded pod to its Kubernetes node,
 and it is `accounted` once its pods have been compared with a full list from Kubernetes. `amended` copies a report with
@@ -15,11 +16,12 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from node.model import pods as specs
 from node.model.answers import HIDDEN, Sidecar, Standing
 from sidecar.wire import reasons
+from statefulset.client.cut_off import stays_connected
 from statefulset.client.decoding import amended
 from statefulset.client.merge import Rollout, key
 from statefulset.kube import pod_status
@@ -29,6 +31,8 @@ Name = tuple[str, str]
 Document = Mapping[str, Any]
 Receipt = Sidecar | Standing
 """What a store node reports about a pod: in general (Sidecar), or for one secret (Standing)."""
+_UNKNOWN: Final = "unknown"
+"""The service account of a hidden pod that was only counted."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -45,6 +49,8 @@ class Pod:
     """Whether it is being deleted."""
     abandoned: bool
     """Whether its status shows that its Kubernetes node is NotReady."""
+    must_connect: bool = False
+    """Whether it is cut off unless its sidecar is connected."""
 
     @classmethod
     def of(cls, pod: Document) -> Pod:
@@ -57,6 +63,7 @@ class Pod:
             pod_status.ms(metadata.get("creationTimestamp")),
             bool(metadata.get("deletionTimestamp")),
             pod_status.abandoned(pod),
+            stays_connected(pod),
         )
 
 
@@ -152,7 +159,7 @@ def _apply_to_hidden_pods(rollout: Rollout, census: Census, consumers: Consumers
     hidden.sort(key=lambda entry: bool(entry[1]))  # stranded pods last, so that they count as the surplus first
     reported_count = sum(pod.namespace == HIDDEN for pod in rollout.pods)
     for number, (pod, machine) in enumerate(hidden[reported_count:], 1):
-        added.append((amended(pod, namespace=HIDDEN, pod=f"unknown-{number}", serviceaccount="unknown"), machine))
+        added.append((amended(pod, namespace=HIDDEN, pod=f"unknown-{number}", serviceaccount=_UNKNOWN), machine))
     stranded = {**rollout.away, **{key(pod): machine for pod, machine in added if machine}}
     pods = sorted([*rollout.pods, *(pod for pod, _ in added)], key=name_of)
     return dataclasses.replace(rollout, pods=pods, away=stranded)
@@ -162,9 +169,11 @@ def _with_wait_decision(pod: Standing, rollout: Rollout, census: Census) -> Stan
     """Decide from the census whether the rollout waits for a pod, and return it with `counts` set accordingly."""
     if census.stranded_on(pod):
         return amended(pod, counts=False)
+    existing = census.pods.get(name_of(pod)) if is_lost(pod) else None
+    if existing is None or pod.reason in reasons.NOT_WAITED_FOR:
+        return pod
     # However long ago it disconnected, it may have moved to the absent member.
-    may_have_moved = rollout.absent and is_lost(pod) and census.pods.get(name_of(pod)) is not None
-    return amended(pod, counts=True) if may_have_moved and pod.reason not in reasons.NOT_WAITED_FOR else pod
+    return amended(pod, counts=True) if rollout.absent or (existing.must_connect and not pod.init) else pod
 
 
 def _unreported_pods(
@@ -172,8 +181,8 @@ def _unreported_pods(
 ) -> Iterator[tuple[Standing, str]]:
     """Yield each pod that no store node reported, with its Kubernetes node if that is NotReady, otherwise "".
 
-    The rollout waits for such a pod (`counts`) only if an absent member may be serving it and it is not stranded. With
-    no absent member, a terminating pod is omitted unless it is stranded.
+    The rollout waits for such a pod (`counts`) if it is cut off, or if an absent member may be serving it and it is not
+    stranded. With no absent member, a terminating pod is omitted unless it is stranded.
     """
     seen = set(map(name_of, rollout.pods))
     for pod in consumers.with_sidecar:
@@ -189,7 +198,7 @@ def _unreported_pods(
                 "",
             )
         elif not pod.terminating:
-            yield _unreported_standing(pod), ""
+            yield amended(_unreported_standing(pod), counts=pod.must_connect), ""
 
 
 def _running_init_pods(rollout: Rollout, consumers: Consumers) -> Iterator[Standing]:

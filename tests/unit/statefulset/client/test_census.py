@@ -71,7 +71,7 @@ def test_existing_disconnected_pod_is_awaited_while_a_member_is_absent():
     assert accounted(forgiven, following=[live()], nodes=NODES).complete
 
 
-def test_unreported_pod_is_listed_but_not_awaited_when_all_members_respond():
+def test_unreported_pod_that_need_not_be_connected_is_listed_but_not_awaited():
     found = accounted(following=[live(), live("ending", leaving=True)], nodes=NODES)
     assert found.complete and [each.pod for each in found.pods] == ["p"]
     assert not holders(found, []).may_go

@@ -1,0 +1,81 @@
+"""Finds the pods that are *cut off*: they run, but their sidecar is connected to no store node."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from node.model import cut_off
+from node.model import pods as specs
+from node.model.evidence import JOB_KINDS
+from statefulset.kube import pod_status
+from statefulset.kube.errors import ForbiddenError
+
+if TYPE_CHECKING:
+    from statefulset.kube.api import Api
+
+Document = Mapping[str, Any]
+
+
+def stays_connected(pod: Document) -> bool:
+    """Return whether a pod with a sidecar is cut off unless that is connected.
+
+    That excludes a pod that is not running, is terminating, is on a NotReady Kubernetes node, or belongs to a Job.
+    """
+    is_running = (pod.get("status") or {}).get("phase") == "Running" and not pod["metadata"].get("deletionTimestamp")
+    return is_running and not pod_status.abandoned(pod) and specs.owner(pod).partition("/")[0] not in JOB_KINDS
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class RunningPod:
+    """A pod whose sidecar must be connected."""
+
+    namespace: str
+    name: str
+    serviceaccount: str
+    machine: str
+    """The name of its Kubernetes node."""
+    created_ms: int
+    is_sidecar_down: bool
+
+    @classmethod
+    def of(cls, pod: Document, store: str) -> RunningPod | None:
+        """Convert a Pod object. Return None unless it must be connected to the store in the namespace `store`."""
+        if not stays_connected(pod) or all(sidecar.mode != "run" for sidecar in specs.requests(pod, store)):
+            return None
+        metadata = pod["metadata"]
+        return cls(
+            metadata["namespace"],
+            metadata["name"],
+            pod["spec"].get("serviceAccountName") or "default",
+            pod_status.machine(pod),
+            pod_status.ms(metadata.get("creationTimestamp")),
+            cut_off.is_sidecar_down(pod),
+        )
+
+    @property
+    def full_name(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+
+class Causes:
+    """Finds out why pods are cut off, and reads each service account once."""
+
+    def __init__(self, api: Api, now_ms: int) -> None:
+        self._api, self._now_ms = api, now_ms
+        self._created_ms: dict[str, int | None] = {}
+
+    def of(self, pod: RunningPod) -> str:
+        """Return a key of `node.model.cut_off.CAUSES`. Raises UnavailableError."""
+        path = f"/api/v1/namespaces/{pod.namespace}/serviceaccounts/{pod.serviceaccount}"
+        if path not in self._created_ms:
+            self._created_ms[path] = self._read_creation(path)
+        return cut_off.cause(pod.created_ms, self._created_ms[path], pod.is_sidecar_down, self._now_ms)
+
+    def _read_creation(self, path: str) -> int | None:
+        try:
+            account = self._api.get(path)
+        except ForbiddenError:
+            return 0
+        return None if account is None else pod_status.ms(account["metadata"].get("creationTimestamp"))
