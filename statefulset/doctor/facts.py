@@ -10,6 +10,7 @@ from node.model.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
 from node.model.answers_cluster import Quotas, Status
 from statefulset.client.census import Census
 from statefulset.client.crashes import Failure
+from statefulset.client.cut_off import RunningPod
 from statefulset.client.hung_pods import HungPods
 from statefulset.client.unrequested import Reader
 from statefulset.controller.replacement.zones import Imbalance
@@ -113,6 +114,10 @@ class Installed:
     """The Preempted Events in the store's namespace."""
     readers: Collection[Reader] | Unknown = Unknown("the pods were not listed")
     """The workloads that replace Secrets, and get every other granted secret too."""
+    running_pods: Sequence[RunningPod] | Unknown = ()
+    """The injected pods whose sidecar must be connected."""
+    cut_off: Mapping[str, str] = field(default_factory=dict)
+    """Why each of those without a connection has none, as a key of `node.model.cut_off.CAUSES`, by "namespace/pod"."""
 
 
 @dataclass(frozen=True)

@@ -368,15 +368,18 @@ def _read_installation(
     verified, unreachable = handshakes.results(
         forward_timeout if isinstance(sidecars, Unknown) else FORWARD_GRACE_SECONDS
     )
-    policies = gather_pods.blocking_policies(api, namespace, pending, sidecars)
-    installed = dataclasses.replace(installed, injected_pods=gather_pods.injected_pods(api, sidecars))
+    installed = dataclasses.replace(
+        installed, injected_pods=gather_pods.injected_pods(api, sidecars), **cluster_query.result()
+    )
+    cut_off = gather_pods.cut_off_pods(api, namespace, installed.running_pods, sidecars)
+    policies = gather_pods.blocking_policies(api, namespace, pending, sidecars, cut_off)
     return dataclasses.replace(
         installed,
         pending_pods=pending,
         blocking_policies=policies,
         handshakes=verified,
         unreachable_webhooks=unreachable,
-        **cluster_query.result(),
+        cut_off=cut_off,
     )
 
 

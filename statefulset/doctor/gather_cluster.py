@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from statefulset.client import unrequested
+from statefulset.client.cut_off import RunningPod
 from statefulset.doctor.facts import Document, Unknown
 from statefulset.injector.patch import INJECTED
 from statefulset.installation import delivery_address
@@ -20,11 +21,12 @@ if TYPE_CHECKING:
 def read(api: Api, namespace: str) -> dict[str, Any]:
     """Return these fields of `Installed`. Each is Unknown if its list fails."""
     clients = _or_unknown("pods of all namespaces", lambda: _clients(api, namespace))
-    priorities, readers = clients if isinstance(clients, tuple) else (clients, clients)
+    priorities, readers, running = clients if isinstance(clients, tuple) else (clients, clients, clients)
     return {
         "namespaces": _or_unknown("namespaces", lambda: _namespaces(api)),
         "client_priorities": priorities,
         "readers": readers,
+        "running_pods": running,
         "failed_creations": _or_unknown("events", lambda: _events(api, "/api/v1", "FailedCreate")),
         "preemptions": _or_unknown("events", lambda: _events(api, f"/api/v1/namespaces/{namespace}", "Preempted")),
     }
@@ -46,16 +48,19 @@ def _namespaces(api: Api) -> dict[str, int]:
     return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
 
 
-def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.Reader]]:
-    """Return the priority of each of the store's injected pods, and the readers among their workloads."""
+def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.Reader], list[RunningPod]]:
+    """Return the priority of each of the store's injected pods, the readers among their workloads, and the pods that
+    must be connected.
+    """
     address = delivery_address(namespace)  # a cluster may have several stores
-    priorities, readers = {}, set()
+    priorities, readers, running = {}, set(), []
     # Small pages, because whole pods are large, and another list of them is read at the same time.
     for pod in api.items("/api/v1/pods", labelSelector=INJECTED, limit="100"):
         if address in str(pod.get("spec")) and not pod_status.ended(pod):
             priorities[f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = pod["spec"].get("priority", 0)
             readers |= unrequested.readers([pod], namespace)
-    return priorities, readers
+            running.append(RunningPod.of(pod, namespace))
+    return priorities, readers, list(filter(None, running))
 
 
 def _events(api: Api, scope: str, reason: str) -> list[Document]:

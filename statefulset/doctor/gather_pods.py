@@ -6,13 +6,16 @@ import contextlib
 import functools
 import itertools
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model import queries, routes
 from node.model.answers import Sidecar, Verdict
 from statefulset.client import merge, notify_checks
+from statefulset.client.census import Pod
+from statefulset.client.cut_off import Causes, RunningPod
 from statefulset.client.errors import ClientError
+from statefulset.client.gather_census import PodLookup
 from statefulset.client.links import FORWARD_GRACE_SECONDS
 from statefulset.client.together import BackgroundCall
 from statefulset.controller import trouble
@@ -34,6 +37,8 @@ MAX_LOOKUPS: Final = 5
 """The most pods or secrets for which logs, policies and explanations are fetched. The findings name no more."""
 MAX_LOG_BYTES: Final = 4096
 """The most bytes to read of a log's last line."""
+_NEW_POD_MS: Final = 30_000
+"""A younger pod may have connected since the store nodes were asked."""
 ALL_PODS_FORBIDDEN: Final = Unknown("you may not list pods of all namespaces")
 
 Documents = list[dict[str, Any]] | Unknown
@@ -70,18 +75,35 @@ def pending_pods(api: Api, namespace: str) -> list[tuple[dict[str, Any], str]] |
     ]
 
 
-def blocking_policies(
-    api: Api, store_namespace: str, pending: Any, sidecars: Iterable[Sidecar] | Unknown
+def cut_off_pods(
+    api: Api, store_namespace: str, running: Sequence[RunningPod] | Unknown, sidecars: Iterable[Sidecar] | Unknown
 ) -> dict[str, str]:
-    """Map each pending or disconnected pod to the NetworkPolicy that blocks it from the store, if one does.
+    """Map each running pod without a connection to the cause, unless it is new or its Kubernetes node is NotReady."""
+    if isinstance(running, Unknown) or isinstance(sidecars, Unknown):
+        return {}
+    connected, now_ms = {merge.full_name(each) for each in sidecars if each.connected}, time.time_ns() // 1_000_000
+    absent = [pod for pod in running if pod.full_name not in connected and now_ms - pod.created_ms > _NEW_POD_MS]
+    # The status of a pod that was already unready does not show that its Kubernetes node is down.
+    down = PodLookup(api.items, store_namespace).not_ready_nodes(
+        [Pod(pod.namespace, pod.name, pod.serviceaccount, pod.machine, pod.created_ms, False, False) for pod in absent]
+    )
+    causes = Causes(api, now_ms)
+    return {pod.full_name: causes.of(pod) for pod in absent if pod.machine not in down}
+
+
+def blocking_policies(
+    api: Api, store_namespace: str, pending: Any, sidecars: Iterable[Sidecar] | Unknown, cut_off: Iterable[str] = ()
+) -> dict[str, str]:
+    """Map each pending, disconnected or `cut_off` pod to the NetworkPolicy that blocks it, if one does.
 
     Namespaces that the user may not read are left out.
     """
     pods = [] if isinstance(pending, Unknown) else [pod for pod, _ in pending[:MAX_LOOKUPS]]
     disconnected = [] if isinstance(sidecars, Unknown) else [sidecar for sidecar in sidecars if not sidecar.connected]
-    for sidecar in disconnected[:MAX_LOOKUPS]:
+    for full_name in list(dict.fromkeys([*cut_off, *map(merge.full_name, disconnected)]))[:MAX_LOOKUPS]:
+        namespace, _, name = full_name.partition("/")
         with contextlib.suppress(ForbiddenError):
-            pods.append(api.get(f"/api/v1/namespaces/{sidecar.namespace}/pods/{sidecar.pod}"))
+            pods.append(api.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
     blocked: dict[str, str] = {}
     policies: dict[str, Documents] = {}
     for pod in filter(None, pods):

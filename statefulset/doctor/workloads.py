@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.model import cut_off
 from node.model.answers import Sidecar
 from sidecar.wire import reasons
 from statefulset import DOCS, output
@@ -54,7 +55,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_not_started(facts, connected),
         *_check_rejected(present),
         *_check_write_errors(not_rejected),
-        *_check_disconnected(facts, not_rejected),
+        *_check_disconnected(facts, present),
         *_check_versions(facts, not_rejected),
         *_check_degraded_delivery(not_rejected),
         *_check_health(facts, present),
@@ -281,14 +282,42 @@ def _check_degraded_delivery(present: Sequence[Sidecar]) -> Iterator[Finding]:
 
 
 def _check_disconnected(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:
-    """Report the disconnected pods: a failure for each that a NetworkPolicy blocks, and one warning for the rest."""
-    disconnected = sorted(full_name(sidecar) for sidecar in present if not sidecar.connected)
-    policies = facts.installed.blocking_policies if isinstance(facts.installed, Installed) else {}
-    for pod in disconnected:
+    """Report the pods without a connection: a failure for each known cause, and warnings for the rest.
+
+    `present` includes the pods that the store rejects, which another check reports.
+    """
+    installed = facts.installed if isinstance(facts.installed, Installed) else Installed()
+    policies, causes = installed.blocking_policies, _cut_off_causes(facts, installed)
+    lost = {full_name(sidecar) for sidecar in present if not sidecar.connected}
+    rejected = {full_name(sidecar) for sidecar in present if _is_ahead_of_store(sidecar)}
+    by_cause: dict[str, list[str]] = {}
+    for pod in sorted((lost | causes.keys()) - rejected):
         if pod in policies:
             yield _blocked_finding(pod, policies[pod], "is not connected")
-    if unexplained := [pod for pod in disconnected if pod not in policies]:
+        else:
+            by_cause.setdefault(causes.get(pod, ""), []).append(pod)
+    if unexplained := by_cause.pop("", None):
         yield Finding("sidecars", "warn", f"{len(unexplained)} not connected: {few(unexplained)}", DETAILS_HINT)
+    for cause, pods in by_cause.items():
+        problem, _, remedy = cut_off.CAUSES[cause].partition("; ")
+        what = f"{len(pods)} running, but not connected: {few(pods)} ({problem})"
+        if cause == cut_off.NO_CONNECTION:  # it may be moving to another store node
+            yield Finding("sidecars", "warn", what, f"{_logs_remedy(pods[0], SIDECAR)}, and the NetworkPolicies")
+        else:
+            yield Finding("sidecars", "FAIL", what, remedy)
+
+
+def _cut_off_causes(facts: Facts, installed: Installed) -> dict[str, str]:
+    """Return why pods are cut off, without those that may be on a silent store node or a lost Kubernetes node."""
+    running = () if isinstance(installed.running_pods, Unknown) else installed.running_pods
+    down = outages.down_nodes(facts)
+    stranded = {pod.full_name for pod in running if pod.machine in down}
+    all_respond = not isinstance(facts.nodes, Unknown) and all(node.status for node in facts.nodes)
+    return {
+        pod: cause
+        for pod, cause in installed.cut_off.items()
+        if pod not in stranded and (all_respond or cause in (cut_off.SIDECAR_DOWN, cut_off.ACCOUNT_DELETED))
+    }
 
 
 def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:

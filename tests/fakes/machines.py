@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 LOST_AT = "2026-01-02T03:04:05Z"
 NODES = "safe-delivery.raftsafe.svc:8400"
+
+
+def ago(seconds: float) -> str:
+    return (datetime.now(UTC) - timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def pod_status(lost: bool = False) -> dict[str, Any]:

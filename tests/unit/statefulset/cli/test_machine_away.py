@@ -158,12 +158,55 @@ def test_a_rollout_completes_and_names_the_pods_that_may_still_run(safe: Any, ap
     assert not older["may_go"] and older["stranded"] == {"m2": ["payments/api-1"]} and len(older["unknown"]) == 1
 
 
-def test_a_rollout_counts_a_running_pod_that_no_node_knows(safe: Any, api: ApiServer) -> None:
+def without_safe_0(api: ApiServer) -> None:
+    """Every member responds, so api-1 is cut off."""
     for node in api.nodes:
         node.raft.voters = MEMBERS[1:]
     api.cluster.delete(("", "pods", "raftsafe", "safe-0"))
+    api.silent = set()
+
+
+@pytest.mark.parametrize("is_remembered", [False, True])
+def test_a_rollout_waits_for_a_running_pod_that_is_cut_off(
+    safe: Any, api: ApiServer, monkeypatch, is_remembered
+) -> None:
+    without_safe_0(api)
+    monkeypatch.setattr("node.delivery.rollout.RECONNECT_GRACE_MS", 0)
+    if is_remembered:
+        api.sidecars.add("api-1", {"payments/db": 1}, connected=False, since_ms=2**50)
+    done = safe("rollout", "status", "payments/db")
+    assert done.code == 3 and "1 of 2 pods have it" in done.text and "payments/api-1 " in done.text
+
+
+def test_a_rollout_does_not_wait_for_a_job_that_is_cut_off(safe: Any, api: ApiServer) -> None:
+    without_safe_0(api)
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "report", "controller": True}
+    api.cluster.patch(("", "pods", "payments", "api-1"), {"metadata": {"ownerReferences": [owner]}})
     done = safe("rollout", "status", "payments/db")
     assert done.code == 0 and "1 of 1 pod has it; 1 more, disconnected, may still run" in done.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("account_age", "sidecar_ready", "level", "words"),
+    [
+        (60, True, "FAIL", "its service account was recreated"),
+        (None, True, "FAIL", "its service account was deleted"),
+        (7200, False, "FAIL", "its sidecar is not running"),
+        (7200, True, "warn", "its sidecar reaches no store node"),
+    ],
+)
+def test_doctor_names_a_cut_off_pod_with_its_cause(safe, api, account_age, sidecar_ready, level, words) -> None:
+    without_safe_0(api)
+    pod = machines.workload("api-2", "m1")
+    pod["metadata"] |= {"labels": {"raftsafe.io/injected": "true"}, "creationTimestamp": machines.ago(86_400)}
+    pod["status"]["initContainerStatuses"] = [{"name": "raftsafe-sidecar", "ready": sidecar_ready}]
+    placed(api.cluster, pod)
+    if account_age:
+        account = {"namespace": "payments", "name": "api", "creationTimestamp": machines.ago(account_age)}
+        api.cluster.put("", "serviceaccounts", {"metadata": account})
+    [finding] = [each for each in json.loads(safe("doctor", "--json").text)["checks"] if each["check"] == "sidecars"]
+    assert finding["level"] == level and f"not connected: payments/api-2 ({words}" in finding["what"]
 
 
 def test_pods_that_do_not_exist_are_not_counted(safe: Any, api: ApiServer) -> None:
