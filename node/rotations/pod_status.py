@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
+from node.model import cut_off
+
 Object = Mapping[str, Any]
 
 LOST_WITH_NODE: Final = ("Unknown", "ContainerStatusUnknown")
@@ -73,6 +75,17 @@ class PodStatus(NamedTuple):
         """Whether something other than its application explains why it is not ready."""
         return self.leaving or (self.containers_ready and not self.ready)
 
+    @property
+    def is_sidecar_down(self) -> bool:
+        """Whether the sidecar is not ready, which makes the pod look like one on a NotReady Kubernetes node."""
+        return isinstance(self, _StatusWithoutSidecar)
+
+
+class _StatusWithoutSidecar(PodStatus):
+    """The status of a pod whose sidecar is down. It is a subclass because the fields of PodStatus are released."""
+
+    __slots__ = ()
+
 
 def milliseconds(timestamp: str | None) -> int:
     """Convert a Kubernetes timestamp to Unix milliseconds, or to 0 if it is missing."""
@@ -118,7 +131,7 @@ def parse(pod: Object) -> PodStatus | None:
     # The tuples start with their time, so this is the most recent crash of any container.
     crashed_ms, last_crash, reason = max(map(_last_crash, states + init_states), default=(0, "", ""))
     crashes = sum(map(_crashes, states + init_states))
-    return PodStatus(
+    return (_StatusWithoutSidecar if cut_off.is_sidecar_down(pod) else PodStatus)(
         ready=ready,
         containers_ready=containers_ready,
         ready_changed_ms=changed_ms,
