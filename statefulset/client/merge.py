@@ -159,6 +159,10 @@ class Rollout:
     """The workloads that the canary of this version has left out."""
     applying: Applying | None = None
     """The wait for the applier, if there is one."""
+    restarting: Sequence[str] = ()
+    """The pods that safe-control is going to replace, and their replacements until those are Ready."""
+    not_restarted: Mapping[str, str] = field(default_factory=dict)
+    """Why each other pod that asks for a restart gets none, by namespace/name."""
 
     @property
     def is_held(self) -> bool:
@@ -242,7 +246,8 @@ class Rollout:
     @property
     def complete(self) -> bool:
         """Whether every counted pod is up to date, no pod can be missing from the list, and nothing holds it back."""
-        return self.current == len(self.counted) and not (self.unasked or self.tried or self.is_held or self.locked_out)
+        is_waiting = self.unasked or self.tried or self.is_held or self.locked_out or self.restarting
+        return self.current == len(self.counted) and not is_waiting
 
     @property
     def expired(self) -> bool:
@@ -268,6 +273,8 @@ class Rollout:
             "untried": self.untried,
             "waiting": [to_json(workload) for workload in self.waiting],
             "skipped": [to_json(workload) for workload in self.skipped],
+            "restarting": self.restarting,
+            "not_restarted": self.not_restarted,
             "absent": self.absent,
             "unaccounted": self.unasked,
             "stranded": [full_name(pod) for pod in self.stranded],

@@ -49,11 +49,12 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
 
     It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
     Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
-    With `follows_canary`, the deadline moves while a canary makes progress.
+    With `follows_canary`, the deadline moves while a canary or a restart makes progress.
     """
-    from statefulset.client import rollouts
+    from statefulset.client import evidence, rollouts
+    from statefulset.client.pending_restarts import PendingRestarts
 
-    last_printed, patience, undo_due = "", Patience(deadline), math.inf
+    last_printed, patience, undo_due, restarts = "", Patience(deadline), math.inf, PendingRestarts()
     while True:
         progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
         undo_due = min(undo_due, deadline, time.monotonic() + UNDO_DELIVERY_SECONDS) if progress.undone else math.inf
@@ -62,14 +63,18 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             continue
         if not last_printed and (later := canaries.describe_later_start(progress.canary)):
             output.note(later)
+        if restarts.concern(progress):  # the store lists pods from the API server for this
+            progress, pause = restarts.add_to(progress, evidence.ask_consumers(client, name)), CENSUS_INTERVAL_SECONDS
         if follows_canary:
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
         if not _is_behind(progress) or progress.expired or progress.undone or seconds_left <= 0:
-            progress = rollouts.account(client, progress)
+            polled_version, progress = progress.version, rollouts.account(client, progress)
+            if progress.version > polled_version:  # its restarts are not known yet
+                continue
             # With a tunnel, `account` lists pods from the API server, so poll at the slower interval.
-            pause = POLL_INTERVAL_SECONDS if client.connection.tunnel is None else CENSUS_INTERVAL_SECONDS
+            pause = pause if client.connection.tunnel is None else CENSUS_INTERVAL_SECONDS
         if progress.complete or progress.expired or progress.undone or seconds_left <= 0:
             return progress
         if (line := _summarize(progress)) != last_printed:
@@ -79,7 +84,8 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
 
 
 def _is_behind(progress: Rollout) -> bool:
-    return progress.tried or progress.is_held or any(pod.reason and pod.connected for pod in progress.counted)
+    is_waiting = progress.tried or progress.is_held or bool(progress.restarting)
+    return is_waiting or any(pod.reason and pod.connected for pod in progress.counted)
 
 
 def _is_undo_on_its_way(progress: Rollout) -> bool:
@@ -93,6 +99,8 @@ def _summarize(progress: Rollout) -> str:
         waiting += f"; applications do not get it until the applier confirms it: safe get {progress.name}"
     if progress.locked_out:
         waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
+    elif progress.restarting:
+        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
     return _summarize_pods(progress) + waiting
 
 
@@ -153,6 +161,8 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     """
     why = reasons.ROLLOUT.get(pod.reason, pod.reason) or _describe_canary_health(pod)
     why = "; ".join(filter(None, (why, _describe_startup_version(pod, progress.tried), _describe_failed_check(pod))))
+    if obstacle := progress.not_restarted.get(f"{pod.namespace}/{pod.pod}"):
+        why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
     return (
@@ -251,6 +261,11 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
     if progress.canary is not None and progress.canary.restarting:
         output.note(canaries.pending_hint(progress.name, progress.canary))
+    if progress.restarting:
+        output.note(
+            f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
+        )
+        output.note("hint: if that does not happen, their Events and `safe doctor` show why")
     if older := [f"{pod.namespace}/{pod.pod}" for pod in progress.init_pods if (pod.version or 0) < progress.version]:
         output.note(f"pods in mode init that may still run with an older version: {few_pods(older, MAX_NAMES_SHOWN)}")
     if not progress.pods and not progress.unused:
@@ -268,16 +283,16 @@ def rollout() -> None:
 
 @rollout.command(short_help="Show which pods have the newest version.")
 @options.secret_argument
-@click.option("--wait", is_flag=True, help="Wait until every pod has it.")
-@options.custom_timeout_option("How long --wait waits. By default, it also follows a canary while that makes progress.")
+@click.option("--wait", is_flag=True, help="Wait until every pod has it, and `notify: restart` has replaced its pods.")
+@options.custom_timeout_option("How long --wait waits. By default, it follows a canary or restart that makes progress.")
 @options.json_option
 @click.pass_context
 def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: bool) -> None:
     """Show how many pods have the newest version of a secret in their files, and why the others do not.
 
     Queries every node. Pods that have not been connected for two minutes, even running ones, or are not granted the
-    secret, are shown and not waited for. Neither is the restart of an application that reads the secret only when it
-    starts, unless its login has ended and it has `notify: restart`. The first line also counts the pods whose
+    secret, are shown and not waited for. An application that reads the secret only when it starts is waited for if
+    `notify: restart` will replace its pod, and is otherwise only shown. The first line also counts the pods whose
     notification failed. They do not change the exit code, and neither do the pods listed as unhealthy.
     Before you revoke an old value, check `safe history --pods`.
 
@@ -290,7 +305,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          secret without pods, and a canary that no pod could try.
       1  No pod gets the version any more: it has expired or is deleted,
          or its canary (`safe put --canary`) was undone.
-      3  Not all pods have it yet, it waits for its applier or such a
+      3  Not all pods have it yet, it waits for its applier or for a
          restart, or the pods of a lost member are not accounted for.
     """
     from statefulset.client import gather_crashes
