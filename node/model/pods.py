@@ -49,6 +49,11 @@ def _sidecars(pod: Mapping[str, Any], store: str) -> Iterator[tuple[str, dict[st
                 yield "init" if exits else "run", env
 
 
+def environments(pod: Mapping[str, Any], store: str) -> list[dict[str, str]]:
+    """Return the variables of each of the pod's sidecars."""
+    return [env for _, env in _sidecars(pod, store)]
+
+
 def requests(pod: Mapping[str, Any], store: str) -> list[Request]:
     """Return what each of the pod's sidecars asks for."""
     return [
@@ -57,19 +62,20 @@ def requests(pod: Mapping[str, Any], store: str) -> list[Request]:
     ]
 
 
-def _replacement(env: Mapping[str, str]) -> Replacement | None:
+def replacement_of(env: Mapping[str, str]) -> Replacement | None:
+    """Return what a sidecar replaces, or None if that is nothing or invalid."""
     with contextlib.suppress(KeyError, ValueError):
         return replacement.parse(env[replacement.VARIABLE])
     return None
 
 
 def _excluded(env: Mapping[str, str]) -> frozenset[str]:
-    if (replaced := _replacement(env)) is None:
+    if (replaced := replacement_of(env)) is None:
         return frozenset()
-    return frozenset(replaced.excluded(name for rule in _rules(env) for name in rule.secrets))
+    return frozenset(replaced.excluded(name for rule in rules_of(env) for name in rule.secrets))
 
 
-def _rules(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
+def rules_of(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
     """Yield the rules of a sidecar's rendered files and variables. With invalid ones, it does not start."""
     with contextlib.suppress(ValueError):
         yield from render_rules.parse(env.get("SAFE_RENDER", ""))
@@ -82,10 +88,10 @@ def named_by_moved_pod(pod: Mapping[str, Any], store: str) -> frozenset[str] | N
     The set also has other words from templates, so use it only for membership tests.
     """
     env = next((env for _, env in _sidecars(pod, store) if not env.get("SAFE_SECRETS")), {})
-    if (replaced := _replacement(env)) is None:
+    if (replaced := replacement_of(env)) is None:
         return None
     named = {*replaced.private, *replaced.referenced()}
-    for rule in _rules(env):
+    for rule in rules_of(env):
         named.update(rule.secrets or _WORD.findall(rule.template))
     return names.qualified(named, pod["metadata"]["namespace"])
 
@@ -98,7 +104,7 @@ def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
     words: set[str] = set()
     for _, env in _sidecars(pod, store):
         words.update(_WORD.findall(env.get("SAFE_ENV", "")))
-        if replaced := _replacement(env):
+        if replaced := replacement_of(env):
             words |= replaced.referenced() if restarts(pod, store) else replaced.pinned()
     return frozenset(word if "/" in word else f"{pod['metadata']['namespace']}/{word}" for word in words)
 

@@ -8,8 +8,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from node.clock import Clock
 from node.delivery import policy
-from node.model import pods
+from node.model import field_reads, pods
 from node.model.evidence import JOB_KINDS
+from node.model.field_changes import Reading
 from node.model.workloads import restarted_at
 from node.rotations import object_list, pod_status
 from node.rotations.object_list import ObjectList, Turns, path_of
@@ -91,6 +92,17 @@ class Pod(NamedTuple):
         return f"{self.namespace}/{self.serviceaccount}"
 
 
+class _ParsedPod(Pod):
+    """A Pod with more of its spec. The fields of that tuple are released, and cannot grow."""
+
+    reads: field_reads.FieldReads
+
+
+def reading_of(pod: Pod, secret: str) -> Reading:
+    """Return which fields of a secret the pod's application gets."""
+    return pod.reads.of(secret) if isinstance(pod, _ParsedPod) else Reading()
+
+
 def scopes(grants: Iterable[str]) -> list[Scope]:
     """Return a few scopes whose pod lists together include every pod with one of these grants.
 
@@ -166,7 +178,7 @@ class Census:
         if not (sidecars := pods.requests(pod, self._store)):
             return None
         labels = metadata.get("labels") or {}
-        return Pod(
+        parsed = _ParsedPod(
             namespace=metadata["namespace"],
             serviceaccount=spec.get("serviceAccountName") or "default",
             name=metadata["name"],
@@ -189,3 +201,5 @@ class Census:
             has_started=(pod.get("status") or {}).get("phase") != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
+        parsed.reads = field_reads.parse(pod, self._store)
+        return parsed

@@ -1,0 +1,111 @@
+"""Reads from a pod's spec which fields of each secret its application gets. Pure.
+
+A pod either names the fields that it reads, or gets all of them. Where it names some, it is assumed not to read the
+others from the plain files that it may also have.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from node.model import pods
+from node.model.field_changes import Reading
+from sidecar.settings import render_rules, replacement
+from sidecar.settings.render_rules import ALL_FIELDS, RenderRule
+from sidecar.settings.replacement import Replacement, Volume
+from sidecar.wire import names
+
+_SETTINGS: Final = (replacement.VARIABLE, "SAFE_RENDER", "SAFE_ENV")
+_LOOKUP: Final = re.compile(
+    r"""\bsecret\(\s*["'](?P<secret>[a-z0-9./-]+)["']\s*(?:,\s*["'](?P<field>[\w.-]+)["']\s*)?\)|\bsecrets?\b"""
+)
+"""Matches each use of a secret in a template. The groups are set if it is a call with literal arguments."""
+_TAG: Final = re.compile(r"\{[{%](.*?)(?:[%}]\}|\Z)", re.DOTALL)
+
+_Reference = tuple[str, str]
+"""A secret or EVERY, and one of its fields or ALL_FIELDS."""
+
+
+@dataclass(frozen=True)
+class FieldReads:
+    """What one pod gets of all its secrets."""
+
+    referenced: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """The fields, or ALL_FIELDS, by secret. EVERY stands for all secrets that are not `private`."""
+    private: frozenset[str] = frozenset()
+    """The secrets that have no plain files."""
+
+    def of(self, secret: str) -> Reading:
+        fields = self.referenced.get(secret, frozenset())
+        has_plain_files = secret not in self.private and (not fields or names.EVERY in self.referenced)
+        return Reading(fields - {ALL_FIELDS}, gets_all=ALL_FIELDS in fields or has_plain_files)
+
+
+def parse(pod: Mapping[str, Any], store: str) -> FieldReads:
+    """Return what a Pod object gets through its sidecars of this store."""
+    settings = tuple(tuple(env.get(name, "") for name in _SETTINGS) for env in pods.environments(pod, store))
+    return _parse(pod["metadata"]["namespace"], settings, frozenset(_mounted_paths(pod)))
+
+
+@functools.lru_cache(maxsize=64)  # the replicas of a workload share one result
+def _parse(namespace: str, settings: tuple[tuple[str, ...], ...], mounted: frozenset[str]) -> FieldReads:
+    references: list[_Reference] = []
+    private: set[str] = set()
+    for values in settings:
+        env = dict(zip(_SETTINGS, values, strict=True))
+        references += (reference for rule in pods.rules_of(env) for reference in _in_rule(rule))
+        if replaced := pods.replacement_of(env):
+            references += _in_replacement(replaced, mounted)
+            private.update(replaced.private)
+    referenced: dict[str, set[str]] = {}
+    for secret, name in references:
+        (full_name,) = names.qualified([secret], namespace)
+        referenced.setdefault(full_name, set()).add(name)
+    return FieldReads({secret: frozenset(fields) for secret, fields in referenced.items()}, frozenset(private))
+
+
+def _mounted_paths(pod: Mapping[str, Any]) -> Iterator[str]:
+    """Yield VOLUME or VOLUME/PATH for each mount of a replaced volume. An expression could name any path."""
+    for container in (*(pod["spec"].get("initContainers") or ()), *(pod["spec"].get("containers") or ())):
+        for mount in container.get("volumeMounts") or ():
+            parts = (mount.get("subPath") or mount.get("subPathExpr") or "").split("/")
+            if parts[0] == replacement.VOLUMES:
+                parts = parts[1:] if mount.get("subPath") else parts[1:2]
+                yield "/".join(part for part in parts if part not in ("", ".", "..data"))
+
+
+def _in_replacement(replaced: Replacement, mounted: frozenset[str]) -> Iterator[_Reference]:
+    for sources in replaced.containers.values():
+        yield from ((source.secret, source.key or ALL_FIELDS) for source in sources if source.secret)
+    paths: dict[str, set[str]] = {}
+    for name, _, path in (each.partition("/") for each in mounted):
+        paths.setdefault(name, set()).add(path)
+    for name, volume in replaced.volumes.items():
+        yield from _in_volume(volume, paths.get(name, {""}))
+    # `raftsafe.io/secrets` lists these in order to get their plain files too.
+    yield from ((secret, ALL_FIELDS) for secret in replaced.referenced().difference(replaced.private))
+
+
+def _in_volume(volume: Volume, paths: set[str]) -> Iterator[_Reference]:
+    """Yield the fields whose files are within the mounted `paths`, in which "" is the whole volume."""
+    for source in volume.sources:
+        if not source.items:
+            yield from ((source.secret, path or ALL_FIELDS) for path in paths)
+        for item in source.items:
+            parts = item.path.split("/")
+            if any("/".join(parts[:depth]) in paths for depth in range(len(parts) + 1)):
+                yield source.secret, item.key
+
+
+def _in_rule(rule: RenderRule) -> Iterable[_Reference]:
+    if rule.variables:
+        return [(variable.secret, variable.field or ALL_FIELDS) for variable in rule.variables]
+    if rule.format == render_rules.TEMPLATE and rule.template:
+        lookups = [lookup for code in _TAG.findall(rule.template) for lookup in _LOOKUP.finditer(code)]
+        if all(lookup["secret"] for lookup in lookups):
+            return [(lookup["secret"], lookup["field"] or names.PLAIN_FIELD) for lookup in lookups]
+    return [(secret, ALL_FIELDS) for secret in rule.secrets or [names.EVERY]]
