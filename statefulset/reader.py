@@ -11,11 +11,13 @@ may be a secret value. tests/unit/statefulset/test_reader.py keeps other ways to
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import io
 import os
 import select
 import stat
 import sys
+import termios
 import threading
 from collections.abc import Iterator
 from typing import IO, BinaryIO, Final
@@ -134,6 +136,24 @@ def opened(source: Source, what: str) -> Iterator[BinaryIO]:
 def is_file(source: Source) -> bool:
     """Return whether the source is a regular file, which has an end and can be read again."""
     return os.fspath(source) != STDIN and os.path.isfile(source)
+
+
+def ignores_stdin() -> bool:
+    """Return whether standard input is a pipe or file that nothing has read, and that has or may get data."""
+    if STDIN in _readers or sys.stdin is None:
+        return False
+    try:
+        descriptor = sys.stdin.fileno()
+        status = os.fstat(descriptor)
+        if stat.S_ISREG(status.st_mode):
+            return os.lseek(descriptor, 0, os.SEEK_CUR) < status.st_size
+        if not stat.S_ISFIFO(status.st_mode):
+            return False
+        # A pipe that is readable without any bytes has ended. Reading would take the input of a surrounding loop.
+        has_news = bool(select.select([descriptor], [], [], 0)[0])
+        return not has_news or any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
+    except (OSError, ValueError):
+        return False
 
 
 def require_distinct(inputs: list[tuple[Source, str]]) -> None:

@@ -19,6 +19,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import Gap, PodFacts, proof_of
 from statefulset import output
 from statefulset.client import evidence, merge
+from statefulset.client.kept_values import KeptValues
 from statefulset.client.merge import Rollout, full_name
 
 MAX_HISTORY_VERSIONS: Final = 11
@@ -49,6 +50,14 @@ class Holders:
     """Phrases that say how applications are known to have the newest version, such as "were notified"."""
     only_signalled: list[str] = field(default_factory=list)
     """The pods whose application got a signal, after which no check would see a failed reload."""
+    kept: KeptValues | None = None
+    """The values that the newest version has left in use, if it has changed only other fields."""
+
+    def keep(self, kept: KeptValues | None) -> None:
+        """Record the values that are still in use. After a change that missed its field, no older value may go."""
+        self.kept = kept
+        if kept is not None and kept.mistake:
+            self.needed.append(f"{kept.describe_use()}: {kept.mistake}")
 
     @property
     def may_go(self) -> bool:
@@ -64,7 +73,9 @@ class Holders:
         ]
 
     def as_json(self) -> dict[str, Any]:
-        answer = {"may_go": self.may_go, "since_ms": self.since_ms}
+        answer: dict[str, Any] = {"may_go": self.may_go, "since_ms": self.since_ms}
+        if self.kept is not None:
+            answer["kept_fields"] = self.kept.kept
         unknown = [*self.unknown, *self.stranded_in_words(5)]
         return {**answer, "needed": self.needed, "unknown": unknown} | (
             {"stranded": self.stranded} if self.stranded else {}

@@ -38,6 +38,7 @@ from statefulset.cli import (
     parsing,
     printing,
     rotation_warnings,
+    write_warnings,
 )
 from statefulset.client import attributes, pattern_level
 from statefulset.client.decoding import to_json
@@ -140,6 +141,7 @@ def _run_preview(secrets: list[Declared], timeout: float, *, ask_store: bool, as
         secrets = blank_fields.check_declared(client, secrets, preview=True, ask_store=ask_store)
         predicted = _check_with_store(client, batches.split(secrets), dry_run=True) if ask_store else None
         rotation_warnings.warn_declared(client, secrets)
+        write_warnings.warn_of_declared(client, secrets)
         _show_preview(client, secrets, predicted, as_json)
 
 
@@ -158,6 +160,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
                 )
             if len(secret_batches) > 1:
                 _check_with_store(client, secret_batches, dry_run=False)
+            write_warnings.warn_of_declared(client, secrets)
             outcome = batches.send(client, secret_batches)
             cluster_notes.warn_of_applied(client, secrets, outcome.applied)
             rotation_warnings.warn_declared(client, [] if outcome.error else secrets)

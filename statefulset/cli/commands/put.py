@@ -8,6 +8,7 @@ attributes that the options set or clear, such as the validity window and the ro
 
 from __future__ import annotations
 
+import functools
 import shlex
 import time
 from collections.abc import Iterable, Sequence
@@ -30,6 +31,7 @@ from statefulset.cli import (
     options,
     parsing,
     rotation_warnings,
+    write_warnings,
 )
 from statefulset.cli.input import times
 from statefulset.cli.input.fields import (
@@ -244,7 +246,8 @@ def put(
     client = click.get_current_context().with_resource(options.client(timeout))
     if grants:
         _require_grants_kept(client, name, grants)
-    values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
+    stored = write_warnings.read_for_put(client, name, canary=canary and if_version != 0)
+    values = _read_values(client, stored, sources, in_store=attributes.rotates(change), canary=canary, is_patch=False)
     body = requests.Put(
         fields=values.data,
         grants=tuple(dict.fromkeys(grants)) or None,
@@ -322,7 +325,11 @@ def patch(
         stored = answers.read_before_change(client, name)
     elif takes_values or attributes.rotates(change):
         stored = _read_if_visible(client, name)
-    values = _read_patch_values(name, stored, sources, in_store=in_store) if takes_values else None
+    values = None
+    if takes_values:
+        if stored is not None and not any(sources[option] for option in NAMING_OPTIONS):
+            _require_plain_field(name, [field.name for field in stored.fields])
+        values = _read_values(client, stored, sources, in_store=in_store, canary=canary, is_patch=True)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
         change = attributes.with_patterns(change, kept_patterns | values.patterns, canary)
@@ -358,15 +365,22 @@ def _note_patch_on_trial(client: Client, body: requests.Patch, answer: Written, 
         _note_canary(client, answer.name, answer, None, with_plan=with_plan and not has_joined)
 
 
-def _read_patch_values(name: str, stored: Secret | None, sources: dict[str, Any], *, in_store: bool) -> FieldValues:
-    """Read the values of a patch from the source options. `stored` is None if the secret could not be read.
+def _read_values(
+    client: Client, stored: Secret | None, sources: dict[str, Any], *, in_store: bool, canary: bool, is_patch: bool
+) -> FieldValues:
+    """Read the values from the source options, and warn of fields that no pod reads. `stored` is None if unknown.
 
     With `in_store`, the store generates the fields of --generate, so no value is generated for them here.
     """
-    names_a_field = any(sources[option] for option in NAMING_OPTIONS)
-    if stored is not None and not names_a_field:
-        _require_plain_field(name, [field.name for field in stored.fields])
-    return FieldValues(Sources(**sources), in_store=in_store)
+    warn = functools.partial(write_warnings.warn_of_fields, client, stored, canary=canary, is_patch=is_patch)
+    # If --field names them all, the warning comes before the prompt, where the user can still stop.
+    is_named = [option for option in NAMING_OPTIONS if sources[option]] == ["fields"]
+    if is_named:
+        warn(dict.fromkeys(filter(names.is_field, sources["fields"])))
+    values = FieldValues(Sources(**sources), in_store=in_store)
+    if not is_named:
+        warn(values.sizes)
+    return values
 
 
 def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:

@@ -15,6 +15,7 @@ from node.model import queries, requests, routes
 from node.model.answers import History, Version
 from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
+from node.model.field_changes import Reading
 from statefulset import output
 from statefulset.cli import answers, cluster_notes, effects, options, parsing, printing
 from statefulset.client.decoding import to_json
@@ -46,7 +47,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     """
     with options.client(timeout) as client:
         answer = client.get(routes.HISTORY, name, queries.HistoryQuery(consistency=options.consistency(local)))
-        usage = _find_holders(client, name, as_json) if pods else None
+        usage = _find_holders(client, answer.data, as_json) if pods else None
         # Mention NotReady Kubernetes nodes only if no pod on such a node is named already.
         not_ready_nodes = _not_ready_nodes(client) if usage is not None and not usage.stranded and not as_json else []
     versions = answer.data.versions
@@ -87,26 +88,43 @@ def _with_pods(version: Version, usage: Holders) -> dict[str, Any]:
     }
 
 
-def _find_holders(client: Client, name: str, as_json: bool) -> Holders:
+def _find_holders(client: Client, secret_history: History, as_json: bool) -> Holders:
     """Find out from all nodes which pods use which version of a secret. Raises ClientError.
 
     The sidecars' reports show whether applications were notified. If the user may not list them, the result marks that
     as unknown.
     """
-    from statefulset.client import evidence, merge, rollouts
+    from statefulset.client import evidence, kept_values, merge, rollouts, unread_fields
     from statefulset.client.holders import holders
 
+    name, receipts = secret_history.name, None
     rollout = rollouts.account(client, rollouts.ask(client, name), thorough=True)
     if rollout.unasked and not as_json:
         output.note(f"hint: {rollouts.absent_hint(rollout, client.connection)}")
     consumers = evidence.ask_consumers(client, name)
     try:
         replies, _ = merge.split(client.get_each(routes.SIDECARS))
+        receipts = [item for reply in replies for item in reply.data]
     except ClientError as error:
         if error.code != "forbidden":
             raise
-        return holders(rollout, None, consumers)
-    return holders(rollout, [item for reply in replies for item in reply.data], consumers)
+    usage = holders(rollout, receipts, consumers)
+    if usage.may_go and usage.pods:
+        if secret_history.versions[0].version != usage.newest:  # it was written meanwhile
+            usage.unknown.append(f"which fields version {usage.newest} has changed")
+        elif kept_values.needs_comparison(secret_history):
+            readings = unread_fields.readings_of(consumers) or {Reading()}
+            usage.keep(kept_values.kept_values(_compared(client, secret_history), readings))
+    return usage
+
+
+def _compared(client: Client, secret_history: History) -> History:
+    """Return the history with `still_current`, or as it is if the user may not compare values."""
+    try:
+        compared = client.get(routes.HISTORY, secret_history.name, queries.HistoryQuery(compare=True)).data
+    except ClientError:
+        return secret_history
+    return compared if compared.versions[0].version == secret_history.versions[0].version else secret_history
 
 
 def _not_ready_nodes(client: Client) -> list[str]:
@@ -158,12 +176,17 @@ def _advise_on_revoking(usage: Holders) -> str:
     """Say what to do about other values, once all pods have the newest version."""
     from statefulset.client.merge import few_pods
 
+    revocable, kept = "any other value", ""
+    if usage.kept is not None:
+        revocable, kept = usage.kept.describe_revocable(), f"; {usage.kept.describe_use()}"
+    if not revocable:
+        return f"it has replaced no value{kept}"
     if usage.only_signalled:
         pods = few_pods(usage.only_signalled, MAX_NAMES_SHOWN)
-        return f"once you have checked that the reload worked in {pods}, you can revoke any other value"
+        return f"once you have checked that the reload worked in {pods}, you can revoke {revocable}{kept}"
     if not usage.grounds and usage.pods:
         return "the store has no older value"
-    return "you can revoke any other value, unless an application keeps one in memory or its pod is in mode init"
+    return f"you can revoke {revocable}, unless an application keeps one in memory or its pod is in mode init{kept}"
 
 
 def _describe_state(position: int, version: Version, secret_history: History) -> str:

@@ -154,6 +154,11 @@ class FieldValues:
         # With `in_store` these are placeholders of the right sizes, so that the limits and the summary include them.
         generated = _generate_values(sources.generate, in_store, sources.show_generated)
         values = _read_values(sources, generated)
+        if generated and reader.ignores_stdin():
+            output.note(
+                "warning: standard input is ignored, because --generate makes a random value; to store the input, omit "
+                "--generate; if there is none, add </dev/null"
+            )
 
         self.generated = {} if in_store else dict(generated)
         """The values that were generated here, by field."""
@@ -163,6 +168,8 @@ class FieldValues:
         """The patterns of the fields that the store will generate."""
         self.data = {field: bytes(value) for field, value in values.items() if field not in self.patterns}
         """The values to send, by field, as plain bytes and without the placeholders."""
+        self.sizes = {field: len(value) for field, value in values.items()}
+        """The size of each field, including those that the store will generate."""
         self.summary = describe_sizes(values)
         """The sizes of the values, for the user."""
         self.blank = () if sources.allow_empty else _blank_fields(values)

@@ -1,0 +1,101 @@
+"""Warns, before a value is written, that it will reach no application, as after a mistyped name of a field or secret.
+
+These lookups never fail a command. They are skipped for a user who may not read the secret's metadata.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import time
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from node.model import queries, routes
+from node.model.answers import Secret
+from node.model.answers_consumers import Consumers
+from node.model.requests import Declared
+from statefulset import output
+from statefulset.cli import options
+from statefulset.client import unread_fields
+from statefulset.client.errors import ClientError
+from statefulset.client.near_misses import near_miss
+from statefulset.client.together import BackgroundCall
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+_Result = TypeVar("_Result")
+
+_LOOKUP_SECONDS: Final = 4.0
+"""How long one lookup may delay a write."""
+_APPLY_SECONDS: Final = 10.0
+"""After this long, `safe apply` starts no further lookup."""
+_MAX_UNREAD_SECRETS: Final = 16
+"""In a larger file, only the secrets with a canary are checked, because each check costs a request."""
+_SIMILAR_SECRETS: Final = 1000
+"""How many names of a namespace are searched for a near miss."""
+
+
+def read_for_put(client: Client, name: str, *, canary: bool) -> Secret | None:
+    """Return the secret that a put replaces, or None if unknown. With a canary, a new name is probably mistyped."""
+    query = queries.GetQuery(consistency=options.consistency(not canary))
+    try:
+        return _in_time(lambda: client.get(routes.GET_SECRET, name, query).data, None)
+    except ClientError as error:
+        if canary and error.code == "not_found":
+            _warn_of_new_secret(client, name)
+    return None
+
+
+def _warn_of_new_secret(client: Client, name: str) -> None:
+    meant, (namespace, _, short_name) = "", name.partition("/")
+    with contextlib.suppress(ClientError):
+        query = queries.ListQuery(namespace=namespace, limit=_SIMILAR_SECRETS, consistency="local")
+        page = _in_time(lambda: client.get(routes.LIST_SECRETS, query=query).data, None)
+        listed = page.secrets if page else ()
+        meant = near_miss(short_name, (each.name.partition("/")[2] for each in listed if not each.deleted))
+    advice = f"did you mean {namespace}/{meant}?" if meant else "check its name and namespace"
+    output.note(f"warning: {name} does not exist, so this put creates it, and no pod tries it in a canary; {advice}")
+
+
+def warn_of_fields(
+    client: Client, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool, is_patch: bool = False
+) -> None:
+    """Warn of the fields that a write adds or changes, and that no pod reads.
+
+    `sizes` has the fields that it writes. One with its stored size may be unchanged, unless it is named in a patch.
+    """
+    if stored is None or stored.deleted:
+        return
+    before = unread_fields.sizes_of(stored.fields)
+    if len(before) == 1 and before.keys() == sizes.keys() and not canary:
+        return  # the commonest write has no name to mistype, and is spared a list of pods
+    changes = unread_fields.changes_by_size(before, dict.fromkeys(sizes) if is_patch else sizes)
+    changes = dataclasses.replace(changes.without(stored.reserved), removed=frozenset())
+    if not changes.written:
+        return
+    from statefulset.client import evidence  # slow to import
+
+    ask = functools.partial(evidence.ask_consumers, client, stored.name)
+    readings = unread_fields.readings_of(_in_time(ask, Consumers(error="timed out"))) if stored.grants else set()
+    others = before.keys() - stored.reserved
+    for warning in unread_fields.describe_unread(stored.name, changes, others, readings, canary=canary):
+        output.note(f"warning: {warning}")
+
+
+def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> None:
+    """Do `warn_of_fields` for the secrets of a file."""
+    declared, deadline = list(secrets), time.monotonic() + _APPLY_SECONDS
+    checked = [secret for secret in declared if secret.canary or len(declared) <= _MAX_UNREAD_SECRETS]
+    for position, secret in enumerate(checked):
+        if time.monotonic() > deadline:
+            output.note(f"note: it is unknown whether pods read the fields of {len(checked) - position} more secrets")
+            return
+        sizes = {field: len(value) for field, value in secret.fields.items()}
+        warn_of_fields(client, read_for_put(client, secret.name, canary=False), sizes, canary=secret.canary)
+
+
+def _in_time(call: Callable[[], _Result], otherwise: _Result) -> _Result:
+    return BackgroundCall(call).result_by(time.monotonic() + _LOOKUP_SECONDS, otherwise)
