@@ -229,7 +229,9 @@ class App:
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
             canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
-            find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
+            find_consumers=ConsumerFinder(
+                self.tokens.kube_api, self.settings.namespace, self.clock, lambda: self.store.level
+            ).find,
             logins=self._logins,
         )
 

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, CanaryWorkload, Secret, Standing
+from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, CanaryWorkload, FirstPod, Secret, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
@@ -91,6 +91,8 @@ class PodFilter:
             canary,
             pod=self._pod_name(record.name, canary.pod),
             restarting=self._pod_name(record.name, canary.restarting),
+            first_pods=tuple(self._first_pod(record.name, first) for first in canary.first_pods),
+            last=tuple(self._pod_name(record.name, workload) for workload in canary.last),
         )
         # `blamed` is the namespace of the pod that the reason for an undo names.
         return replace(canary, why=HIDDEN_UNDO_REASON) if self._hides(record.name, canary.blamed) else canary
@@ -106,6 +108,10 @@ class PodFilter:
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
         """Return the workloads, with pseudonyms for those that are hidden."""
         return tuple(replace(entry, workload=self._pod_name(secret, entry.workload)) for entry in workloads)
+
+    def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
+        is_hidden = self._hides(secret, first.namespace)
+        return FirstPod(workload=self._pod_name(secret, first.workload)) if is_hidden else first
 
     def _pod_name(self, secret: str, pod: str) -> str:
         """Return `pod` (namespace/name), or its pseudonym if it is hidden."""
@@ -151,6 +157,8 @@ def _other_namespaces(
     for record in records:
         if (canary := views.canary(record)) is not None:
             named |= {canary.pod.partition("/")[0], canary.restarting.partition("/")[0], canary.blamed}
+            named.update(first.namespace for first in canary.first_pods)
+            named.update(workload.partition("/")[0] for workload in canary.last)
         if record.rotation is not None:
             named.update(pod.partition("/")[0] for pod, _ in record.rotation.waiting)
         named.update(entry.namespace for entry in views.skipped(record))

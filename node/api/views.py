@@ -101,6 +101,12 @@ def canary(record: Record) -> answers.Canary | None:
         restarting="" if record.deleted else stored.restarting,
         restart_stage=stored.restart_stage,
         not_before_ms=record.attributes.start_ms if starts_later else UNSET,
+        first_pods=tuple(
+            answers.FirstPod(workload=first.workload, evict=first.evict, evict_uid=first.evict_uid)
+            for first in stored.first_pods
+            if not (first.outcome or record.deleted)
+        ),
+        last=stored.last,
     )
 
 

@@ -8,16 +8,21 @@ from __future__ import annotations
 import asyncio
 import functools
 import re
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
-from node.canaries.workloads import why_kept
+from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
+from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
 from node.model import pods
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import RESTARTABLE_KINDS
+from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
+from node.model.levels import Level
 from node.model.workloads import wants_pods
 from node.rotations.census import Census, Pod, list_objects, scopes
 from node.store.records import Record
@@ -39,12 +44,19 @@ class _Workload(NamedTuple):
 
 
 class ConsumerFinder:
-    """Finds the consumers of a secret. `namespace` is the store's own, or "" outside Kubernetes."""
+    """Finds the consumers of a secret. `namespace` is the store's own, or "" outside Kubernetes. `level` returns
+    its storage level.
+    """
 
-    def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
-        self._api, self._namespace = api, namespace
+    def __init__(
+        self, api: KubeApi, namespace: str, clock: Clock, level: Callable[[], int] = lambda: Level.FIRST_PODS
+    ) -> None:
+        self._api, self._namespace, self._level = api, namespace, level
         self._census = Census(api, namespace, clock, keeps_lists=False)
         """Not shared with canaries and rotations, so that requests cannot delay them."""
+        self._replicas = ReplicaReader(
+            api, namespace or DEFAULT_NAMESPACE, CONTROL_ACCOUNT, clock, self._census.turns, keeps_lists=False
+        )
 
     async def find(self, record: Record) -> Consumers:
         """Return the consumers. If the API server fails, return those found until then, and the error."""
@@ -59,7 +71,9 @@ class ConsumerFinder:
             return Consumers(consumers=tuple(found), error=f"the API server does not list them: {error.reason}")
         except TimeoutError:
             return Consumers(consumers=tuple(found), error="the API server did not list them in time")
-        found += [Consumer(namespace=each.namespace, kind=each.kind, workload=each.name) for each in podless]
+        found += [
+            Consumer(namespace=each.namespace, kind=each.kind, workload=each.name, no_first_pod="") for each in podless
+        ]
         busy = {pod.account for pod in listed} | {workload.account for workload in podless}
         idle = {grant for grant in record.grants if "*" not in grant} - busy - {record.attributes.applier}
         return Consumers(consumers=tuple(found), idle_accounts=tuple(sorted(idle)))
@@ -71,9 +85,36 @@ class ConsumerFinder:
             for namespace in sorted({pod.namespace for pod in restarted})
             if not await self._api.may_restart(self._namespace or DEFAULT_NAMESPACE, CONTROL_ACCOUNT, namespace)
         }
-        kept = await why_kept(self._api, restarted)
+        documents = await read_documents(self._api, restarted)
+        kept = compare(restarted, documents).kept
+        replicas = await self._replicas.of({pod.group for pod in restarted}, documents, {})
+        obstacles = self._why_no_first_pod(restarted, replicas)
         ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
-        return [_describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready) for pod in listed]
+        return [
+            replace(
+                _describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready),
+                no_first_pod=obstacles.get(pod.group, ""),
+            )
+            for pod in listed
+        ]
+
+    def _why_no_first_pod(self, restarted: Sequence[Pod], found: Mapping[str, Replicas]) -> dict[str, NoFirstPod]:
+        """Return the reason for each of these pods' workloads in which one pod could not go first at the moment."""
+        ready = Counter(pod.group for pod in restarted if pod.status and pod.status.ready and not pod.status.leaving)
+        workloads, reasons = {pod.group for pod in restarted}, {}
+        for name in workloads:
+            if (replicas := found.get(name)) is None:
+                is_crowded = len(workloads) > MAX_WORKLOADS
+                reasons[name] = NoFirstPod.TOO_MANY_WORKLOADS if is_crowded else NoFirstPod.UNREADABLE
+            elif replicas.obstacle is not None:
+                reasons[name] = replicas.obstacle
+            elif self._level() < Level.FIRST_PODS:
+                reasons[name] = NoFirstPod.LEVEL
+            elif ready[name] < MIN_READY_PODS:
+                reasons[name] = NoFirstPod.TOO_FEW_READY
+            elif not replicas.has_budget:
+                reasons[name] = NoFirstPod.BUDGET
+        return reasons
 
     async def _list_podless(self, record: Record) -> list[_Workload]:
         """List the CronJobs, and the workloads that are scaled to zero, whose pods would get the secret."""

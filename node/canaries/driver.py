@@ -20,9 +20,10 @@ from typing import Any, Final
 from node.canaries.health import Listing
 from node.canaries.holders import holdings, merge_holdings
 from node.canaries.observer import PodObserver
-from node.canaries.progress import Admission, Rollback
+from node.canaries.progress import Rollback
 from node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
-from node.canaries.trial import Trial
+from node.canaries.startup import WorkloadStep
+from node.canaries.trial import Step, Trial
 from node.certificates.trials import TrialChecker
 from node.clock import Clock
 from node.committer import AuditEvent, Committer
@@ -34,6 +35,7 @@ from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.staleness import current_members
 from node.store import commands
+from node.store.canary import FirstPod
 from node.store.commands import one_line
 from node.store.overlap import is_live
 from node.store.records import Record
@@ -227,14 +229,18 @@ class CanaryDriver:
             if now - since >= NODE_AWAY_SECONDS + self._extra_failover_seconds(node)
         }
 
-    async def _decide(self, record: Record, reports: dict[str, CanaryReport | None]) -> Admission | Rollback | None:
+    async def _decide(self, record: Record, reports: dict[str, CanaryReport | None]) -> Step | None:
         """Return the next step of a canary from the nodes' reports and the latest pod list, or None to wait."""
         trial = self._trials[record.name]
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
         restarts, together = self._store.level >= Level.APPLICATIONS, self._store.level >= Level.EVIDENCE
-        return trial.decide(record, reports, pods, self._clock.now(), restarts=restarts, together=together)
+        has_first_pods = self._store.level >= Level.FIRST_PODS
+        replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
+        return trial.decide(
+            record, reports, pods, self._clock.now(), restarts=restarts, together=together, replicas=replicas
+        )
 
     async def _advance(self, record: Record, reports: dict[str, CanaryReport | None], defect: str) -> None:
         """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
@@ -258,7 +264,7 @@ class CanaryDriver:
 
 
 def audited_command(
-    step: Admission | Rollback, record: Record, origin: commands.Origin, level: int
+    step: Step, record: Record, origin: commands.Origin, level: int
 ) -> tuple[commands.Command, AuditEvent]:
     """Build the command for a step of the canary of `record`, and its audit event.
 
@@ -267,6 +273,8 @@ def audited_command(
     if isinstance(step, Rollback):
         undo = commands.Undo(name=record.name, if_version=record.version, why=one_line(step.why), **origin)
         return undo, AuditEvent("canary.undo", {"reason": undo.why})
+    first_pods, last = (step.first_pods, step.last) if isinstance(step, WorkloadStep) else (None, None)
+    step = step.admission if isinstance(step, WorkloadStep) else step
     has_evidence = level >= Level.EVIDENCE
     admit = commands.Admit(
         name=record.name,
@@ -279,6 +287,8 @@ def audited_command(
         restart_stage=step.restart_stage,
         tried=step.tried and has_evidence,
         skipped=step.skipped if has_evidence else None,
+        first_pods=first_pods,
+        last=last,
         **origin,
     )
     fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}
@@ -290,16 +300,33 @@ def audited_command(
         fields["restart_stage"] = step.restart_stage
     if step.skipped:
         fields["skipped"] = [f"{workload}: {reason}" for workload, reason in step.skipped]
+    if changes := _first_pod_changes(record, first_pods):
+        fields["first_pods"] = changes
     return admit, AuditEvent("canary.admit", fields)
 
 
-def _log_step(record: Record, step: Admission | Rollback) -> None:
+def _first_pod_changes(record: Record, first_pods: Iterable[FirstPod] | None) -> list[str]:
+    """Describe the step of each workload whose entry differs from the stored one."""
+    stored = record.trying.first_pods if record.trying else ()
+    return [f"{first.workload}: {_describe_first_pod(first)}" for first in first_pods or () if first not in stored]
+
+
+def _describe_first_pod(first: FirstPod) -> str:
+    if first.evict:
+        return f"evict {first.evict}"
+    return first.outcome or (f"admit {first.uid}" if first.uid else "vacant")
+
+
+def _log_step(record: Record, step: Step) -> None:
     """Log a committed step of a canary: a rollback, or the admission of a service account's new pods, of all pods
     without a test, or of a wave.
     """
     if isinstance(step, Rollback):
         log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
-    elif step.account:
+    elif isinstance(step, WorkloadStep):
+        changes = _first_pod_changes(record, step.first_pods) or [f"restart stage all, except {len(step.last or ())}"]
+        log.info("version %d of %s: %s", record.version, record.name, "; ".join(changes))
+    elif step.account and step.restart_stage != "all":
         log.info("version %d of %s: new pods of %s start with it", record.version, record.name, step.account)
     elif step.restart_stage:
         log.info("version %d of %s: restart stage %s", record.version, record.name, step.restart_stage)

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from node.canaries.health import Listing
 from node.canaries.podless import PodlessWorkloads
-from node.canaries.workloads import WorkloadLists
+from node.canaries.replicas import ReplicaReader, Replicas
+from node.canaries.workloads import WorkloadLists, compare
 from node.clock import Clock
 from node.delivery import policy
 from node.rotations.census import Census, Pod
@@ -44,6 +45,10 @@ class _Watch:
     """When its pods last differed from the list before, in monotonic seconds."""
     podless: PodlessWorkloads
     listing: Listing = field(default_factory=Listing)
+    replicas: dict[str, Replicas] = field(default_factory=dict)
+    """The last known state of each workload that asks for restarts, by namespace/Kind/name."""
+    may_evict: dict[str, bool] = field(default_factory=dict)
+    """Namespaces, and whether safe-control may evict pods there."""
     due: float = 0.0
     """When the next list may start, in monotonic seconds."""
     task: asyncio.Task[None] | None = None
@@ -64,6 +69,7 @@ class PodObserver:
         self._census = Census(api, namespace, clock, with_finished=True)
         """Lists the pods that use a secret."""
         self._workloads = WorkloadLists(api, clock, self._census.turns)
+        self._replicas = ReplicaReader(api, self._namespace, CONTROL_ACCOUNT, clock, self._census.turns)
         self._watches: dict[str, _Watch] = {}
         """The pod lists of each observed canary, by secret name."""
 
@@ -83,6 +89,10 @@ class PodObserver:
             namespaces = {account.partition("/")[0] for account in candidates}
             watch.task = asyncio.create_task(self._refresh(watch, record, namespaces))
         return watch.listing
+
+    def replicas(self, record: Record) -> Mapping[str, Replicas]:
+        """Return the state of the workloads as of the `latest` listing, or of the last one that could read them."""
+        return watch.replicas if (watch := self._watches.get(record.name)) else {}
 
     def keep_only(self, secrets: Collection[str]) -> None:
         """Stop observing every secret that is not in `secrets`."""
@@ -108,7 +118,12 @@ class PodObserver:
                 for namespace in sorted(namespaces - may_restart.keys()):
                     may_restart[namespace] = await self._api.may_restart(self._namespace, CONTROL_ACCOUNT, namespace)
                 may_start = (pod for pod in pods if pod.restarts or pod.created_ms > record.written_ms)
-                workloads = await self._workloads.of([pod for pod in may_start if pod.workload])
+                owned = [pod for pod in may_start if pod.workload]
+                documents = await self._workloads.documents(owned)
+                restarted = {pod.group for pod in owned if pod.restarts} | podless.keys()
+                if record.trying is not None and record.trying.restart_stage != "all":
+                    watch.replicas |= await self._replicas.of(restarted, documents, watch.may_evict)
+            workloads = compare(owned, documents)
             watch.listing = Listing(
                 pods,
                 began,

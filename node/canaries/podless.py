@@ -28,7 +28,7 @@ class PodlessWorkloads:
         self._api, self._store = api, store
         self._accounts: dict[str, str] = {}
         """The service account (namespace/name) of each workload, by namespace/Kind/name."""
-        self._has_missed_restarts = bool(record.trying and record.trying.accounts)
+        self._has_missed_restarts = bool(record.trying and record.trying.has_restarts)
         """Restarts began under an earlier leader, so this one may never have seen a workload's pods."""
 
     async def find(self, record: Record, pods: Sequence[Pod]) -> dict[str, str]:

@@ -1,26 +1,33 @@
 """Decides the last stage of a canary: pods that read the secret only at startup. Pure.
 
-The leader admits one service account. safe-control restarts one of its workloads, whose new pods start with the version
-on trial. Once that has passed, the leader admits all service accounts, and the other workloads restart together. The
-canary ends when each has passed or was skipped (updates.py). A workload's name only tells which pods belong together;
-the service account alone decides which pods get the version.
+1. One workload tries the version in one pod (first_pods.py). Once that has passed, each other workload does.
+2. If no workload can spare a pod, the leader admits one service account instead. safe-control restarts one of its
+   workloads, and all its new pods start with the version.
+3. The leader admits all service accounts, and the workloads restart together. Those that stop their only pod go last.
 
-Below the storage level EVIDENCE, service accounts can only be admitted one after the other, up to MAX_ACCOUNTS.
+The canary ends when each workload has passed or was skipped (updates.py). A pod can name any owner, so a workload's
+name never gives the version to a pod that lacks a grant.
+
+Below the storage level FIRST_PODS, the stage begins with step 2. Below EVIDENCE, service accounts can only be admitted
+one after the other, up to MAX_ACCOUNTS.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Set
+from dataclasses import dataclass
 from typing import Any, Final
 
 from node.canaries import updates
+from node.canaries.first_pods import FirstPodWatch, WorkloadView, open_vacancy
 from node.canaries.health import Listing, PodHealth
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
+from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update
 from node.model.evidence import PodFacts, proof_of
 from node.rotations.census import Pod
-from node.store.canary import MAX_ACCOUNTS, Canary, Skipped, Wave
+from node.store.canary import MAX_ACCOUNTS, MAX_FIRST_PODS, Canary, FirstPod, Skipped, Wave
 from node.store.records import Record
 from node.store.rotation import NEXT
 from sidecar.wire import names
@@ -28,6 +35,16 @@ from sidecar.wire import names
 STALLED_SECONDS: Final = updates.STALLED_SECONDS
 RECOVERY_SECONDS: Final = 60.0
 """How long the canary waits for an unhealthy workload, which may just be recovering from the last undone version."""
+_WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
+
+
+@dataclass(frozen=True)
+class WorkloadStep:
+    """An admission that also changes the canary's first pods, or the workloads that go last. None changes nothing."""
+
+    admission: Admission
+    first_pods: tuple[FirstPod, ...] | None = None
+    last: tuple[str, ...] | None = None
 
 
 def needs_restart(record: Record) -> bool:
@@ -77,7 +94,9 @@ class StartupStage:
         """The workloads that take part, by namespace/Kind/name."""
         self._confirmed: set[str] = set()
         """Those that keep taking part while they have no connected pod."""
-        self._had_new_pods = False
+        self._views: dict[str, WorkloadView] = {}
+        """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
+        self._watches: dict[str, FirstPodWatch] = {}
         self._began: float | None = None
         self._progress: object = None
         """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
@@ -110,11 +129,74 @@ class StartupStage:
         for name in sorted(workloads.keys() - self.updates.keys()):
             self.updates[name] = Update(dict(skipped).get(name, ""))
         states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
-        self._had_new_pods |= bool(states)
         by_workload = listing.by_workload() if self.updates else {}
         for name, update in self.updates.items():
             pods = [pod for pod in by_workload.get(name, ()) if pod.restarts]
             update.follow(canary, pods, states, listing, now, listing.podless.get(name, ""))
+
+    def follow_replicas(
+        self, replicas: Mapping[str, Replicas], reports: Collection[CanaryReport], health: PodHealth, listing: Listing
+    ) -> None:
+        """Take in what first pods need. Call it after `follow`, if the storage level has them."""
+        states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
+        connected = {uid for report in reports for uid in report.restartable or ()}
+        self._views = {
+            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept)
+            for name, update in self.updates.items()
+        }
+
+    def waiting_for(self, canary: Canary) -> dict[str, Phase]:
+        """Return the phase of each workload whose first pod is awaited, and of those that go last."""
+        awaited = (first.workload for first in canary.first_pods if not first.outcome)
+        phases = {name: self._watches[name].phase for name in awaited if name in self._watches}
+        return phases | dict.fromkeys(canary.last, Phase.LAST)
+
+    def advance_first_pods(self, canary: Canary, excused: Set[str], now: float) -> WorkloadStep | Rollback | None:
+        """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
+        advanced = []
+        for first in canary.first_pods:
+            if first.outcome:
+                advanced.append(first)
+            elif not self._takes_part(first.workload, excused):
+                advanced.append(first._replace(evict="", evict_uid="", outcome="dropped"))
+            else:
+                watch = self._watches.setdefault(first.workload, FirstPodWatch())
+                result = watch.advance(first, self._views[first.workload], now)
+                if isinstance(result, Rollback):
+                    return result
+                advanced.append(result)
+        return None if tuple(advanced) == canary.first_pods else WorkloadStep(Admission(canary.wave), tuple(advanced))
+
+    def _takes_part(self, name: str, excused: Set[str]) -> bool:
+        """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
+        return name in self._views and name not in excused and self.updates[name].phase not in _WITHOUT_NEW_PODS
+
+    def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
+        """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
+        known = {first.workload: first for first in canary.first_pods}
+        names = [
+            name
+            for name, view in self._views.items()
+            if self._takes_part(name, excused)
+            and (view.replicas is None or view.replicas.obstacle is None)
+            and (name not in known or known[name].outcome == "dropped")
+        ]
+        names.sort(key=self._rank)
+        for name in names if _has_passed_first_pod(canary) else names[:1]:
+            if name in known or len(known) < MAX_FIRST_PODS:
+                update, steps = self.updates[name], known[name].steps if name in known else 0
+                known[name] = open_vacancy(name, update.account, update.pods, steps)
+        first_pods = tuple(known.values())
+        return None if first_pods == canary.first_pods else WorkloadStep(Admission(canary.wave), first_pods)
+
+    def skipped(self, record: Record) -> dict[str, str]:
+        """Return why the canary does not wait for each workload that it has skipped, or that is gone."""
+        assert record.trying is not None
+        gone = {name for name, reason in record.skipped if reason == Phase.GONE and name not in self.updates}
+        gone |= {name for name, update in self.updates.items() if update.phase is Phase.GONE}
+        gone -= {first.workload for first in record.trying.first_pods if first.outcome == "passed"}
+        reasons = {name: update.skipped_as for name, update in self.updates.items() if update.skipped_as}
+        return reasons | dict.fromkeys(gone, Phase.GONE.value)
 
     def unfinished(self, excused: Set[str]) -> dict[str, Update]:
         """Return the workloads that have still to try the version. Those in `excused` were already unhealthy."""
@@ -126,7 +208,7 @@ class StartupStage:
 
     def next_step(
         self, canary: Canary, excused: Set[str], error: str, now: float, *, tried: bool, together: bool
-    ) -> Admission | Rollback | None:
+    ) -> Admission | WorkloadStep | Rollback | None:
         """Return the next step once the waves are done, or None to wait.
 
         `error` is why the API server does not list the pods, if so. `tried` is whether any pod has tried the version,
@@ -134,33 +216,100 @@ class StartupStage:
         """
         self._began = now if self._began is None else self._began
         unfinished = self.unfinished(excused)
-        admitted = {name: update.phase for name, update in unfinished.items() if canary.restarts(update.account)}
-        if (progress := (canary.accounts, canary.restart_stage, bool(error), admitted)) != self._progress:
+        admitted = {
+            name: update.phase
+            for name, update in unfinished.items()
+            if canary.restarts(update.account) and name not in canary.last
+        }
+        progress = canary.accounts, canary.restart_stage, canary.first_pods, bool(error), admitted
+        if progress != self._progress:
             self._progress, self._progress_at = progress, now
         is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS
         if error:
             return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None
+        if not all(first.outcome for first in canary.first_pods):
+            return None
+        if not canary.accounts and (step := self._open_vacancies(canary, excused)):
+            return step
+        if canary.last and not any(unfinished[name].has_old_pods for name in admitted):
+            return WorkloadStep(Admission(canary.wave, restart_stage="all"), last=())
         if not unfinished:
             may_recover = now - self._began < RECOVERY_SECONDS and not excused.isdisjoint(self.updates)
             return None if may_recover else self._finish(canary, tried, is_overdue)
-        admit_all = Admission(canary.wave, restart_stage="all") if together and canary.restart_stage != "all" else None
-        if admit_all and self.has_passed:
-            return admit_all
-        admit_next = _admit_next(canary, list(unfinished.values()), together)
+        return self._restart(canary, unfinished, admitted, is_overdue=is_overdue, tried=tried, together=together)
+
+    def _restart(
+        self,
+        canary: Canary,
+        unfinished: Mapping[str, Update],
+        admitted: Mapping[str, Phase],
+        *,
+        is_overdue: bool,
+        tried: bool,
+        together: bool,
+    ) -> Admission | WorkloadStep | Rollback | None:
+        """Decide which of the `unfinished` workloads may restart, besides those that are `admitted` already."""
+        may_admit_all = together and canary.restart_stage != "all"
+        if may_admit_all and (self.has_passed or _has_passed_first_pod(canary)):
+            return self._admit_all(canary, unfinished)
+        admit_next = self._admit_next(canary, unfinished, together)
+        if not admitted and (admit_next or may_admit_all):
+            return admit_next or self._admit_all(canary, unfinished)
         if not admitted:
-            return admit_next or admit_all or self._finish(canary, tried, is_overdue)
+            return self._finish(canary, tried, is_overdue)
         if is_overdue and set(admitted.values()) == {Phase.NOT_RESTARTED}:
             return admit_next or _not_restarted(canary, min(admitted))
         return None
 
+    def _admit_next(self, canary: Canary, unfinished: Mapping[str, Update], together: bool) -> Admission | None:
+        """Admit the service account of the best workload that is not admitted yet, if any, and if there is room."""
+        waiting = [name for name, update in unfinished.items() if update.account not in dict(canary.accounts)]
+        if not waiting or canary.restart_stage == "all" or len(canary.accounts) >= MAX_ACCOUNTS:
+            return None
+        account = unfinished[min(waiting, key=self._rank)].account
+        return Admission(canary.wave, account=account, restart_stage="first" if together else "")
+
+    def _admit_all(self, canary: Canary, unfinished: Mapping[str, Update]) -> Admission | WorkloadStep:
+        """Admit all service accounts. A server with one pod waits, or it would lock out clients with the old value."""
+        # The stage needs one service account by name, and safe-control before 0.7.0 acts only if there is one.
+        account = "" if canary.accounts else min(update.account for update in unfinished.values())
+        admission = Admission(canary.wave, account=account, restart_stage="all")
+        last = sorted(name for name in unfinished if self._stops_only_pod(name))[:MAX_FIRST_PODS]
+        return WorkloadStep(admission, last=tuple(last)) if 0 < len(last) < len(unfinished) else admission
+
+    def _stops_only_pod(self, name: str) -> bool:
+        view = self._views.get(name)
+        return view is not None and view.replicas is not None and view.replicas.stops_only_pod
+
+    def _rank(self, name: str) -> tuple[bool, bool, bool, bool, int, str, str]:
+        """Return a sort key that puts first a workload that keeps a pod, is Ready, has readiness probes, is probably
+        no server of the others, and has few pods.
+        """
+        update = self.updates[name]
+        statuses = [pod.status for pod in update.pods if pod.status is not None]
+        is_ready = bool(statuses) and all(status.ready for status in statuses)
+        has_probes = all(status.has_readiness_probe for status in statuses)
+        is_stateful = name.split("/")[1] == "StatefulSet"
+        return (
+            self._stops_only_pod(name),
+            not is_ready,
+            not has_probes,
+            is_stateful,
+            len(statuses),
+            update.account,
+            name,
+        )
+
     def _finish(self, canary: Canary, tried: bool, is_overdue: bool) -> Admission | Rollback | None:
-        """Decide once no workload is left to wait for. After restarts have begun, the version needs evidence."""
+        """Decide once no workload is left to wait for. After restarts have begun, the version needs evidence, unless
+        all workloads are gone.
+        """
         phases = {update.phase for update in self.updates.values()} - {Phase.GONE}
-        if tried or not canary.accounts or not (phases or self._had_new_pods):
+        if tried or not canary.accounts or not phases:
             return Admission(Wave.OVER)
         return _not_restarted(canary) if is_overdue and Phase.PENDING not in phases else None
 
-    def decide(self, *args: Any, **kwargs: Any) -> Admission | Rollback | None:
+    def decide(self, *args: Any, **kwargs: Any) -> Admission | WorkloadStep | Rollback | None:
         """Accept both released signatures: that of `next_step` (0.5.0), and that of `_follow_and_decide` (0.4.0)."""
         if "tried" in kwargs:
             return self.next_step(*args, **kwargs)
@@ -168,7 +317,7 @@ class StartupStage:
 
     def _follow_and_decide(
         self, canary: Canary, end: Admission, candidates: Collection[str], health: PodHealth, pods: Listing, now: float
-    ) -> Admission | Rollback | None:
+    ) -> Admission | WorkloadStep | Rollback | None:
         """Return the next step for the service accounts `candidates`. Without this stage, it would be `end`."""
         if not (canary.accounts or candidates):
             return end
@@ -184,19 +333,8 @@ class StartupStage:
         return end if step == Admission(Wave.OVER) and not self.has_passed else step
 
 
-def _admit_next(canary: Canary, unfinished: Sequence[Update], together: bool) -> Admission | None:
-    """Admit the service account of the best workload that is not admitted yet, if there is one and there is room."""
-    waiting = [update for update in unfinished if not canary.account_index(update.account)]
-    if not waiting or len(canary.accounts) >= MAX_ACCOUNTS:
-        return None
-    return Admission(canary.wave, account=min(waiting, key=_rank).account, restart_stage="first" if together else "")
-
-
-def _rank(update: Update) -> tuple[bool, bool, int, str]:
-    """Return a sort key that puts first a workload that is Ready, has readiness probes, and has few pods."""
-    statuses = [pod.status for pod in update.pods if pod.status is not None]
-    is_ready = bool(statuses) and all(status.ready for status in statuses)
-    return not is_ready, not all(status.has_readiness_probe for status in statuses), len(statuses), update.account
+def _has_passed_first_pod(canary: Canary) -> bool:
+    return any(first.outcome == "passed" for first in canary.first_pods)
 
 
 def _not_restarted(canary: Canary, workload: str = "") -> Rollback:

@@ -11,12 +11,14 @@ for it nor waits for it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from node.canaries.health import Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
+from node.canaries.replicas import Replicas
 from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, WaitingPod
-from node.canaries.startup import StartupStage, needs_restart, restartable_workloads
+from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
 from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
 from node.model.answers import CanaryWorkload
@@ -28,6 +30,8 @@ from sidecar.wire.reasons import is_absence
 
 FIRST_LIST_SECONDS: Final = 3.0
 """How long the choice of the first pod waits for the first list of pods."""
+
+Step = Admission | WorkloadStep | Rollback
 
 
 def _unscheduled_readers(secret: str, listing: Listing) -> set[str]:
@@ -68,11 +72,13 @@ class Trial:
         *,
         restarts: bool,
         together: bool = False,
-    ) -> Admission | Rollback | None:
+        replicas: Mapping[str, Replicas] | None = None,
+    ) -> Step | None:
         """Return the next step of the canary, or None to wait. A failure comes first, and the startup stage comes last.
 
         `by_node` has each store node's report, or None. `restarts` is whether the storage level allows the startup
-        stage, and `together` whether it allows admitting all service accounts.
+        stage, and `together` whether it allows admitting all service accounts. `replicas` is None unless it allows
+        first pods.
         """
         canary = record.trying
         assert canary is not None
@@ -83,7 +89,7 @@ class Trial:
         is_complete = len(reports) == len(by_node)
         self._judge_pods(record, reports, pods, now, is_complete)
         if is_complete and restarts and needs_restart(record):
-            self._follow_restarts(record, reports, pods, now)
+            self._follow_restarts(record, reports, pods, replicas, now)
         if pods.is_pending and self._unhealthy.workloads:
             return None  # a new leader cannot tell yet whose failures count
         by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
@@ -92,13 +98,17 @@ class Trial:
             return step
         if self._health.failure:
             return Rollback(self._health.failure)
+        # A new pod waits only briefly for its admission, so that does not wait for the waves.
+        is_current = is_complete and not (pods.is_pending or pods.error or self._awaits_list(pods, now))
+        if is_current and (first := self._startup.advance_first_pods(canary, self._excused_workloads, now)):
+            return self._with_findings(record, pods, first)
         if step is None or self._awaits_list(pods, now):
             return None
         if any(report.admitted_count for report in reports):  # so the step follows a healthy wave
             self._take_proof(record, reports, pods)
-        if step.wave == Wave.OVER:
-            step = self._decide_startup(record, pods, now, together)
-        return self._with_findings(record, pods, step)
+        return self._with_findings(
+            record, pods, self._decide_startup(record, pods, now, together) if step.wave == Wave.OVER else step
+        )
 
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the first few workloads that the canary waited for at the last decision."""
@@ -112,6 +122,7 @@ class Trial:
             is_last_hope = not (unfinished or self._tried) and update.skipped_as
             if is_last_hope or (name in unfinished and canary.restarts(update.account)):
                 phases[name] = update.phase
+        phases |= self._startup.waiting_for(canary)
         return [
             CanaryWorkload(workload=name, reason=phase.value, seconds=remaining.get(name, 0))
             for name, phase in sorted(phases.items())[:MAX_SKIPPED]
@@ -155,13 +166,22 @@ class Trial:
         if update := self._startup.updates.get(pod.group):
             return not update.skipped_as
         if pod.restarts:  # a new leader does not know yet which workloads take part
-            return not self._startup.updates and bool(record.trying and record.trying.accounts)
+            return not self._startup.updates and bool(record.trying and record.trying.has_restarts)
         return pod.scheduled and proof_of(facts_of(record.name, pod)).tries
 
-    def _follow_restarts(self, record: Record, reports: Sequence[CanaryReport], pods: Listing, now: float) -> None:
+    def _follow_restarts(
+        self,
+        record: Record,
+        reports: Sequence[CanaryReport],
+        pods: Listing,
+        replicas: Mapping[str, Replicas] | None,
+        now: float,
+    ) -> None:
         self.candidates = {account for report in reports for account in report.candidates}
         if not pods.error:
             self._startup.follow(record, restartable_workloads(record.name, reports, pods), self._health, pods, now)
+            if replicas is not None:
+                self._startup.follow_replicas(replicas, reports, self._health, pods)
 
     def _take_proof(self, record: Record, reports: Sequence[CanaryReport], pods: Listing) -> None:
         """Note whether a pod of the wave that has just passed was notified of the version, or passed `verify`.
@@ -178,11 +198,11 @@ class Trial:
                 self._unhealthy.acquit(pod)
         self._tried |= bool(proving)
 
-    def _decide_startup(self, record: Record, pods: Listing, now: float, together: bool) -> Admission | Rollback | None:
+    def _decide_startup(self, record: Record, pods: Listing, now: float, together: bool) -> Step | None:
         """Return the next step after the waves."""
         canary = record.trying
         assert canary is not None
-        if not (canary.accounts or self.candidates or self._startup.updates):
+        if not (canary.has_restarts or self.candidates or self._startup.updates):
             return Admission(Wave.OVER)
         if pods.is_pending:
             return None
@@ -190,24 +210,25 @@ class Trial:
             canary, self._excused_workloads, pods.error, now, tried=self._tried, together=together
         )
 
-    def _with_findings(
-        self, record: Record, pods: Listing, step: Admission | Rollback | None
-    ) -> Admission | Rollback | None:
+    def _with_findings(self, record: Record, pods: Listing, step: Step | None) -> Step | None:
         """Add to an admission what the next leader and the user must know.
 
         While workloads restart, a change in that is committed by itself, because safe-control acts on it.
         """
         canary = record.trying
         assert canary is not None
-        reasons = {name: update.skipped_as for name, update in self._startup.updates.items() if update.skipped_as}
+        if isinstance(step, WorkloadStep):
+            return replace(step, admission=self._annotated(record, pods, step.admission))
+        if step is None and canary.restart_stage and self._startup.updates:
+            news = self._annotated(record, pods, Admission(canary.wave, restart_stage=canary.restart_stage))
+            return news if (news.skipped, news.tried) != (record.skipped, canary.tried) else None
+        return self._annotated(record, pods, step) if isinstance(step, Admission) else step
+
+    def _annotated(self, record: Record, pods: Listing, step: Admission) -> Admission:
+        reasons = self._startup.skipped(record)
         reasons |= dict.fromkeys(_unscheduled_readers(record.name, pods), Phase.PENDING.value)
         reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
         skipped = tuple(sorted(reasons.items())[:MAX_SKIPPED])
-        has_news = (skipped, self._tried) != (record.skipped, canary.tried)
-        if step is None and has_news and canary.restart_stage and self._startup.updates:
-            step = Admission(canary.wave, restart_stage=canary.restart_stage)
-        if not isinstance(step, Admission):
-            return step
         return step._replace(untried=step.wave == Wave.OVER and not self._tried, tried=self._tried, skipped=skipped)
 
     def _weigh_failures(self, report: CanaryReport, now: float) -> CanaryReport:

@@ -22,7 +22,7 @@ _RUNNING: Final = (HolderState.STARTING, HolderState.OBSERVED, HolderState.HEALT
 
 
 class Phase(enum.StrEnum):
-    """How far a workload is. The API shows the values, except the last two."""
+    """How far a workload is. The API shows the values, except PASSED."""
 
     NOT_RESTARTED = "not_restarted"
     UPDATING = "updating"
@@ -33,6 +33,8 @@ class Phase(enum.StrEnum):
     PAUSED = "paused"
     PASSED = "passed"
     GONE = "gone"
+    NOT_EVICTED = "not_evicted"
+    LAST = "last"
 
 
 class Update:
@@ -45,6 +47,8 @@ class Update:
         self.phase = Phase.PENDING if skipped_as == Phase.PENDING else Phase.NOT_RESTARTED
         self.skipped_as = skipped_as
         """Why the canary does not wait for the workload, or "" if it does."""
+        self.has_old_pods = True
+        """A restart would still replace some of its pods."""
         self._awaited: set[str] = set()
         """The new pods at the end of the update. Later ones can fail the canary, but scaling must not prolong it."""
         self._is_complete = False
@@ -74,10 +78,14 @@ class Update:
             self.account = next_account or max(pods, key=lambda pod: pod.created_ms).account
         new = {pod.uid: states[pod.uid] for pod in pods if pod.uid in states}
         old = [pod for pod in pods if pod.uid not in new and pod.uid not in listing.kept]
+        self.has_old_pods = bool(old)
+        if old:  # the restart also replaces the first pod, so that pod does not show that it has begun
+            new = {uid: state for uid, state in new.items() if not canary.is_first_pod(self.account, uid)}
         is_running = any(state in _RUNNING for state in new.values())
         phase = self._running_phase(new, old) if is_running else self._idle_phase(canary, bool(new), old, listing)
         self._is_complete = phase is Phase.PASSED
-        progress = phase, is_running, canary.restart_stage, {pod.uid for pod in old if not _is_pending(pod)}
+        stage = canary.restart_stage, canary.last
+        progress = phase, is_running, stage, {pod.uid for pod in old if not is_pending(pod)}
         if progress != self._progress:
             self._progress, self._progress_at = progress, now
         self._conclude(phase, is_running, is_overdue=now - self._progress_at >= self._patience(is_running))
@@ -99,11 +107,11 @@ class Update:
             return Phase.PENDING
         if not old:
             return Phase.PAUSED if self.pods else Phase.UPDATING
-        running = [pod for pod in old if not _is_pending(pod)]
-        is_restarted = all(pod.uid in listing.outdated or _is_disrupted(pod) for pod in running)
+        running = [pod for pod in old if not is_pending(pod)]
+        is_restarted = all(pod.uid in listing.outdated or is_disrupted(pod) for pod in running)
         # The time of the admission is rounded down, because Kubernetes' timestamps have whole seconds.
         since_ms = 0 if is_restarted or self.phase is Phase.PENDING else canary.since_ms - canary.since_ms % 1000
-        if any(_is_pending(pod) and pod.created_ms >= since_ms for pod in old):
+        if any(is_pending(pod) and pod.created_ms >= since_ms for pod in old):
             return Phase.PENDING
         return Phase.UPDATING if is_restarted else Phase.NOT_RESTARTED
 
@@ -113,7 +121,7 @@ class Update:
             return POD_GONE_SECONDS
         if not all(pod.scheduled for pod in self.pods):
             return UNSCHEDULED_SECONDS
-        is_busy = any(_is_pending(pod) or _is_disrupted(pod) for pod in self.pods)
+        is_busy = any(is_pending(pod) or is_disrupted(pod) for pod in self.pods)
         return STALLED_SECONDS if is_running and not is_busy else PROGRESS_TIMEOUT_SECONDS
 
     def _conclude(self, phase: Phase, is_running: bool, *, is_overdue: bool) -> None:
@@ -127,10 +135,10 @@ class Update:
         self.skipped_as = phase.value if is_stuck or phase in (Phase.STALLED, Phase.PAUSED) else ""
 
 
-def _is_disrupted(pod: Pod) -> bool:
+def is_disrupted(pod: Pod) -> bool:
     return pod.status is not None and pod.status.is_disrupted
 
 
-def _is_pending(pod: Pod) -> bool:
+def is_pending(pod: Pod) -> bool:
     """Return whether the pod waits for a Kubernetes node, an image or a volume."""
     return pod.status is not None and not (pod.status.running or pod.status.leaving or pod.status.crashes)

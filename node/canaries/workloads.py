@@ -28,6 +28,8 @@ MAX_RESPONSE_BYTES: Final = 4 << 20
 _OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 
 Spec = Mapping[str, Any]
+Document = Mapping[str, Any]
+_NEEDED: Final = ("replicas", "paused", "strategy", "updateStrategy", "ordinals", "minReadySeconds")
 
 
 class _Key(NamedTuple):
@@ -59,11 +61,17 @@ async def why_kept(api: KubeApi, pods: Iterable[Pod]) -> dict[str, str]:
 
 async def read_workloads(api: KubeApi, pods: Iterable[Pod]) -> Workloads:
     """Read the workloads of these pods one by one. Those that cannot be read are left out."""
-    by_workload, specs = _by_workload(pods), {}
-    for key in sorted(by_workload)[:MAX_WORKLOADS]:
-        if spec := await _read_spec(api, *key):
-            specs[key] = spec
-    return _compare(by_workload, specs)
+    pods = list(pods)
+    return compare(pods, await read_documents(api, pods))
+
+
+async def read_documents(api: KubeApi, pods: Iterable[Pod]) -> dict[str, Document]:
+    """Return the workloads of these pods that can be read one by one, by namespace/Kind/name."""
+    documents = {}
+    for key in sorted(_by_workload(pods))[:MAX_WORKLOADS]:
+        if document := await _read(api, *key):
+            documents["/".join(key)] = document
+    return documents
 
 
 class WorkloadLists:
@@ -75,6 +83,10 @@ class WorkloadLists:
 
     async def of(self, pods: Sequence[Pod]) -> Workloads:
         """Return what the workloads of these pods say, as of a time after this call. Unreadable ones are left out."""
+        return compare(pods, await self.documents(pods))
+
+    async def documents(self, pods: Sequence[Pod]) -> dict[str, Document]:
+        """Return the same workloads themselves, by namespace/Kind/name, with only the fields that canaries need."""
         by_workload = _by_workload(pods)
         selections = [
             _Key(namespace, kind, name)
@@ -82,25 +94,29 @@ class WorkloadLists:
             for namespace, name in scopes(f"{key.namespace}/{key.name}" for key in by_workload if key.kind == kind)
         ]
         with contextlib.suppress(ApiUnavailable):
-            return _compare(by_workload, dict(await self._lists.items(selections)))
+            listed = await self._lists.items(selections)
+            return {"/".join(key): document for key, document in listed if key in by_workload}
         with contextlib.suppress(ApiUnavailable):  # the ClusterRole of 0.4.0 allows only `get`
             async with self._turns.listing(self._clock):
-                return await read_workloads(self._api, pods)
-        return Workloads({}, set(), {})
+                return await read_documents(self._api, pods)
+        return {}
 
-    def _new_list(self, selection: _Key) -> ObjectList[tuple[_Key, Spec]]:
+    def _new_list(self, selection: _Key) -> ObjectList[tuple[_Key, Document]]:
         """Create the list of one kind. The namespace and the name may be *."""
         path = path_of("/apis/apps/v1", f"{selection.kind.lower()}s", selection.namespace)
         selector = "" if selection.name == "*" else f"metadata.name={selection.name}"
         return ObjectList(self._api, path, functools.partial(_parse, selection.kind), selector, WORKLOADS_PER_PAGE)
 
 
-def _parse(kind: str, workload: Mapping[str, Any]) -> tuple[_Key, Spec]:
-    """Keep only the parts of a workload that `_compare` needs."""
+def _parse(kind: str, workload: Document) -> tuple[_Key, Document]:
+    """Keep only the parts of a workload that `compare` and replicas.py need."""
     metadata, spec = workload["metadata"], workload["spec"]
-    needed = {field: spec.get(field) for field in ("paused", "updateStrategy", "ordinals", "minReadySeconds")}
-    template = {"metadata": {"annotations": {RESTARTED_AT: restarted_at(spec.get("template") or {})}}}
-    return _Key(metadata["namespace"], kind, metadata["name"]), {**needed, "template": template}
+    template = spec.get("template") or {}
+    labels = (template.get("metadata") or {}).get("labels")
+    needed = {field: spec[field] for field in _NEEDED if field in spec}
+    needed["template"] = {"metadata": {"labels": labels, "annotations": {RESTARTED_AT: restarted_at(template)}}}
+    status = {"desiredNumberScheduled": (workload.get("status") or {}).get("desiredNumberScheduled", 0)}
+    return _Key(metadata["namespace"], kind, metadata["name"]), {"spec": needed, "status": status}
 
 
 def _by_workload(pods: Iterable[Pod]) -> dict[_Key, list[Pod]]:
@@ -116,11 +132,13 @@ def _by_workload(pods: Iterable[Pod]) -> dict[_Key, list[Pod]]:
     return found
 
 
-def _compare(by_workload: Mapping[_Key, list[Pod]], specs: Mapping[_Key, Spec]) -> Workloads:
-    """Compare pods with the specs of their workloads. A workload without a spec is left out."""
+def compare(pods: Iterable[Pod], documents: Mapping[str, Document]) -> Workloads:
+    """Compare pods with the specs of their workloads. A workload without a document is left out."""
     found = Workloads({}, set(), {})
-    for key in by_workload.keys() & specs.keys():
-        owned, spec = by_workload[key], specs[key]
+    for key, owned in _by_workload(pods).items():
+        if (document := documents.get("/".join(key))) is None:
+            continue
+        spec = document["spec"]
         kept, why = not_replaced(key.name, spec, [{"name": pod.name, "uid": pod.uid} for pod in owned])
         found.kept.update({metadata["uid"]: why for metadata in kept})
         moment = restarted_at(spec.get("template") or {})
@@ -129,12 +147,12 @@ def _compare(by_workload: Mapping[_Key, list[Pod]], specs: Mapping[_Key, Spec]) 
     return found
 
 
-async def _read_spec(api: KubeApi, namespace: str, kind: str, name: str) -> Spec | None:
-    """Return the spec of a workload, or None if it is missing or unreadable, as with an older release's ClusterRole."""
+async def _read(api: KubeApi, namespace: str, kind: str, name: str) -> Document | None:
+    """Return a workload, or None if it is missing or unreadable, as with an older release's ClusterRole."""
     with contextlib.suppress(ApiUnavailable, msgspec.DecodeError):
         status, _, body = await api.request("GET", _path(namespace, kind, name), most=MAX_RESPONSE_BYTES)
         if status == 200:
-            return msgspec.json.decode(body, type=_Workload).spec
+            return msgspec.structs.asdict(msgspec.json.decode(body, type=_Workload))
     return None
 
 
@@ -156,3 +174,4 @@ def _path(namespace: str, kind: str, name: str) -> str:
 
 class _Workload(msgspec.Struct):
     spec: dict[str, Any]
+    status: dict[str, Any] | None = None

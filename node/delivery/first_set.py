@@ -4,6 +4,8 @@ A node first confirms with a majority that it is up to date. If it cannot, it re
 release then tries the other nodes first. A pod that keeps returning has reached no better node. It is served after all,
 because a store without a quorum must still let pods start. An applier is not: it would put old values into effect for
 all pods.
+
+A new pod also waits, for the same time at most, while the leader may be about to admit it to a canary.
 """
 
 from __future__ import annotations
@@ -23,6 +25,9 @@ the pod first reaches this node, it starts within 20 s."""
 CONFIRM_TIMEOUT_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
 MAX_REFUSED_PODS: Final = 20_000
+_ADMISSION_POLLS: Final = 20
+_ADMISSION_POLL_SECONDS: Final = 0.1
+"""All polls together must be shorter than the time that a sidecar waits for its WELCOME."""
 
 
 class Attempts(NamedTuple):
@@ -41,13 +46,16 @@ class FirstSet:
         stale: Callable[[], bool],
         clock: Clock,
         is_applier: Callable[[str, str, m.Hello], bool] = lambda *_: False,
+        awaits_first_pod: Callable[[str, str, str, str], bool] = lambda *_: False,
     ) -> None:
         """`confirm(timeout)` returns whether this node has applied everything that was committed, or raises Retry.
-        `stale()` returns whether it has no quorum or is lagging. `is_applier` takes a namespace and a service account.
+        `stale()` returns whether it has no quorum or is lagging. `is_applier` takes a namespace and a service account,
+        and `awaits_first_pod` also the name and the UID of a pod.
         """
-        self._is_applier = is_applier
+        self._is_applier, self._awaits_first_pod = is_applier, awaits_first_pod
         self._confirm, self._stale, self._clock = confirm, stale, clock
         self._refused: dict[tuple[str, str], Attempts] = {}  # by namespace and pod UID, oldest first
+        self._unadmitted: dict[tuple[str, str], Attempts] = {}  # the same for pods that wait for a canary
         self._latest_check: asyncio.Task[bool] | None = None
         """The most recent check of whether this node is up to date. The next one waits for it."""
         self._queued_check: asyncio.Task[bool] | None = None  # has not asked the leader yet, so new pods can share it
@@ -59,6 +67,8 @@ class FirstSet:
             return
         if not self._stale() and await self._is_up_to_date():
             self._refused.clear()
+            if hello.tries_at_startup and not (hello.index or hello.have):
+                await self._wait_for_admission(workload)
             return
         if self._is_applier(workload.namespace, workload.serviceaccount, hello):
             raise Retry(
@@ -67,24 +77,39 @@ class FirstSet:
                 after=RETRY_SECONDS,
             )
         # The UID outlives an init container that is restarted because its deadline is shorter than the wait.
-        if not self._has_waited((workload.namespace, workload.pod_uid or hello.instance)):
+        if not self._has_waited(self._refused, (workload.namespace, workload.pod_uid or hello.instance)):
             raise Retry(
                 "this node has no quorum or is lagging, so it may have secrets that were revoked or replaced",
                 hint=f"if no other node is up to date, this one serves a new pod within {MAX_WAIT_SECONDS:g} s",
                 after=RETRY_SECONDS,
             )
 
-    def _has_waited(self, pod: tuple[str, str]) -> bool:
-        """Record an attempt, and return whether the pod has waited long enough to be served by an outdated node.
+    async def _wait_for_admission(self, workload: Workload) -> None:
+        """Wait until a canary has decided whether this is the first pod of its workload. Raises Retry."""
+        if not (workload.pod and workload.pod_uid):
+            return
+        for _ in range(_ADMISSION_POLLS):
+            if not self._awaits_first_pod(workload.namespace, workload.serviceaccount, workload.pod, workload.pod_uid):
+                return
+            await asyncio.sleep(_ADMISSION_POLL_SECONDS)
+        if not self._has_waited(self._unadmitted, (workload.namespace, workload.pod_uid)):
+            raise Retry(
+                "a canary is choosing the pod that tries a new version first",
+                hint=f"if that takes longer than {MAX_WAIT_SECONDS:g} s, this pod starts with the previous version",
+                after=RETRY_SECONDS,
+            )
+
+    def _has_waited(self, refused: dict[tuple[str, str], Attempts], pod: tuple[str, str]) -> bool:
+        """Record an attempt in `refused`, and return whether the pod has waited long enough to be served after all.
 
         That is the case if its next attempt would come MAX_WAIT_SECONDS or more after its first. The next attempt is
         estimated from the last interval, because a sidecar takes up to 6 s to give up on each node that hangs.
         """
         now = self._clock.now()
-        attempts = self._refused.get(pod, Attempts(now, now))
-        self._refused[pod] = Attempts(attempts.first, now)
-        if len(self._refused) > MAX_REFUSED_PODS:
-            del self._refused[next(iter(self._refused))]
+        attempts = refused.get(pod, Attempts(now, now))
+        refused[pod] = Attempts(attempts.first, now)
+        if len(refused) > MAX_REFUSED_PODS:
+            del refused[next(iter(refused))]
         next_attempt = now + (now - attempts.latest)
         return next_attempt - attempts.first >= MAX_WAIT_SECONDS
 

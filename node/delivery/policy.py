@@ -8,8 +8,8 @@ During a canary, a new version is "on trial": only some pods get it. The applier
 each new version first, to put it into effect. An allowed secret can still be withheld, for example for lack of space
 (offers.py, volume_planner.py), but no other module can allow one.
 
-`record.trying` is the running canary, if any. It admits pods in waves. It can also admit a service account, whose pods
-are then restarted to try the version at startup. A secret is pinned in a pod that reads it only at startup.
+`record.trying` is the running canary, if any. It admits pods in waves. It can also admit a new pod or a service
+account, to try the version at startup. A secret is pinned in a pod that reads it only at startup.
 """
 
 from __future__ import annotations
@@ -193,7 +193,9 @@ def version_for(
     return record if on_trial else canary_version(record, namespace, pod, pinned)
 
 
-def starts_on_trial(record: Record, namespace: str, serviceaccount: str, held: int, *, is_new: bool) -> bool:
+def starts_on_trial(
+    record: Record, namespace: str, serviceaccount: str, held: int, *, is_new: bool, pod_uid: str = ""
+) -> bool:
     """Return whether a pod that can try a version at startup gets the one on trial, or keeps it.
 
     `held` is the version that the pod has, or started with before its file was removed. `is_new` means that it has no
@@ -201,8 +203,18 @@ def starts_on_trial(record: Record, namespace: str, serviceaccount: str, held: i
     """
     if record.trying is None or not is_admitted(record, namespace, serviceaccount):
         return False
-    is_restarting = record.trying.restarts(f"{namespace}/{serviceaccount}")
+    account = f"{namespace}/{serviceaccount}"
+    is_restarting = record.trying.restarts(account) or record.trying.is_first_pod(account, pod_uid)
     return held == record.version or (is_new and not held and is_restarting)
+
+
+def awaits_first_pod(record: Record, namespace: str, serviceaccount: str, pod: str, pod_uid: str) -> bool:
+    """Return whether the leader may be about to admit this new pod as the first of its workload."""
+    canary, account = record.trying, f"{namespace}/{serviceaccount}"
+    if canary is None or record.deleted or record.is_held or not is_granted(record.grants, namespace, serviceaccount):
+        return False
+    has_vacancy = any(first.may_be_filled_by(namespace, pod) for first in canary.first_pods)
+    return has_vacancy and not (canary.restarts(account) or canary.is_first_pod(account, pod_uid))
 
 
 def is_admitted(record: Record, namespace: str, serviceaccount: str) -> bool:

@@ -128,7 +128,7 @@ class DeliveryServer:
         )
         self.is_large_store = False
         """Whether all nodes together have so many pods that new streams are slow. members.py sets it."""
-        first_set = FirstSet(confirm, stale, clock, hub.is_applier)
+        first_set = FirstSet(confirm, stale, clock, hub.is_applier, hub.awaits_first_pod)
         self._greeter = Greeter(
             node, check, first_set, self._runner, self._roster, self._refusals, limits, lambda: self.is_large_store
         )

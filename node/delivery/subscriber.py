@@ -331,7 +331,9 @@ class Subscriber:
         on_trial = (
             self.tries_at_startup
             and policy.uses_secret(record.name, self.want, self.volume.named if self.volume else ())
-            and policy.starts_on_trial(record, self.namespace, self.serviceaccount, highest_in_pod, is_new=self.is_new)
+            and policy.starts_on_trial(
+                record, self.namespace, self.serviceaccount, highest_in_pod, is_new=self.is_new, pod_uid=self.pod_uid
+            )
         )
         due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
         # While the applier holds the newest version back, a pod keeps what it got in a canary, with that one's window.

@@ -51,6 +51,18 @@ Workloads = Annotated[tuple[str, ...], doc("namespace/serviceaccount; either par
 Untried = Annotated[bool, doc("It was written as a canary, but went to all pods because none could test it first.")]
 
 
+class FirstPod(Answer, frozen=True, kw_only=True):
+    """A workload in which one pod is trying a version, or is about to, while the others keep the previous one."""
+
+    workload: Annotated[str, doc("namespace/Kind/name")]
+    evict: Annotated[str, doc("The name of the pod that must be evicted now to make room; empty for none.")] = ""
+    evict_uid: str = ""
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+
 class Canary(Answer, frozen=True, kw_only=True):
     """A version that is being tried: pods in the canary have `version`, and all others have `before`."""
 
@@ -73,6 +85,16 @@ class Canary(Answer, frozen=True, kw_only=True):
         one_of("", "first", "all", description="first: one workload of `restarting` restarts. all: every workload."),
     ] = ""
     not_before_ms: Annotated[Time, doc("No pod joins it before this time.")] | UnsetType = UNSET
+    first_pods: Annotated[tuple[FirstPod, ...], doc("The workloads in which one pod goes first at the moment.")] = ()
+    last: Annotated[
+        tuple[str, ...],
+        doc("namespace/Kind/name of the workloads that stop their only pod, and so wait for the others."),
+    ] = ()
+
+    @property
+    def is_replacing_pods(self) -> bool:
+        """Whether it has reached the pods that read the secret only at startup."""
+        return bool(self.restarting or self.first_pods)
 
     @property
     def blamed(self) -> str:
@@ -85,6 +107,9 @@ LastCanary = Annotated[Canary | None, doc("null: there is no canary, or the last
 
 WORKLOAD_STATES: Final = {
     "not_restarted": "has not been restarted",
+    "not_evicted": "has not made room for a first pod yet",
+    "last": "stops its only pod, and so goes last",
+    "gone": "was scaled to zero or deleted",
     "updating": "is replacing its pods",
     "starting": "has a new pod that is not healthy yet",
     "observed": "is being observed",

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from node.model.answers import HIDDEN, Answer, doc
+from node.model.answers import HIDDEN, Answer, doc, one_of
+from node.model.evidence import NoFirstPod
 
 HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
 """Replaces `not_replaced`, which can name the workload."""
@@ -29,6 +30,9 @@ class Consumer(Answer, frozen=True, kw_only=True):
     leaving: Annotated[bool, doc("It is terminating, or has completed.")] = False
     ready: Annotated[bool | None, doc("null if it has no status.")] = None
     probes_only_port: Annotated[bool, doc("Its readiness and startup probes only open a TCP connection.")] = False
+    no_first_pod: Annotated[
+        str, one_of("", *NoFirstPod, description="Why a canary would restart its workload without one pod going first.")
+    ] = NoFirstPod.LEVEL.value  # a node before 0.7.0 omits it
 
 
 class Consumers(Answer, frozen=True, kw_only=True):

@@ -38,6 +38,18 @@ class Gap(enum.StrEnum):
     PORT_PROBE = "port_probe"
 
 
+class NoFirstPod(enum.StrEnum):
+    """Why a canary restarts a whole workload without trying the value in one pod first. The API shows the values."""
+
+    SINGLE_REPLICA = "single_replica"
+    TOO_FEW_READY = "too_few_ready"
+    BUDGET = "budget"
+    PERMISSION = "permission"
+    LEVEL = "level"
+    TOO_MANY_WORKLOADS = "too_many_workloads"
+    UNREADABLE = "unreadable"
+
+
 class PodFacts(NamedTuple):
     """How a pod uses one secret. The first five come from its sidecar or its spec, the others from the API server."""
 

@@ -39,3 +39,5 @@ class Level:
     EVIDENCE: Final = 12
     """A canary restarts every workload, and records whether a pod has tried the version and which workloads did not.
     A secret with an applier records the versions that applications keep, and the logins that they use."""
+    FIRST_PODS: Final = 13
+    """A canary tries a version in one pod of each workload that reads it at startup, before it restarts them all."""

@@ -10,9 +10,10 @@ from __future__ import annotations
 
 import enum
 import hashlib
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, NamedTuple
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from node.model.attributes import Attributes
 from node.model.basic import Count, Millis, Name, Positive, since
@@ -40,7 +41,12 @@ MAX_ACCOUNTS: Final = 4
 """Service accounts that can be admitted by name to try one version at startup."""
 MAX_SKIPPED: Final = 64
 """Skipped workloads that a record names. They have no weight, because a canary must be able to end in a full store."""
+MAX_FIRST_PODS: Final = 128
+"""Workloads in which one pod goes first, and workloads that go last. Like the skipped ones, they have no weight."""
 MAX_WORKLOAD_CHARACTERS: Final = 400
+MAX_UID_CHARACTERS: Final = 64
+_GENERATED_PREFIX_CHARACTERS: Final = 58
+"""Kubernetes cuts the prefix of a generated name to this length."""
 POD_NUMBERS: Final = 1 << 32
 """The size of the range of `pod_number`."""
 
@@ -49,11 +55,44 @@ Contents = Literal["", "write", "step", "both"]
 RestartStage = Literal["", "first", "all"]
 """Which workloads are restarted: one of the last admitted service account, or all. Empty before that, and below
 EVIDENCE."""
-Skipped = Annotated[
-    tuple[tuple[Annotated[str, Meta(max_length=MAX_WORKLOAD_CHARACTERS)], Annotated[str, Meta(max_length=32)]], ...],
-    Meta(max_length=MAX_SKIPPED),
-]
-"""The workloads (namespace/Kind/name) that a canary does not wait for, each with a reason code."""
+_Workload = Annotated[str, Meta(max_length=MAX_WORKLOAD_CHARACTERS)]
+"""namespace/Kind/name"""
+_Uid = Annotated[str, Meta(max_length=MAX_UID_CHARACTERS)]
+Skipped = Annotated[tuple[tuple[_Workload, Annotated[str, Meta(max_length=32)]], ...], Meta(max_length=MAX_SKIPPED)]
+"""The workloads that a canary does not wait for, each with a reason code."""
+
+
+class FirstPod(NamedTuple):
+    """The one pod of a workload that starts with the version on trial. Until there is one, this is a *vacancy*."""
+
+    workload: _Workload
+    account: Name
+    """namespace/serviceaccount"""
+    after_ms: Millis
+    """Only a pod that was created later can fill the vacancy. The time is the API server's."""
+    evict: Annotated[str, Meta(max_length=253)] = ""
+    """The name of the pod that is to make room, or ""."""
+    evict_uid: _Uid = ""
+    uid: _Uid = ""
+    """The admitted pod, or ""."""
+    steps: Count = 0
+    """The number of evictions and admissions so far."""
+    outcome: Literal["", "passed", "waived", "dropped"] = ""
+    """Empty while the canary waits. waived: no pod could be spared. dropped: it takes no part for the moment."""
+
+    @property
+    def is_vacant(self) -> bool:
+        return not (self.uid or self.outcome)
+
+    def may_be_filled_by(self, namespace: str, pod: str) -> bool:
+        """Return whether the workload could have created a pod of this name."""
+        own_namespace, _, kind_and_name = self.workload.partition("/")
+        prefix = f"{kind_and_name.partition('/')[2]}-"[:_GENERATED_PREFIX_CHARACTERS]
+        return self.is_vacant and namespace == own_namespace and pod.startswith(prefix)
+
+
+FirstPods = Annotated[tuple[FirstPod, ...], Meta(max_length=MAX_FIRST_PODS)]
+LastWorkloads = Annotated[tuple[_Workload, ...], Meta(max_length=MAX_FIRST_PODS)]
 
 
 class Canary(Stored, frozen=True):
@@ -93,10 +132,27 @@ class Canary(Stored, frozen=True):
     tried: Annotated[bool, since(Level.EVIDENCE)] = False
     """A pod has tried `version`, and stayed healthy until the end of its wave or stage."""
     restart_stage: Annotated[RestartStage, since(Level.EVIDENCE)] = ""
+    first_pods: Annotated[FirstPods, since(Level.FIRST_PODS)] = ()
+    last: Annotated[LastWorkloads, since(Level.FIRST_PODS)] = ()
+    """The workloads that are not restarted yet, although `restart_stage` is "all"."""
 
     def account_index(self, account: str) -> int:
         """Return a log index from which pods of a service account may have started with `version`, or 0 if none may."""
-        return dict(self.accounts).get(account, self.index if self.restart_stage == "all" else 0)
+        may_have_started = self.restart_stage == "all" or any(first.account == account for first in self.first_pods)
+        return dict(self.accounts).get(account, self.index if may_have_started else 0)
+
+    def is_first_pod(self, account: str, uid: str) -> bool:
+        """Return whether this pod is admitted to start with `version`, although others of its account are not."""
+        return bool(uid) and any((first.account, first.uid) == (account, uid) for first in self.first_pods)
+
+    def without_restarts(self) -> Canary:
+        """Return the canary as it was before any pod was to start with `version`, or had tried it."""
+        return replace(self, accounts=(), tried=False, restart_stage="", first_pods=(), last=())
+
+    @property
+    def has_restarts(self) -> bool:
+        """Whether any pod was to start with `version`."""
+        return bool(self.accounts or self.first_pods)
 
     def restarts(self, account: str) -> bool:
         """Return whether the new pods of a service account start with `version` now."""
@@ -110,7 +166,7 @@ class Canary(Stored, frozen=True):
     @property
     def has_admitted(self) -> bool:
         """Whether any pod may have the version on trial."""
-        return bool(self.pods or self.accounts) or self.wave > Wave.ONE_POD
+        return bool(self.pods) or self.has_restarts or self.wave > Wave.ONE_POD
 
     @property
     def has_step(self) -> bool:

@@ -4,7 +4,7 @@ The new version is "on trial". Pods outside the canary keep the "settled" versio
 
 Pods are admitted to a canary in three waves: one pod, a quarter, and all. `Record.trying` is the running canary, or
 None, and `Record.former()` is the secret as the other pods have it. Applications that read the secret only at startup
-are admitted by service account (`Canary.accounts`).
+are admitted one pod at a time (`Canary.first_pods`), and then by service account (`Canary.accounts`).
 
 A put's `purpose` is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue"
 if the version on trial is put again after the settled version got the same edit. `level` is the store's storage level.
@@ -35,7 +35,7 @@ def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int)
     """
     if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
-    if old.trying.accounts:
+    if old.trying.has_restarts:
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
     starts_later = attributes.starts_after(put.t)
@@ -65,7 +65,7 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     contents = _contents(running, put.purpose) if level >= Level.CHANGE_RULES else ""
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
-        return replace(_without_evidence(running), version=version, index=index, since_ms=put.t, contents=contents)
+        return replace(running.without_restarts(), version=version, index=index, since_ms=put.t, contents=contents)
     return Canary(version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents)
 
 
@@ -73,11 +73,6 @@ def _replaces_unreleased(old: Record, put: c.Put) -> bool:
     """Return whether `put` is valid at once, and the applier has never released a version of the secret."""
     has_fallback = old.canary is not None and (old.trying is None or old.former().deleted or old.kept_trial is not None)
     return not has_fallback and not old.released().version and not put.attributes.starts_after(put.t)
-
-
-def _without_evidence(running: Canary) -> Canary:
-    """Return the canary without what holds only for the version that it has had so far."""
-    return replace(running, accounts=(), tried=False, restart_stage="")
 
 
 def _contents(running: Canary | None, purpose: c.Purpose) -> Contents:
@@ -97,7 +92,7 @@ def carry_over(before_batch: Record | None, record: Record) -> Record:
         return record
     still_a_step = running.has_step and _is_step(record.trying.rotation, record.rotation)
     canary = replace(
-        _without_evidence(running),
+        running.without_restarts(),
         version=record.version,
         index=record.trying.index,
         since_ms=record.trying.since_ms,
@@ -133,9 +128,9 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     if command.index != record.index or command.wave < canary.wave:
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
     widened = replace(canary, wave=command.wave, since_ms=command.t)
-    if command.account or command.restart_stage:
+    if command.is_for_startup:
         widened = _with_account(record.name, canary, command, index) if command.account else canary
-        widened = _with_stage(record.name, widened, command)
+        widened = _with_workloads(_with_stage(record.name, widened, command), command)
     elif command.wave == Wave.ONE_POD:
         if len(canary.pods) >= MAX_PODS:
             message = f"{MAX_PODS} pods have tried the new version of {record.name} already"
@@ -176,6 +171,15 @@ def _with_stage(name: str, canary: Canary, command: c.Admit) -> Canary:
     return replace(canary, since_ms=command.t, restart_stage=command.restart_stage)
 
 
+def _with_workloads(canary: Canary, command: c.Admit) -> Canary:
+    """Take over the first pods and the last workloads that the command has."""
+    if command.first_pods not in (None, canary.first_pods):
+        canary = replace(canary, since_ms=command.t, first_pods=command.first_pods)
+    if command.last not in (None, canary.last):
+        canary = replace(canary, since_ms=command.t, last=command.last)
+    return canary
+
+
 def undo(
     record: Record, why: str, t: int, index: int, limits: Limits, level: int, fallback: c.Fallback | None = None
 ) -> Record:
@@ -198,7 +202,7 @@ def undo(
         # If the secret was deleted before the canary began, it is deleted again.
         deleted=settled_version.mark == DELETED,
         attributes=canary.attributes,
-        canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None),
+        canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None, first_pods=(), last=()),
         rotation=fit_rotation(rotation, canary.attributes, settled_version.created_ms),
     )
     return undone if fallback is None else replace(undone, **asdict(fallback))

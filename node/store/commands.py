@@ -35,7 +35,7 @@ from node.model.basic import (
 from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
 from node.store.applier import Cause
-from node.store.canary import OVER, POD_NUMBERS, RestartStage, Skipped, Wave
+from node.store.canary import OVER, POD_NUMBERS, FirstPods, LastWorkloads, RestartStage, Skipped, Wave
 from node.store.columns import Generation, Sealed, Sizes, Stored, Wrapped, WriteId
 from node.store.rotation import Rotation
 from sidecar.wire import names
@@ -231,13 +231,22 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """The stage to enter, or the current one. The wave stays as it is."""
     skipped: Annotated[Skipped | None, since(Level.EVIDENCE)] = None
     """Replaces `Record.skipped`, unless it is None."""
+    first_pods: Annotated[FirstPods | None, since(Level.FIRST_PODS)] = None
+    """Replaces `Canary.first_pods`, unless it is None. The wave stays as it is."""
+    last: Annotated[LastWorkloads | None, since(Level.FIRST_PODS)] = None
+    """Replaces `Canary.last` in the same way."""
+
+    @property
+    def is_for_startup(self) -> bool:
+        """Whether this is a step for pods that read the secret only at startup."""
+        return bool(self.account or self.restart_stage) or self.first_pods is not None or self.last is not None
 
     def __post_init__(self) -> None:
         """Reject combinations of fields that do not describe one admission.
 
         Pods and service accounts have the same form as secrets, namespace/name, so `names.is_secret` validates them.
         """
-        if self.account or self.restart_stage:
+        if self.is_for_startup:
             is_malformed = self.account and not names.is_secret(self.account)
             if is_malformed or self.pod or self.untried or self.wave == Wave.OVER:
                 raise Rejected("a service account is admitted alone, as namespace/name, to a running canary")

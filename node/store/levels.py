@@ -28,6 +28,7 @@ RELEASES: Final[Mapping[int, str]] = {
     Level.APPLICATIONS: "0.4.0",
     Level.RESTORED_TIMES: "0.4.0",
     Level.EVIDENCE: "0.5.0",
+    Level.FIRST_PODS: "0.7.0",
 }
 """The first release that reads each level."""
 NEWEST: Final = max(RELEASES)

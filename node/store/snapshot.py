@@ -58,7 +58,8 @@ MAX_ROTATION_BYTES: Final = 2048
 MAX_APPLIER_BYTES: Final = 1024
 """The size of an applier's name, in a record and in its canary, and of the wait for it."""
 MAX_SKIPPED_BYTES: Final = 448
-"""The size of one workload that a canary has skipped."""
+"""The size of one workload that a canary has skipped, or restarts last."""
+_MAX_FIRST_POD_BYTES: Final = 1200
 
 KEY, TOMBSTONE, RECORD, VERSION, ANSWER = range(5)
 _NESTED: Final[dict[str, type[Stored]]] = {"canary": Canary, "access": Access, "kept": Kept, "kept_trial": Kept}
@@ -162,7 +163,7 @@ def estimate(state: State) -> int:
     """
     row_bytes = state.count * 448 + len(state.tombstones) * 16 + len(state.keys) * (MAX_WRAPPED_BYTES + 16)
     canaries = filter(None, (state.records[name].canary for name in state.canaries))
-    canary_bytes = sum(4352 + 336 * len(canary.pods) + patterns_weight(canary.attributes) for canary in canaries)
+    canary_bytes = sum(map(_canary_bytes, canaries))
     rotation_bytes = (len(state.rotations) + len(state.canaries)) * MAX_ROTATION_BYTES if state.rotations else 0
     with_applier = (state.records[name] for name in state.with_applier)
     kept_bytes = sum(
@@ -185,6 +186,11 @@ def estimate(state: State) -> int:
     )
     # Add a margin for the header and the framing of the chunks.
     return size + size // 1024 + 4096
+
+
+def _canary_bytes(canary: Canary) -> int:
+    workload_bytes = len(canary.first_pods) * _MAX_FIRST_POD_BYTES + len(canary.last) * MAX_SKIPPED_BYTES
+    return 4352 + 336 * len(canary.pods) + workload_bytes + patterns_weight(canary.attributes)
 
 
 def _chunks(header: dict[str, Any], rows: Iterator[tuple[Any, ...]], level: int) -> Iterator[bytes]:

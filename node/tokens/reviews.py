@@ -144,10 +144,21 @@ def build_restart_review(account_namespace: str, account: str, namespace: str) -
 
     A restart is a patch of the pod template, and the permission to patch Deployments stands for all kinds of workload.
     """
+    attributes = {"group": "apps", "resource": "deployments", "verb": "patch", "namespace": namespace}
+    return _build_account_review(account_namespace, account, attributes)
+
+
+def build_eviction_review(account_namespace: str, account: str, namespace: str) -> dict[str, Any]:
+    """Build the SubjectAccessReview for a service account that is to evict pods of `namespace`."""
+    attributes = {"group": "", "resource": "pods", "subresource": "eviction", "verb": "create", "namespace": namespace}
+    return _build_account_review(account_namespace, account, attributes)
+
+
+def _build_account_review(account_namespace: str, account: str, attributes: dict[str, str]) -> dict[str, Any]:
     spec = {
         "user": f"system:serviceaccount:{account_namespace}:{account}",
         "groups": ["system:serviceaccounts", f"system:serviceaccounts:{account_namespace}", "system:authenticated"],
-        "resourceAttributes": {"group": "apps", "resource": "deployments", "verb": "patch", "namespace": namespace},
+        "resourceAttributes": attributes,
     }
     return {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
 

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from node.model import rolling_update
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import Gap
@@ -25,7 +26,6 @@ from statefulset.client.evidence import Witness
 from statefulset.client.merge import Rollout, full_name
 from statefulset.controller.restart_plan import Workload
 from statefulset.injector.restart import wants_restart
-from statefulset.kube import rolling_update
 
 Document = Mapping[str, Any]
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes
-from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload
+from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, FirstPod
 from statefulset import output
 
 if TYPE_CHECKING:
@@ -59,6 +59,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         return f"version {canary.version} is stored; {later}"
     if canary.restart_stage == "all":
         return f"version {canary.version} is in a canary; the remaining workloads restart with it"
+    if canary.first_pods:
+        return f"version {canary.version} is in a canary; one pod of {describe_first_pods(canary, namespace)} tries it"
     if canary.restarting:
         is_hidden = namespace and not canary.restarting.startswith(f"{namespace}/")
         account = "a service account in another namespace" if is_hidden else canary.restarting
@@ -72,6 +74,19 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
     return f"version {canary.version} is in a canary, {wave}{others}"
 
 
+def describe_first_pods(canary: Canary, namespace: str = "") -> str:
+    """Name the workloads in which one pod goes first. With `namespace`, those of other namespaces are not named."""
+
+    def name_of(first: FirstPod) -> str:
+        if first.namespace == HIDDEN or namespace not in ("", first.namespace):
+            return "a workload in another namespace"
+        _, kind, name = first.workload.split("/")
+        return f"{kind} {first.namespace}/{name}"
+
+    named = output.few(list(dict.fromkeys(map(name_of, canary.first_pods))), MAX_WORKLOADS_SHOWN)
+    return f"each of {named}" if len(canary.first_pods) > 1 else named
+
+
 def describe_later_start(canary: Canary | None) -> str:
     """Say when a canary starts, or return "" unless it waits for that time."""
     if canary is None or not canary.not_before_ms or canary.not_before_ms <= time.time() * 1000:
@@ -81,7 +96,7 @@ def describe_later_start(canary: Canary | None) -> str:
 
 def pending_hint(secret: str, canary: Canary) -> str:
     """Explain what can hold up a canary that restarts pods, and how to end it."""
-    namespace = canary.restarting.partition("/")[0]
+    namespace = canary.first_pods[0].namespace if canary.first_pods else canary.restarting.partition("/")[0]
     check = "" if namespace == HIDDEN else f"; check `kubectl get pods -n {namespace}`"
     return (
         "until a pod has tried the value, the canary has no time limit while its new pods are Pending, terminating or "

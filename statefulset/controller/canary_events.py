@@ -142,8 +142,7 @@ class CanaryEvents:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
         if canary.why == WHY_NOT_KEPT:  # the undo had its Event before the cleanup
             return False
-        # `restarting` is set while pods have to be restarted to try the version, so no pod may have it yet.
-        has_begun = bool(canary.pod or canary.restarting) or canary.state == "undone"
+        has_begun = bool(canary.pod) or canary.is_replacing_pods or canary.state == "undone"
         namespace, _ = _subject(secret, canary)
         return has_begun and namespace in self._served and self._wall() - canary.since_ms / 1000 < EVENT_TTL_SECONDS
 

@@ -37,6 +37,12 @@ def may_restart(api: Api, namespace: str) -> bool:
     return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": attributes})
 
 
+def may_evict(api: Api, namespace: str) -> bool:
+    """Return whether the installation lets safe-control evict the pods of a namespace, as it does from 0.7.0."""
+    attributes = {"group": "", "resource": "pods", "subresource": "eviction", "verb": "create", "namespace": namespace}
+    return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": attributes})
+
+
 class Namespace:
     """The injected pods of one namespace and their workloads, for one reconciliation."""
 
@@ -79,6 +85,16 @@ class Namespace:
             "spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: moment}}}},
         }
         return self._api.patch(self.path(workload), body) is not None
+
+    def evict(self, pod: Metadata) -> bool:
+        """Evict the pod, and return False if it is gone. Raises ThrottledError if a disruption budget forbids that."""
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"namespace": self.name, "name": pod["name"]},
+            "deleteOptions": {"preconditions": {"uid": pod["uid"]}},
+        }
+        return self._api.create_on(f"{self._pods_path}/{pod['name']}/eviction", eviction)
 
     def delete_if_unready(self, pod: Metadata, account: str) -> bool:
         """Delete the pod if it is not Ready, and return whether it was deleted.

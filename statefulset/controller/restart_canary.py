@@ -1,8 +1,8 @@
 """Chooses the workloads that are restarted next to try a version. Pure.
 
-The store names a service account, and gives the version to its new pods. One of its workloads goes first. When the
-store admits all service accounts, the others restart together. The choice depends only on the cluster and the store,
-so another replica of safe-control continues where one has stopped.
+If no single pod could go first (restart_evictions.py), the store names a service account, and gives the version to its
+new pods. One of its workloads goes first. When the store admits all service accounts, the others restart together.
+The choice depends only on the cluster and the store, so another safe-control continues where one has stopped.
 
 A *canary* tries a new version of a secret on a growing share of its pods, in *waves*. A *receipt* is what a pod's
 sidecar last reported.
@@ -14,11 +14,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from node.model import rolling_update
 from node.model.answers import Canary, Sidecar
 from statefulset.client import merge
 from statefulset.controller import restart_plan
 from statefulset.controller.restart_plan import Metadata, Workload
-from statefulset.kube import pod_status, rolling_update
+from statefulset.kube import pod_status
 
 CLOCK_SKEW_MS: Final = 2000
 """How far the clock of safe-control may be behind the store's, with the rounding to seconds."""
@@ -35,7 +36,7 @@ class Candidate:
     has_new_pods: bool = False
     """Some of its pods have started with the version."""
     skipped_as: str = ""
-    """Why the store does not wait for it, or "" if it does."""
+    """Why the store does not wait for it at the moment, or "" if it does."""
 
     @property
     def is_rolled_out(self) -> bool:
@@ -64,7 +65,7 @@ def started_with(receipt: Sidecar, secret: str, version: int) -> bool:
 def due(candidates: Sequence[Candidate], canary: Canary) -> list[Candidate]:
     """Return the workloads to restart now. A store without restart stages gets one after the other."""
     if canary.restart_stage == "all":
-        return [each for each in candidates if each.needs_restart and each.skipped_as != "unhealthy"]
+        return [each for each in candidates if each.needs_restart and each.skipped_as not in ("unhealthy", "last")]
     if canary.restart_stage:
         candidates = _may_go_first(candidates)
     chosen = choose(candidates, canary)

@@ -128,7 +128,12 @@ def all_differ_from(moment: str | None, pods: Iterable[Metadata]) -> bool:
 
     A pod has the annotations of the template that it was created from, so a template with `moment` replaces them all.
     """
-    return all((pod.get("annotations") or {}).get(RESTARTED_AT) != moment for pod in pods)
+    return not created_at(moment, pods)
+
+
+def created_at(moment: str | None, pods: Iterable[Metadata]) -> list[Metadata]:
+    """Return the pods that were created from a template with the restart time `moment`."""
+    return [pod for pod in pods if (pod.get("annotations") or {}).get(RESTARTED_AT) == moment]
 
 
 def is_under_way(spec: Mapping[str, Any], pods: Iterable[Metadata]) -> bool:

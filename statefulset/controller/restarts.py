@@ -7,7 +7,8 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 
 - A change. Sidecars report that their files have changed. The restart waits until the pods have the versions that a new
   pod would get, and for the workload's pause (restart_pauses.py).
-- A canary. The store names the service accounts whose new pods get the version on trial (restart_canary.py).
+- A canary. After single pods (restart_evictions.py), the store names the service accounts whose new pods get the
+  version on trial (restart_canary.py).
 - An undone canary. Pods that started with its version are replaced at once.
 - An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
@@ -26,12 +27,13 @@ import time
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
-from node.model.answers import Canary, Sidecar
+from node.model import rolling_update
+from node.model.answers import Canary, FirstPod, Sidecar
 from node.model.workloads import not_replaced
 from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.client.errors import ClientError
-from statefulset.controller import restart_canary, restart_plan
-from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_restart
+from statefulset.controller import restart_canary, restart_evictions, restart_plan
+from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_evict, may_restart
 from statefulset.controller.restart_canary import Candidate
 from statefulset.controller.restart_pauses import Pauses, SecretVersion
 from statefulset.controller.restart_plan import Metadata, Outdated, Workload
@@ -39,7 +41,7 @@ from statefulset.controller.restart_reverts import Reverts
 from statefulset.controller.restart_versions import Versions
 from statefulset.controller.store import Store
 from statefulset.injector.restart import WORKLOADS, wants_restart
-from statefulset.kube import pod_status, rolling_update
+from statefulset.kube import pod_status
 from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
@@ -103,7 +105,12 @@ class Restarts:
         """Handle canaries and outdated pods in each namespace that has some and in which restarts are allowed."""
         receipts = self._store.sidecars().receipts
         affected = {receipt.namespace for receipt in receipts if receipt.connected and _may_need_restart(receipt)}
-        canaries = {name: canary for name, canary in self._versions.refresh().items() if canary.restarting}
+        running = self._versions.refresh()
+        evictions = list(restart_evictions.orders(running))
+        affected.update(first.namespace for _, first in evictions)
+        if any(canary.is_replacing_pods for canary in running.values()):
+            self._active_until = self._clock() + ACTIVE_SECONDS
+        canaries = {name: canary for name, canary in running.items() if canary.restarting}
         admitted = {secret: self._admitted_accounts(receipts, secret, canary) for secret, canary in canaries.items()}
         stranded = self._versions.stranded(receipts)
         affected = affected.union(*admitted.values(), (receipt.namespace for receipt in stranded))
@@ -116,6 +123,9 @@ class Restarts:
         self._obstacles.refresh()
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
+            for secret, first in evictions:
+                if first.namespace == namespace.name and not self._versions.is_held(secret):
+                    self._make_room(namespace, connected, first, secret, running[secret])
             for secret, canary in canaries.items():
                 # A version is held, and cannot be tried, until it has been applied to the secret's external system.
                 if (accounts := admitted[secret].get(namespace.name)) and not self._versions.is_held(secret):
@@ -124,6 +134,20 @@ class Restarts:
             self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected)
 
     # -- a canary --------------------------------------------------------------------------------------------------
+
+    def _make_room(
+        self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary
+    ) -> None:
+        """Evict the pod that the store has named, so that its replacement can try the canary's version."""
+        pod = next((pod for pod in namespace.pods if pod["uid"] == first.evict_uid), None)
+        if pod is None or pod.get("deletionTimestamp") or not wants_restart(pod.get("annotations")):
+            return
+        workload, receipt = namespace.workload_of(pod), receipts.get(pod["name"])
+        # If the secret was deleted before the canary, the old pods lack what a new one gets.
+        cannot_start = "" if receipt is None or canary.absent else restart_plan.cannot_start(receipt)
+        if not self._is_prevented(namespace, workload, [pod], cannot_start):
+            cause = f"so that one new pod tries version {canary.version} of {secret}"
+            restart_evictions.evict(namespace, workload, pod, cause, self._obstacles)
 
     def _admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:
         """Return the names of the service accounts whose workloads may be due for a canary, by namespace."""
@@ -141,7 +165,6 @@ class Restarts:
 
     def _try_version(self, namespace: Namespace, candidates: list[Candidate], secret: str, canary: Canary) -> None:
         """Restart the workloads that are due to try the canary's version, and remember those restarts."""
-        self._active_until = self._clock() + ACTIVE_SECONDS
         trial, cause = (secret, canary.version), f"to try version {canary.version} of {secret}"
         for chosen in restart_canary.due(candidates, canary):
             previous = restart_plan.restarted_at(chosen.document["spec"])
@@ -153,7 +176,7 @@ class Restarts:
         self, namespace: Namespace, accounts: Set[str], receipts: Receipts, secret: str, canary: Canary
     ) -> Iterator[Candidate]:
         """Yield the workloads of these service accounts, each with the pods that a restart would replace."""
-        skipped = self._versions.skipped(secret)
+        skipped = self._versions.skipped(secret) | dict.fromkeys(canary.last, "last")
         started = {
             pod for pod, receipt in receipts.items() if restart_canary.started_with(receipt, secret, canary.version)
         }
@@ -268,34 +291,52 @@ class Restarts:
     ) -> None:
         """Replace a workload's `rejected` pods, which started with a version that never passed its canary.
 
-        First the pod template is changed. In a later call, the unready pods that the workload's controller would not
-        replace are deleted. New pods no longer get that version, so this cannot repeat and needs no pause.
+        A first pod is removed by itself. Otherwise, the pod template is changed. In a later call, the unready pods that
+        the workload's controller would not replace are deleted. New pods no longer get that version, so this cannot
+        repeat and needs no pause.
         """
         if (document := self._read(namespace, workload, outdated)) is None:
             return
         spec = document["spec"]
         pods = [pod for pod in outdated if pod["name"] in rejected]
         replaceable = self._replaceable(namespace, workload, document, pods)
-        if not restart_plan.is_under_way(spec, replaceable):
-            self._replace_rejected(namespace, workload, document, outdated)
+        first = restart_evictions.first_pod(spec, replaceable, namespace.pods)
+        if first is not None and may_evict(self._api, namespace.name):
+            self._remove_first_pod(namespace, workload, document, first, receipts[first["name"]].serviceaccount)
+        elif not restart_plan.is_under_way(spec, replaceable):
+            self._replace_rejected(namespace, workload, document, outdated, rejected)
         elif rolling_update.is_observed(document):  # otherwise the replacement would have the old template
             # The update of a StatefulSet waits for an unready pod. The other controllers replace it first.
             stuck = pods if workload[0] == "StatefulSet" else restart_plan.without(pods, replaceable)
             for pod in stuck:
                 self._delete(namespace, workload, pod, receipts[pod["name"]].serviceaccount)
 
+    def _remove_first_pod(
+        self, namespace: Namespace, workload: Workload, document: Mapping[str, Any], pod: Metadata, account: str
+    ) -> None:
+        """Remove a rejected pod without changing its workload. One that still serves needs another that does."""
+        self._active_until = self._clock() + ACTIVE_SECONDS
+        if not self._delete(namespace, workload, pod, account) and rolling_update.available(workload[0], document) > 1:
+            restart_evictions.evict(namespace, workload, pod, "because its version was undone", self._obstacles)
+
     def _replace_rejected(
-        self, namespace: Namespace, workload: Workload, document: Mapping[str, Any], outdated: list[Metadata]
+        self,
+        namespace: Namespace,
+        workload: Workload,
+        document: Mapping[str, Any],
+        outdated: list[Metadata],
+        rejected: Set[str],
     ) -> None:
         """Revert the annotation that the canary's restart set, so that pods from before it keep running. If that would
-        not replace every outdated pod, restart the workload again instead.
+        leave an outdated pod other than a first pod, restart the workload again instead.
         """
         path = namespace.path(workload)
         moment: str | None = self._now()
         trial = self._trials.get(path)
         is_ours = trial is not None and trial.moment == restart_plan.restarted_at(document["spec"])
-        if trial is not None and is_ours and restart_plan.all_differ_from(trial.previous, outdated):
-            moment = trial.previous
+        if trial is not None and is_ours:
+            left = [pod["name"] for pod in restart_plan.created_at(trial.previous, outdated)]
+            moment = trial.previous if len(left) <= 1 and rejected >= set(left) else moment
         try:
             if not namespace.set_restarted_at(workload, document, moment):
                 return
@@ -306,15 +347,20 @@ class Restarts:
         self._active_until = self._clock() + ACTIVE_SECONDS
         log.info("%s %s/%s replaces its pods with an undone version", workload[0], namespace.name, workload[1])
 
-    def _delete(self, namespace: Namespace, workload: Workload, pod: Metadata, account: str) -> None:
-        """Delete a pod with an undone version or an ended login if it is not Ready, or report why that failed."""
+    def _delete(self, namespace: Namespace, workload: Workload, pod: Metadata, account: str) -> bool:
+        """Delete a pod with an undone version or an ended login if it is not Ready, or report why that failed.
+
+        Return whether it was deleted.
+        """
         try:
             if namespace.delete_if_unready(pod, account):
                 log.info("pod %s/%s is deleted: it is not Ready with an unusable value", namespace.name, pod["name"])
+                return True
         except ForbiddenError:
             self._obstacles.report(namespace.name, workload, [pod], CANNOT_DELETE)
         except UnavailableError as error:
             self._obstacles.report(namespace.name, workload, [pod], str(error))
+        return False
 
     # -- common steps ----------------------------------------------------------------------------------------------
 

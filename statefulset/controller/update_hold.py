@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from node.model import rolling_update
 from statefulset.controller.quorum_proof import pod_problem
 from statefulset.controller.rollout import REVISION, Document, is_running
 from statefulset.installation import STATEFULSET, pod_names
-from statefulset.kube import pod_status, rolling_update
+from statefulset.kube import pod_status
 
 
 class Deletion(NamedTuple):

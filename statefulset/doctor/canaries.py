@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from node.model.answers import Canary
-from statefulset.client.canaries import describe_canary, describe_later_start, pending_hint
+from statefulset.client.canaries import describe_canary, describe_first_pods, describe_later_start, pending_hint
 from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.finding import DAY_MS, MAX_NAMED, Finding, few
 
@@ -42,11 +42,12 @@ def canaries(facts: Facts) -> Iterator[Finding]:
     slow = [
         (name, canary)
         for name, canary in facts.canaries.items()
-        if canary.restarting and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
+        if canary.is_replacing_pods and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
     ]
     for name, canary in slow[:MAX_NAMED]:
         minutes = (facts.now_ms - canary.since_ms) // 60_000
-        text = f"{name}: the canary has waited {minutes} minutes for new pods of {canary.restarting}"
+        awaited = canary.restarting or describe_first_pods(canary)
+        text = f"{name}: the canary has waited {minutes} minutes for new pods of {awaited}"
         yield Finding("canaries", "warn", text, pending_hint(name, canary))
     if not undone and not slow:
         yield Finding("canaries", "ok", _describe_running(facts.canaries))

@@ -19,6 +19,8 @@ from collections.abc import Iterable, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
+from node.model.labels import holds
+from node.model.labels import selects as selects  # noqa: PLC0414  # it is released under this name too
 from statefulset.kube import pod_status
 
 Document = Mapping[str, Any]
@@ -149,29 +151,9 @@ def admits(selector: Document | None, machine: Machine) -> bool:
         # Unlike an empty label selector, an empty term matches no node.
         (term.get("matchExpressions") or term.get("matchFields"))
         and selects(term, machine.labels)
-        and all(_holds(requirement, {"metadata.name": machine.name}) for requirement in term.get("matchFields") or ())
+        and all(holds(requirement, {"metadata.name": machine.name}) for requirement in term.get("matchFields") or ())
         for term in selector.get("nodeSelectorTerms") or ()
     )
-
-
-def selects(selector: Document, labels: Mapping[str, str]) -> bool:
-    """Return whether a LabelSelector matches these labels. An empty selector matches everything."""
-    return all(labels.get(key) == value for key, value in (selector.get("matchLabels") or {}).items()) and all(
-        _holds(requirement, labels) for requirement in selector.get("matchExpressions") or ()
-    )
-
-
-def _holds(requirement: Document, labels: Mapping[str, str]) -> bool:
-    """Return whether labels meet one requirement of a selector."""
-    value, values = labels.get(requirement["key"]), requirement.get("values") or []
-    operator = requirement.get("operator", "In")
-    if operator in ("Gt", "Lt"):
-        try:
-            return int(value or "") > int(values[0]) if operator == "Gt" else int(value or "") < int(values[0])
-        except (ValueError, IndexError):
-            return False
-    outcomes = {"In": value in values, "NotIn": value not in values, "Exists": value is not None}
-    return (outcomes | {"DoesNotExist": value is None}).get(operator, False)
 
 
 def requests(pod: Document) -> dict[str, Decimal]:

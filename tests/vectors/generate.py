@@ -13,10 +13,9 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from node.model.attributes import NONE, Attributes
 from node.store import commands
+from node.store.canary import FirstPod
 from node.store.levels import NEWEST
-from node.store.rotation import CLEANUP, Rotation
 from statefulset.dev.harness import DevCluster, Options
 
 from .recorders import CLUSTER, CommandRecorder, NodeRecorder, write_json
@@ -33,40 +32,18 @@ def command_stories() -> dict[str, CommandRecorder]:
 
     log.apply(commands.Put, **put_fields("db"))
     log.apply(commands.Put, **put_fields("db", canary=True))
+    vacancy = FirstPod("demo/Deployment/web", "demo/web", 1, evict="web-1", evict_uid="uid-1", steps=1)
+    admitted = FirstPod("demo/Deployment/web", "demo/web", 2, uid="uid-2", steps=2)
+    admit(first_pods=(vacancy,))
+    admit(first_pods=(admitted,))
     admit(restart_stage="all")  # rejected
-    admit(account="demo/web", restart_stage="first", skipped=(("demo/Deployment/old", "unhealthy"),))
-    admit(restart_stage="first", skipped=())
-    admit(restart_stage="all", tried=True)
-    admit(restart_stage="first")  # rejected
-    admit(4, skipped=(("demo/StatefulSet/big", "pending"),))
-    return {"restart stages": log, "kept versions": kept_versions_story()}
-
-
-def kept_versions_story() -> CommandRecorder:
-    log = CommandRecorder()
-    attributes = Attributes(generate={"value": "[a-z]{8}"}, overlap="1h", applier="demo/applier").over(NONE)
-    cleanup = Rotation(1, CLEANUP, 1, spare_unused_ms=1, forced=True)
-    fallback = commands.Fallback((("value", 8),), 1, b"fallback", b"fallback" * 4, cleanup)
-
-    def put(**fields: Any) -> None:
-        log.apply(commands.Put, **put_fields("db", attributes=attributes, **fields))
-
-    put()
-    put(canary=True)  # untried
-    put(released=True, restore=True)
-    put(if_index=1)  # rejected
-    put(canary=True, rotation=cleanup)
-    log.apply(commands.NoteApplier, name="demo/db", index=log.store.index, version=4, outcome="confirmed")
-    log.apply(commands.Admit, name="demo/db", index=log.store.index, wave=1, pod="demo/web")
-    put(canary=True, fallback=fallback)
-    log.apply(commands.Undo, name="demo/db", if_index=1)  # rejected
-    log.apply(commands.Undo, name="demo/db", if_index=log.store.get("demo/db").index, fallback=fallback)
-    put(withdraws=True, without_overlap=("user",))
-    kept = log.store.get("demo/db").released().version
-    log.apply(commands.NoteRotation, name="demo/db", index=log.store.index, rotation=cleanup, version=kept)
-    log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(expires_ms=YEAR_2100_MS))
-    log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(applier=None))
-    return log
+    admit(first_pods=(admitted._replace(outcome="passed"),), tried=True)
+    admit(account="demo/web", restart_stage="all", last=("demo/StatefulSet/cache",))
+    admit(restart_stage="all", last=())
+    log.apply(commands.Put, **put_fields("db", canary=True))
+    admit(first_pods=(vacancy._replace(outcome="waived"), vacancy._replace(outcome="dropped")))
+    log.apply(commands.Undo, name="demo/db")
+    return {"first pods": log}
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:

@@ -96,6 +96,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
     verbs: [get, list, watch]
+  # A canary evicts one pod of a workload only if its disruption budget can allow that.
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]

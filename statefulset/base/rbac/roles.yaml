@@ -153,3 +153,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [delete]
+  # A canary replaces one pod before it restarts a workload. An eviction respects disruption budgets.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]

@@ -123,6 +123,8 @@ class Cluster(World):
         self.listed: list[Pod] = []
         self.uids = itertools.count()
         self.api_is_up, self.restarts_allowed = True, True
+        self.evictions_allowed = False
+        self.budgets: list[dict[str, Any]] = []
         self.workloads: dict[str, Any] = {}
         """The spec of each workload in the namespace shop, by plural/name."""
         self.workload_status, self.may_list_workloads = 200, True
@@ -177,7 +179,7 @@ class Cluster(World):
             ]
 
         driver = super().driver(name)
-        api: Any = SimpleNamespace(request=self._list, may_restart=self._may_restart)
+        api: Any = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
         driver._connected, driver._receipts = connected, receipts
         driver._observer = PodObserver(api, "raftsafe", driver._clock)
         return driver
@@ -185,6 +187,8 @@ class Cluster(World):
     async def _list(self, method: str, path: str, most: int) -> tuple[int, dict[str, str], bytes]:
         if not self.api_is_up:
             raise ApiUnavailable("it cannot be reached")
+        if "/poddisruptionbudgets?" in path:
+            return 200, {}, json.dumps({"metadata": {}, "items": self.budgets}).encode()
         if listed := re.match(r"/apis/apps/v1/namespaces/shop/(\w+)\?", path):
             return self._list_workloads(listed[1])
         if (workload := path.removeprefix("/apis/apps/v1/namespaces/shop/")) != path:
@@ -205,6 +209,9 @@ class Cluster(World):
 
     async def _may_restart(self, account_namespace: str, account: str, namespace: str) -> bool:
         return self.restarts_allowed and (account_namespace, account) == ("raftsafe", "safe-control")
+
+    async def _may_evict(self, account_namespace: str, account: str, namespace: str) -> bool:
+        return self.evictions_allowed and (account_namespace, account) == ("raftsafe", "safe-control")
 
     @property
     def outcome(self) -> str:

@@ -278,4 +278,4 @@ def test_workload_that_wants_no_pod_is_not_waited_for(is_deleted: bool) -> None:
     else:
         web.spec["replicas"] = 0
     shop.run(30)
-    assert (shop.outcome, shop.record.skipped) == ("passed", ())
+    assert (shop.outcome, shop.record.skipped) == ("passed", (("shop/Deployment/web", "gone"),))

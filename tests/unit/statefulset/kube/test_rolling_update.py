@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from statefulset.kube import rolling_update
+from node.model import rolling_update
 
 
 def workload(kind, replicas, strategy=None, /, **status):

@@ -1,0 +1,174 @@
+"""Decides how one pod of a workload tries a version at startup, while the other pods keep serving. Pure.
+
+The leader opens a *vacancy* in the workload, and names a pod that safe-control evicts. The next pod that the workload
+creates, for whatever reason, fills the vacancy. It is admitted by its UID, and no other pod gets the version. If that
+*first pod* is taken away before it has passed, the vacancy opens again. health.py judges the pod.
+
+Every step is stored in a FirstPod, so a new leader or another safe-control continues where one has stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass
+from typing import Final
+
+from node.canaries.health import HolderState
+from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
+from node.canaries.replicas import MIN_READY_PODS, Replicas
+from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_pending
+from node.rotations.census import Pod
+from node.store.canary import FirstPod
+
+CALM_SECONDS: Final = 30.0
+"""How long a vacancy waits for a workload that is creating pods anyway, before one is evicted."""
+MISSED_SECONDS: Final = 10.0
+"""How long a first pod may run without being reported with the version, before it counts as having the old one."""
+MAX_STEPS: Final = 16
+"""Evictions and admissions in one workload. Each first pod needs up to two."""
+
+
+@dataclass(frozen=True)
+class WorkloadView:
+    """What the leader knows about one workload at the moment."""
+
+    pods: Sequence[Pod]
+    replicas: Replicas | None
+    """None if the workload has not been read."""
+    states: Mapping[str, HolderState]
+    """The states of all pods that started with the version, by UID."""
+    connected: Set[str]
+    """The UIDs of the pods whose sidecar is known to be connected."""
+    kept: Set[str]
+    """The UIDs of the pods that a restart would not replace."""
+
+    def pod(self, uid: str) -> Pod | None:
+        return next((pod for pod in self.pods if pod.uid == uid), None)
+
+    @property
+    def ready(self) -> list[Pod]:
+        return [pod for pod in self.pods if pod.status is not None and pod.status.ready and not is_disrupted(pod)]
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether the workload has all its pods, and none of them is starting."""
+        statuses = [pod.status for pod in self.pods if pod.status is not None and not pod.status.leaving]
+        has_all = self.replicas is not None and len(statuses) >= self.replicas.desired
+        return has_all and not any(status.is_starting for status in statuses)
+
+    @property
+    def can_spare_pod(self) -> bool:
+        is_allowed = self.replicas is not None and self.replicas.obstacle is None and self.replicas.has_budget
+        return is_allowed and len(self.ready) >= MIN_READY_PODS
+
+
+def open_vacancy(workload: str, account: str, pods: Sequence[Pod], steps: int = 0) -> FirstPod:
+    """Return a vacancy that any pod can fill which is newer than these."""
+    return FirstPod(workload, account, max((pod.created_ms for pod in pods), default=0), steps=steps)
+
+
+class FirstPodWatch:
+    """What one leader has seen of the first pod of one workload. Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self.phase = Phase.NOT_RESTARTED
+        """What the canary waits for."""
+        self._progress: object = None
+        """Changes whenever the workload's pods or its FirstPod do. Only compared for equality."""
+        self._progress_at = 0.0
+
+    def advance(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod | Rollback:
+        """Return the workload's FirstPod after the next step, which is the same one if there is none yet."""
+        pod = view.pod(first.uid)
+        progress = first, frozenset(each.uid for each in view.pods), pod is not None and _has_started(pod)
+        if progress != self._progress:
+            self._progress, self._progress_at = progress, now
+        idle_seconds = now - self._progress_at
+        if first.steps > MAX_STEPS:
+            return _give_up(first, "its first pods were deleted again and again before one had passed")
+        if not first.uid:
+            return self._fill(first, view, idle_seconds)
+        if pod is None or is_disrupted(pod):
+            return self._fill(first._replace(uid="", evict="", evict_uid=""), view, 0.0)
+        return self._observe(first, pod, view, idle_seconds)
+
+    def _observe(self, first: FirstPod, pod: Pod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
+        """Follow the admitted pod until it has passed."""
+        state = view.states.get(pod.uid)
+        if state is HolderState.HEALTHY:
+            return first._replace(outcome="passed")
+        self.phase = Phase.PENDING if is_pending(pod) else Phase.STARTING
+        if state is HolderState.OBSERVED:
+            self.phase = Phase.OBSERVED
+        if state is not None or not _has_started(pod):
+            return first
+        if pod.uid in view.connected and idle_seconds >= MISSED_SECONDS:  # it stopped waiting for its admission
+            return first._replace(uid="", evict="", evict_uid="")
+        if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
+            return _give_up(first, f"no store node has reported which version its pod {pod.name} started with")
+        return first
+
+    def _fill(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
+        """Admit a new pod to the vacancy, or make room for one."""
+        new = [pod for pod in view.pods if pod.created_ms > first.after_ms and _has_no_files(pod, view)]
+        if scheduled := [pod for pod in new if pod.scheduled]:
+            pod = min(scheduled, key=lambda pod: (pod.created_ms, pod.name))
+            self.phase = Phase.STARTING
+            return FirstPod(first.workload, pod.account, pod.created_ms, uid=pod.uid, steps=first.steps + 1)
+        evicted = view.pod(first.evict_uid)
+        if first.steps and (new or (evicted is not None and is_disrupted(evicted))):
+            self.phase = Phase.PENDING  # the value is not the cause, and it is still untried in this workload
+            return first
+        self.phase = Phase.NOT_EVICTED
+        if evicted is None:
+            return self._make_room(first, view, idle_seconds)
+        if len(view.ready) < MIN_READY_PODS:
+            return first._replace(evict="", evict_uid="")
+        if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
+            hint = "check that safe-control is running, and the pod's Events and disruption budget"
+            return _give_up(first, f"its pod {first.evict} was not evicted {_IN_TIME}; {hint}")
+        return first
+
+    def _make_room(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
+        """Name the pod to evict. A second one is named only after the workload has replaced the last."""
+        may_evict = view.is_calm or (not first.steps and idle_seconds >= CALM_SECONDS)
+        replaceable = [pod for pod in view.ready if pod.uid not in view.kept]
+        if may_evict and view.can_spare_pod and replaceable:
+            pod = min(replaceable, key=_eviction_order)
+            return first._replace(evict=pod.name, evict_uid=pod.uid, steps=first.steps + 1)
+        if view.replicas is not None and view.replicas.obstacle is not None:
+            return first._replace(evict="", evict_uid="", outcome="dropped")
+        if not first.steps:
+            has_nothing_to_lose = view.is_calm and not view.ready
+            is_hopeless = has_nothing_to_lose or idle_seconds >= UNSCHEDULED_SECONDS
+            return first._replace(outcome="waived") if is_hopeless else first
+        if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
+            return _give_up(first, f"no new pod of it has tried the version {_IN_TIME}; check its Events and quotas")
+        self.phase = Phase.UPDATING
+        return first
+
+
+_IN_TIME: Final = f"within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes"
+
+
+def _give_up(first: FirstPod, why: str) -> Rollback:
+    namespace, kind, name = first.workload.split("/")
+    return Rollback(f"{namespace}/{name}: this {kind} has not tried the version: {why}")
+
+
+def _has_started(pod: Pod) -> bool:
+    """Return whether a container of the application has run, so that the pod has had its files."""
+    return pod.status is not None and (pod.status.running or pod.status.crashes > 0)
+
+
+def _has_no_files(pod: Pod, view: WorkloadView) -> bool:
+    return not (_has_started(pod) or is_disrupted(pod) or pod.uid in view.connected)
+
+
+def _eviction_order(pod: Pod) -> tuple[int, str]:
+    """Put first a StatefulSet's highest ordinal, as its rolling update does, and otherwise the oldest pod.
+
+    The newest may be the first pod of another canary.
+    """
+    ordinal = pod.name.rpartition("-")[2]
+    return -int(ordinal) if pod.kind == "StatefulSet" and ordinal.isdecimal() else pod.created_ms, pod.name

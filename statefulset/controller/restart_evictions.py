@@ -1,0 +1,54 @@
+"""Evicts single pods: the one that makes room for a canary's first pod, and a first pod whose version was undone.
+
+The store names the pod by its UID, so an eviction can be repeated, and safe-control remembers nothing. No workload is
+changed, and the API server enforces the disruption budgets.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from node.model.answers import Canary, FirstPod
+from statefulset.controller import restart_plan
+from statefulset.controller.restart_api import Namespace, ObstacleReporter
+from statefulset.controller.restart_plan import Metadata, Workload
+from statefulset.kube.errors import ForbiddenError, ThrottledError, UnavailableError
+
+log = logging.getLogger("safe-control")
+
+_NO_BUDGET: Final = "this pod cannot be evicted now, as when its disruption budget allows none; safe-control retries"
+_REFUSED: Final = "the eviction of this pod was refused; check the ClusterRole raftsafe-restart and admission policies"
+
+
+def orders(canaries: Mapping[str, Canary]) -> Iterator[tuple[str, FirstPod]]:
+    """Yield the secret and the entry of each workload in which a canary waits for an eviction."""
+    for secret, canary in canaries.items():
+        yield from ((secret, first) for first in canary.first_pods if first.evict_uid)
+
+
+def first_pod(spec: Mapping[str, Any], rejected: Iterable[Metadata], listed: Iterable[Metadata]) -> Metadata | None:
+    """Return the workload's only `rejected` pod that no restart is replacing, if its template has other pods too.
+
+    `listed` are all pods of the namespace.
+    """
+    moment = restart_plan.restarted_at(spec)
+    staying = restart_plan.created_at(moment, rejected)
+    if len(staying) != 1:
+        return None
+    others = restart_plan.without(restart_plan.created_at(moment, listed), staying)
+    return staying[0] if restart_plan.controller_of(staying[0]) in map(restart_plan.controller_of, others) else None
+
+
+def evict(namespace: Namespace, workload: Workload, pod: Metadata, cause: str, obstacles: ObstacleReporter) -> None:
+    """Evict a pod, or report why that failed. `cause` completes the log line."""
+    try:
+        if namespace.evict(pod):
+            log.info("pod %s/%s is evicted, %s", namespace.name, pod["name"], cause)
+    except ThrottledError:
+        obstacles.report(namespace.name, workload, [pod], _NO_BUDGET)
+    except ForbiddenError:
+        obstacles.report(namespace.name, workload, [pod], _REFUSED)
+    except UnavailableError as error:
+        obstacles.report(namespace.name, workload, [pod], str(error))
