@@ -8,6 +8,8 @@ may read them, or whether a program such as PostgreSQL accepts them. A pod that 
 from __future__ import annotations
 
 import itertools
+import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
@@ -21,6 +23,12 @@ from statefulset.injector.replacement import volumes
 _OWNER_READS, _GROUP_READS, _ALL_READ = 0o400, 0o040, 0o004
 _NEED_OWN_USER: Final = frozenset({"SAFE_FILE_MODE", "SAFE_FILE_GROUP"})
 """The settings with which the pod's author relies on the sidecar's usual user and group."""
+_TOO_OPEN_FOR_POSTGRESQL: Final = 0o037
+"""The permissions with which PostgreSQL refuses even root's key. For another owner, it refuses the group's too."""
+_POSTGRESQL_IMAGE: Final = re.compile("postgres|postgis|pgvector|timescale|spilo|patroni")
+_POSTGRESQL_SETTING: Final = re.compile("PGDATA|ssl_key_file|PGSSLKEY|sslkey=")
+"""What the server's container has, or that of a client whose library, libpq, has a similar rule."""
+_KEY_FILE: Final = re.compile(r"key|\.pem$", re.IGNORECASE)
 
 
 def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Options:
@@ -64,8 +72,8 @@ def of_sidecar(sidecar: Container, options: Options) -> Options:
 
 
 def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iterator[str]:
-    """Yield a warning for each container that could have read the kubelet's files, but may not read the sidecar's, and
-    one if only the sidecar runs as root.
+    """Yield a warning for each container that could have read the kubelet's files, but may not read or accept the
+    sidecar's, and one if only the sidecar runs as root.
     """
     user = pods.sidecar_user(pod, options)
     is_root_unasked = user == 0 and f"{PREFIX}user" not in (pod["metadata"].get("annotations") or {})
@@ -85,6 +93,29 @@ def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iter
             f"{PREFIX}replace-secrets: container {name} may be unable to read the volume {volume}: its files have mode "
             f"{mode:04o}, and belong to user {user} instead of root; set the pod's fsGroup"
         )
+    if user != 0:
+        for volume in _postgresql_key_volumes(pod, replaced):
+            yield (
+                f"{PREFIX}replace-secrets: PostgreSQL refuses a TLS key in the volume {volume}, whose files belong to "
+                f'user {user} instead of root; set {PREFIX}user: "0", or copy the key in an init container'
+            )
+
+
+def _postgresql_key_volumes(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[str]:
+    """Yield the volumes that PostgreSQL mounts, and that may have a key which it accepts only if root owns it."""
+    for name, volume in replaced.items():
+        # Without `items`, the files' names are unknown.
+        modes = [source.mode for source in volume.sources if not source.items]
+        modes += [item.mode for source in volume.sources for item in source.items if _KEY_FILE.search(item.path)]
+        needs_root = any(mode & _GROUP_READS and not mode & _TOO_OPEN_FOR_POSTGRESQL for mode in modes)
+        if needs_root and any(_uses_postgresql(container) for container, _ in volumes.mounts_of(pod, name)):
+            yield name
+
+
+def _uses_postgresql(container: Container) -> bool:
+    image_name = (container.get("image") or "").rpartition("/")[2]
+    settings = json.dumps([container.get(key) for key in ("command", "args", "env")])
+    return bool(_POSTGRESQL_IMAGE.search(image_name) or _POSTGRESQL_SETTING.search(settings))
 
 
 def _restricted_files(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[tuple[str, Container, int]]:

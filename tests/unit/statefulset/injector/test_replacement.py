@@ -219,3 +219,47 @@ def test_an_added_volume_that_only_root_could_read_gets_a_warning():
     added = web("added", volumeMounts=[mount("db", "/db")], securityContext={"capabilities": {"drop": ["ALL"]}})
     (warning,) = ask(with_added(lambda _: added, secret_volume("db", "db", defaultMode=0o400)))["warnings"]
     assert "container added may be unable to read the volume db" in warning
+
+
+SERVER = {"image": "registry.example/library/postgres:17"}
+NOT_ROOT = {"runAsNonRoot": True, "runAsUser": 999, "fsGroup": 999}
+
+
+def key_warnings(fields, context=NOT_ROOT, annotations=(), **volume):
+    spec = {
+        "containers": [web(volumeMounts=[mount("tls", "/tls")], **fields)],
+        "volumes": [secret_volume("tls", "tls", **{"defaultMode": 0o640, **volume})],
+        "securityContext": context,
+    }
+    warnings = ask(pod(replacing("tls") | dict(annotations), **spec)).get("warnings", [])
+    return [warning for warning in warnings if "PostgreSQL" in warning]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        SERVER,
+        {"image": "ghcr.io/cloudnative-pg/postgis@sha256:" + "0" * 64},
+        {"env": [{"name": "PGDATA", "value": "/data"}]},
+        {"args": ["-c", "ssl_key_file=/tls/tls.key"]},
+        {"env": [{"name": "PGSSLKEY", "value": "/tls/tls.key"}]},
+        {"env": [{"name": "URL", "value": "postgresql://db/shop?sslkey=/tls/tls.key"}]},
+    ],
+)
+@pytest.mark.parametrize("mode", [0o400, 0o600, 0o640])
+def test_a_key_that_postgresql_accepts_only_from_root_gets_a_warning(fields, mode):
+    (warning,) = key_warnings(fields, defaultMode=mode)
+    assert "volume tls" in warning and 'raftsafe.io/user: "0"' in warning and len(warning) <= 256
+
+
+def test_the_key_warning_also_follows_a_chosen_user_and_ends_with_its_remedy():
+    assert key_warnings(SERVER, {"fsGroup": 999}, {"raftsafe.io/user": "999"})
+    assert key_warnings(SERVER, items=[{"key": "tls.key", "path": "server.key"}])
+    assert not key_warnings(SERVER, annotations={"raftsafe.io/user": "0"})
+
+
+def test_there_is_no_key_warning_where_the_move_changes_nothing_for_postgresql():
+    assert not key_warnings({"image": "postgres.example/shop/web:1"})
+    assert not key_warnings(SERVER, {"fsGroup": 999}), "the sidecar is root"
+    assert not key_warnings(SERVER, defaultMode=0o644), "PostgreSQL refuses the Secret's file too"
+    assert not key_warnings(SERVER, items=[{"key": "password", "path": "password"}])
