@@ -196,6 +196,10 @@ spec:
                   description: The generation whose values were written as a canary and have not passed; 0 for none.
                   type: integer
                   format: int64
+                releasedGeneration:
+                  description: With an applier, the last generation whose values were released to applications.
+                  type: integer
+                  format: int64
                 pendingCanary:
                   description: A canary that is being written, and the version before it. It prevents a second write.
                   type: object

@@ -1,7 +1,7 @@
 """Builds the condition WaitingForApplier of a SafeSecret. Pure.
 
-Ready does not depend on it. A GitOps tool may deploy the applier only after the SafeSecret is ready, and a scheduled
-rotation must not make a resource unready whose spec has not changed.
+Ready does not wait for the applier, because a GitOps tool may deploy that only after the SafeSecret is ready. Ready
+becomes false if the applier refuses what a new spec wrote. A rotation never makes an unchanged resource unready.
 
 A secret's *applier* is the workload that installs a new value in an external system, such as a database, before
 applications receive it. `stored` is the secret in the store, and its `applying` field is set until the applier confirms
@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from node.model.answers import Secret
 from statefulset.client import appliers
+from statefulset.controller import reconcile
 from statefulset.controller.reconcile import MAX_MESSAGE_CHARS, Resource, camel_case
 
 TYPE: Final = "WaitingForApplier"
@@ -27,12 +28,15 @@ IN_PROGRESS: Final = "InProgress"
 """The reason while the wait is short and has no known cause."""
 LATE: Final = "Late"
 """The reason when the wait is long and has no known cause."""
+_RELEASED_GENERATION: Final = "releasedGeneration"
+"""The status field with the last generation of the spec whose values applications could get."""
 
 Status = Mapping[str, Any]
 
 
 def updated(resource: Resource, status: Status, stored: Secret | None, now: str) -> dict[str, Any]:
     """Return `status` with the condition, or without it if the secret has no applier. `now` is in RFC 3339."""
+    status = _with_readiness(resource, status, stored, now)
     previous = _find(status)
     others = [condition for condition in status.get("conditions") or () if condition["type"] != TYPE]
     if stored is None or stored.deleted or not stored.applier:
@@ -59,6 +63,19 @@ def warning(before: Status, after: Status) -> str:
     if not condition or condition["reason"] in (NOT_WAITING, IN_PROGRESS) or condition == _find(before):
         return ""
     return str(condition["message"])
+
+
+def _with_readiness(resource: Resource, status: Status, stored: Secret | None, now: str) -> dict[str, Any]:
+    """Return `status` with Ready false from the applier's refusal of this generation until a version is released."""
+    if stored is None or stored.deleted or not stored.applier:
+        return reconcile.with_refusal(resource, status, "", now)
+    generation = resource["metadata"].get("generation", 0)
+    if not stored.applying or stored.applying.released == stored.version:
+        return reconcile.with_refusal(resource, status, "", now) | {_RELEASED_GENERATION: generation}
+    is_refused = reconcile.ready_condition(status).get("reason") == reconcile.REFUSED or (
+        stored.applying.cause == "unhealthy" and status.get(_RELEASED_GENERATION) != generation
+    )
+    return reconcile.with_refusal(resource, status, appliers.describe_wait(stored) if is_refused else "", now)
 
 
 def _find(status: Status) -> Mapping[str, Any]:

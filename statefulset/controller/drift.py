@@ -16,8 +16,7 @@ _MAX_NAMED: Final = 5
 
 def event_message(resource: Resource, stored: Secret | None, has_new_version: bool) -> str:
     """Say what applying the spec to `stored` has reverted. Return "" if nothing, or if the spec is new."""
-    ready = reconcile.ready_condition(resource.get("status") or {})
-    if (ready.get("status"), ready.get("observedGeneration")) != ("True", resource["metadata"].get("generation")):
+    if not reconcile.is_stored(resource):
         return ""
     changes = _describe(resource, stored, has_new_version)
     return changes and f"reverted {changes}; to make a change last, make it in this SafeSecret's manifest"

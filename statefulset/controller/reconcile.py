@@ -54,6 +54,8 @@ FAILED_MARKS: Final = frozenset({"undone", "superseded"})
 """The marks of a version that did not pass its canary."""
 TRYING: Final = "Canary"
 UNDONE: Final = "CanaryUndone"
+STORED: Final = "Stored"
+REFUSED: Final = "ApplierRefused"
 MAX_MESSAGE_CHARS: Final = 1024
 """The length of a condition's message. The API allows 32768, but the message is read in a terminal."""
 
@@ -195,12 +197,20 @@ def _unrecorded_failed_version(resource: Resource, stored: Secret | None, marks:
     return min((version for version in versions if version > before), default=0)
 
 
+def is_stored(resource: Resource) -> bool:
+    """Return whether the status says that this generation of the spec is in the store."""
+    ready = ready_condition(resource.get("status") or {})
+    is_current = ready.get("observedGeneration") == resource["metadata"].get("generation", 0)
+    return is_current and ready.get("reason") in (STORED, REFUSED)
+
+
 def _is_in_sync(resource: Resource, stored: Secret | None, body: Declared) -> bool:
-    """Return whether the store has what the spec declares, at the version that the status records."""
+    """Return whether the store has what the spec declares, and the status says so of this generation and version."""
     status = resource.get("status") or {}
     return (
         stored is not None
         and not stored.deleted
+        and is_stored(resource)
         and not status.get(TRIED_GENERATION)
         and status.get("sealedHash") == sealed_hash(resource)
         and status.get("version") == stored.version
@@ -304,8 +314,19 @@ def _stored_status(resource: Resource, version: int, now: str, is_untried: bool 
         ", without a canary: no pod tested it first" if is_untried else ""
     )
     message += "".join(f"; warning: {warning}" for warning in warnings(resource, now).values())
-    status = _with_ready_condition(resource, True, "Stored", message, now)
+    status = _with_ready_condition(resource, True, STORED, message, now)
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
+
+
+def with_refusal(resource: Resource, status: Mapping[str, Any], refusal: str, now: str) -> dict[str, Any]:
+    """Return `status` as not Ready because the applier refuses the stored spec, or as Ready again if `refusal` is "".
+
+    Any other reason stays, such as that of a canary.
+    """
+    reason, resource = ready_condition(status).get("reason"), {**resource, "status": status}
+    if refusal and reason in (STORED, REFUSED):
+        return _with_ready_condition(resource, False, REFUSED, refusal, now)
+    return _stored_status(resource, status["version"], now) if reason == REFUSED else dict(status)
 
 
 def warnings(resource: Resource, now: str) -> dict[str, str]:

@@ -97,3 +97,67 @@ def test_delivered_counts_only_the_pods_of_a_rotations_canary(api, server, store
     server.node.sidecars.add("api-1", {NAME: 1})
     reconciler.reconcile(NAME)
     assert api.cluster.read(*KEY)["status"]["delivered"] == "1/2"
+
+
+def ready(api):
+    return conditions(api)["Ready"]["status"], conditions(api)["Ready"]["reason"]
+
+
+@pytest.fixture
+def confirmed(api, server, reconciler):
+    declare(api)
+    reconciler.reconcile(NAME)
+    leader_notes(server, "confirmed")
+    reconciler.reconcile(NAME)
+
+
+def refuse_a_changed_spec(api, server, reconciler):
+    declare(api, generate={"password": "bytes:32", "user": "[a-z]{16}"})
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("True", "Stored")
+    leader_notes(server, "waiting", "unhealthy")
+    reconciler.reconcile(NAME)
+
+
+def test_not_ready_from_the_refusal_of_a_spec_until_its_confirmation(api, server, reconciler, confirmed):
+    refuse_a_changed_spec(api, server, reconciler)
+    assert ready(api) == ("False", "ApplierRefused")
+    assert "version 2 waits for the applier shop/applier" in conditions(api)["Ready"]["message"]
+
+    before = api.cluster.read(*KEY)
+    reconciler._now = lambda: "2999-01-01T00:00:00Z"
+    reconciler.reconcile(NAME)
+    assert api.cluster.read(*KEY) == before
+
+    leader_notes(server, "waiting", "absent")
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("False", "ApplierRefused"), "stopping the applier confirms nothing"
+
+    leader_notes(server, "confirmed")
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("True", "Stored") and conditions(api)["Ready"]["message"] == "version 2 is in the store"
+
+
+def test_a_refused_first_version_is_not_ready_until_the_applier_is_removed(api, server, reconciler):
+    declare(api)
+    reconciler.reconcile(NAME)
+    leader_notes(server, "waiting", "unhealthy")
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("False", "ApplierRefused")
+    declare(api, applier="")
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("True", "Stored")
+
+
+def test_a_refused_rotation_leaves_an_unchanged_spec_ready(api, server, store, reconciler, confirmed):
+    store.change("POST", f"/v1/secrets/{NAME}/rotate", {})
+    leader_notes(server, "waiting", "unhealthy")
+    reconciler.reconcile(NAME)
+    assert ready(api) == ("True", "Stored") and conditions(api)["WaitingForApplier"]["reason"] == "Unhealthy"
+
+
+def test_a_revert_during_a_refusal_is_reported(api, server, store, reconciler, confirmed):
+    refuse_a_changed_spec(api, server, reconciler)
+    store.change("POST", f"/v1/secrets/{NAME}/grants", {"add": ["shop/other"]})
+    reconciler.reconcile(NAME)
+    assert "the grant to shop/other" in dict(events(api))["Reverted"] and ready(api) == ("False", "ApplierRefused")
