@@ -1,7 +1,7 @@
-"""Lets the leader find a defective certificate in a canary before it admits a pod.
+"""Lets the leader compare the two versions of a canary: for a defective certificate, and for the changed fields.
 
-From level APPLICATIONS the write itself undoes such a canary (node/store/defect_transitions.py). This covers canaries
-that began below that level, or through a node of an older release, and those whose validity window was moved.
+From level APPLICATIONS the write itself undoes a defective canary (node/store/defect_transitions.py). This covers
+canaries that began below that level, or through a node of an older release, and those whose validity window was moved.
 
 The version *on trial* is the one in the canary pods, and the *settled* version is the one that all other pods have. A
 *defect* makes the fields unusable, such as a key that does not match its certificate.
@@ -9,20 +9,43 @@ The version *on trial* is the one in the canary pods, and the *settled* version 
 
 from __future__ import annotations
 
+import contextlib
+import hmac
 from collections.abc import Iterable
 
 from node.certificates import checks
 from node.crypto.decryptor import Decryptor
 from node.crypto.primitives import NotAuthentic
+from node.model.field_changes import FieldChanges
 from node.store.records import Record
 
 
 class TrialChecker:
-    """Checks the certificates of the versions on trial, and caches the results while their canaries run."""
+    """Checks the versions on trial, and caches the results while their canaries run."""
 
     def __init__(self, decryptor: Decryptor) -> None:
         self._decryptor = decryptor
         self._defects: dict[tuple[bytes, int | None], str] = {}  # by write ID and start of the validity window
+        self._changes: dict[tuple[bytes, bytes], FieldChanges] = {}  # by the write IDs of both versions
+
+    def changes(self, records: Iterable[Record]) -> dict[str, FieldChanges]:
+        """Return the names of the fields that each version on trial changes, by secret."""
+        known, self._changes, by_name = self._changes, {}, {}
+        for record in records:
+            key = record.write_id, record.settled().write_id
+            by_name[record.name] = self._changes[key] = known.get(key) or self._compare(record)
+        return by_name
+
+    def _compare(self, record: Record) -> FieldChanges:
+        settled = record.settled()
+        if settled.deleted:  # pods have no fields to compare with
+            return FieldChanges(changed=frozenset(dict(record.fields)))
+        old, new = dict(settled.fields).keys(), dict(record.fields).keys()
+        changed = frozenset(old & new)
+        with contextlib.suppress(NotAuthentic):  # a damaged version counts as different in every field
+            before, trial = self._decrypt(settled), self._decrypt(record)
+            changed = frozenset(field for field in changed if not hmac.compare_digest(before[field], trial[field]))
+        return FieldChanges(frozenset(new - old), changed, frozenset(old - new))
 
     async def defects(self, records: Iterable[Record]) -> dict[str, str]:
         """Return the reason to undo the canary, by name, for those of `records` that have one."""
