@@ -3,6 +3,7 @@
 Each example first gets a wrong value as a canary, and then good rotations while store pods are deleted. The databases
 also rotate with their applier Pending, and while they are stopped. The only change to an example is a shorter overlap.
 The matrix follows: wrong and good values for each way to consume a secret (matrix.py).
+Then `reach` counts the pods that start with a wrong value in each kind of workload, beside twins (reach/table.py).
 Last, the database guide takes over a login on four servers, and the compromise runbook replaces five (takeover.py).
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
@@ -35,14 +36,16 @@ from .django import Django
 from .example import EXAMPLES, Example
 from .load import StoreDisruption, say
 from .nginx import Nginx
+from .reach import table as reach
 from .row import table
 from .servers import MYSQL_IMAGE
 from .workloads import IMAGE
 
 KINDS: Final = {kind.name: kind for kind in (Nginx, PostgreSQL, Redis, Django)}
 MATRIX: Final = "matrix"
+REACH: Final = "reach"
 TAKEOVER: Final = "takeover"
-PARTS: Final = (*KINDS, MATRIX, TAKEOVER)
+PARTS: Final = (*KINDS, MATRIX, REACH, TAKEOVER)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -50,7 +53,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("examples", nargs="*", help=f"of {', '.join(PARTS)} (default: all)")
     parser.add_argument("--rotations", type=int, default=10, help="good rotations (default: %(default)s)")
     parser.add_argument("--quick", action="store_true", help="one rotation, and by default only the examples")
-    parser.add_argument("--cases", default="", metavar="REGEX", help="select cases of the matrix or the takeover")
+    parser.add_argument("--cases", default="", metavar="REGEX", help="select cases of matrix, reach or takeover")
     parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
     parser.add_argument("--build-only", action="store_true", help="only build the examples' image, for a later run")
     arguments = parser.parse_args()
@@ -140,13 +143,15 @@ def main() -> int:
         images.from_dockerfile(EXAMPLES, IMAGE)
         return 0
     with contextlib.ExitStack() as closing:
-        store = prepare(closing)
+        store = prepare(closing, machines=4 if REACH in arguments.examples else 3)
         kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name in KINDS]
         examples = [kind(store, arguments.patience) for kind in kinds]
         violations = run_examples(store, examples, 1 if arguments.quick else arguments.rotations) if examples else []
         if MATRIX in arguments.examples:
             # A step of the matrix is a whole canary, which can have two stages.
             violations += matrix.run(store, 2 * arguments.patience, arguments.cases)
+        if REACH in arguments.examples:
+            violations += reach.run(store, arguments.patience, arguments.cases)
         if TAKEOVER in arguments.examples:
             with tempfile.TemporaryDirectory(prefix="raftsafe-applications-") as folder:
                 load_image(store.lab, Path(folder) / "mysql.tar", EXAMPLES / "mysql", MYSQL_IMAGE)

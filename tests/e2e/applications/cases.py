@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import re
+import secrets
 import threading
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
@@ -14,7 +15,8 @@ from . import workloads
 from .example import REQUEST_ERRORS
 from .load import get
 from .pods import Pod, is_ready
-from .workloads import AT_ONCE, LATE, NEVER_READY, Program, Way
+from .starts import Starts
+from .workloads import AT_ONCE, LATE, NEVER_READY, RESTARTED_WAYS, Program, Way
 
 NAMESPACE: Final = "matrix"
 OLD_TOKEN: Final = "good-1"
@@ -28,6 +30,7 @@ class Shared:
         self.store, self.patience_seconds = store, patience_seconds
         self.secrets: dict[str, Any] = {}
         self.pods: list[Pod] = []
+        self.starts = Starts(store.lab.folder / f"{NAMESPACE}-{secrets.token_hex(2)}")
         self._commands = threading.Semaphore(2)
 
     def poll(self) -> None:
@@ -54,14 +57,13 @@ def require(condition: object, problem: str) -> None:
 
 class Case(abc.ABC):
     group: ClassVar[str]
-    spec: ClassVar[dict[str, Any]] = {}
 
-    def __init__(self, shared: Shared, label: str, way: Way, program: Program) -> None:
+    def __init__(self, shared: Shared, label: str, way: Way, program: Program, **spec: Any) -> None:
         self.shared, self.way, self.program = shared, way, program
         label = label.lower().replace(" ", "-")
         self.name = f"{self.group}-{label}"
         self.secret = f"{NAMESPACE}/{label}-token"
-        self.manifests = workloads.consumers(self.name, f"{label}-token", way, program, **self.spec)
+        self.manifests = workloads.consumers(self.name, f"{label}-token", way, program, shared.starts, **spec)
         self.outcome = ""
         self.problem = ""
         self._version_before = 0
@@ -115,9 +117,16 @@ class Case(abc.ABC):
 
 
 class WrongValue(Case):
-    """It is undone wherever Kubernetes shows the failure in time. Otherwise, the put must have warned."""
+    """It is undone wherever Kubernetes shows the failure in time. Otherwise, the put must have warned.
+
+    Of two pods that are restarted for a new value, only one starts with it.
+    """
 
     group = "wrong"
+
+    def __init__(self, shared: Shared, way: Way, program: Program) -> None:
+        spec = {"replicas": 2} if way in RESTARTED_WAYS else {}
+        super().__init__(shared, f"{way.name}-{program.failure}", way, program, **spec)
 
     def run(self) -> str:
         advice = self.put(self.program.wrong_token, "--canary")
@@ -126,7 +135,11 @@ class WrongValue(Case):
             require(f"{NAMESPACE}/{self.name}" in canary["why"], f"undone for another reason: {canary['why']}")
             self.wait_until_serving(OLD_TOKEN)
             require("undone" in self.shared.safe("rollout", "status", self.secret, code=1), "the undo is not shown")
-            return "undone"
+            if self.way not in RESTARTED_WAYS:
+                return "undone"
+            count = len(self.shared.starts.pods(self.program.value_format.format(self.program.wrong_token), self.name))
+            require(count == 1, f"{count} pods started with the wrong value")
+            return "undone after one pod"
         never_loads = self.way in (Way.FILE, Way.JOB)
         looks_healthy = self.way in (Way.SIGNAL, Way.HTTP) and self.program not in (AT_ONCE, NEVER_READY)
         require(never_loads or looks_healthy, f"it was not undone; the put said: {advice}")
@@ -184,10 +197,9 @@ class LateFailure(Case):
     """Without a canary, the only pod is replaced by one that exits late. The printed command must repair that."""
 
     group = "late"
-    spec: ClassVar = {"strategy": {"type": "Recreate"}}
 
     def __init__(self, shared: Shared) -> None:
-        super().__init__(shared, "failure", Way.VARIABLE, LATE)
+        super().__init__(shared, "failure", Way.VARIABLE, LATE, strategy={"type": "Recreate"})
 
     def run(self) -> str:
         self.put(self.program.wrong_token)

@@ -32,12 +32,18 @@ def say(text: str) -> None:
     print(f"[{time.strftime('%H:%M:%S')}] {text}\n", end="", flush=True)
 
 
-def get(address: str, port: int, path: str = "/", tls: ssl.SSLContext | None = None) -> bytes:
+def get(
+    address: str,
+    port: int,
+    path: str = "/",
+    tls: ssl.SSLContext | None = None,
+    timeout_seconds: float = REQUEST_TIMEOUT_SECONDS,
+) -> bytes:
     """Send one request over a new connection, without a retry, and return the body."""
     if tls:
-        connection = http.client.HTTPSConnection(address, port, timeout=REQUEST_TIMEOUT_SECONDS, context=tls)
+        connection = http.client.HTTPSConnection(address, port, timeout=timeout_seconds, context=tls)
     else:
-        connection = http.client.HTTPConnection(address, port, timeout=REQUEST_TIMEOUT_SECONDS)
+        connection = http.client.HTTPConnection(address, port, timeout=timeout_seconds)
     with contextlib.closing(connection):
         connection.request("GET", path)
         response = connection.getresponse()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import shutil
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -34,7 +35,7 @@ def all_cases(shared: Shared) -> list[Case]:
         GoodValue(shared, number, way, workloads.NEVER_READY if number % 3 else workloads.AT_ONCE, disturbance)
         for number, (way, disturbance) in enumerate(itertools.product(TRYING_WAYS, DISTURBANCES), start=1)
     ]
-    wrong = [WrongValue(shared, f"{way.name}-{program.failure}", way, program) for way in Way for program in FAILURES]
+    wrong = [WrongValue(shared, way, program) for way in Way for program in FAILURES]
     return sorted([*good, *wrong, LateFailure(shared)], key=lambda case: (*TRYING_WAYS, *Way).index(case.way))
 
 
@@ -78,6 +79,7 @@ def _create(shared: Shared, documents: Sequence[Document]) -> None:
 
 def _remove(shared: Shared) -> None:
     shared.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found")
+    shutil.rmtree(shared.starts.folder, ignore_errors=True)
     shared.poll()
     if shared.secrets:
         shared.safe("purge", *shared.secrets, "--yes")

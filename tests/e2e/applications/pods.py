@@ -8,8 +8,9 @@ import os
 import subprocess
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
+from urllib.parse import quote
 
 from ...lab.lab import Lab
 
@@ -23,10 +24,12 @@ def is_ready(pod: Pod) -> bool:
 
 
 class Pods:
-    """The pods with the label app=web in one namespace, and their files of one secret."""
+    """The pods that match a label selector in one namespace, and their files of one secret."""
 
-    def __init__(self, lab: Lab, namespace: str, secret: str) -> None:
-        self._lab, self._namespace, self._secret = lab, namespace, secret
+    def __init__(self, lab: Lab, namespace: str, secret: str, selector: str = "app=web") -> None:
+        self._lab, self._namespace, self._secret, self._selector = lab, namespace, secret, selector
+        self.on_change: Callable[[], None] | None = None
+        """Called after each change of a pod, so that it sees every state."""
         self._existing: dict[str, Pod] = {}
         """By UID."""
         self._starts: dict[str, int] = {}
@@ -36,7 +39,7 @@ class Pods:
     @contextlib.contextmanager
     def watched(self) -> Iterator[None]:
         # Without a resourceVersion, the watch fails if the API server's cache does not catch up with etcd in time.
-        query = "watch=1&resourceVersion=0&labelSelector=app%3Dweb&timeoutSeconds=86400"
+        query = f"watch=1&resourceVersion=0&labelSelector={quote(self._selector)}&timeoutSeconds=86400"
         command = ["kubectl", "get", "--raw", f"/api/v1/namespaces/{self._namespace}/pods?{query}"]
         with subprocess.Popen(command, env=os.environ | self._lab.env, stdout=subprocess.PIPE) as watch:
             reader = threading.Thread(target=self._follow, args=[watch.stdout], daemon=True)
@@ -53,6 +56,8 @@ class Pods:
                 self._watch_error = event["object"]["message"]
                 return
             self._record(event)
+            if on_change := self.on_change:
+                on_change()
         self._watch_error = "it ended"
 
     def _record(self, event: dict[str, Any]) -> None:

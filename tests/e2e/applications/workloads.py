@@ -9,6 +9,8 @@ import enum
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from . import starts
+
 IMAGE: Final = "localhost/raftsafe/examples:1"
 PORT: Final = 8080
 PROGRAMS: Final = Path(__file__).with_name("programs")
@@ -24,6 +26,9 @@ class Way(enum.StrEnum):
     SIDECAR = "native sidecar"
     JOB = "Job"
     TWO = "two workloads"
+
+
+RESTARTED_WAYS: Final = (Way.VARIABLE, Way.SIDECAR, Way.TWO)
 
 
 class Program(NamedTuple):
@@ -64,7 +69,7 @@ FAILURES: Final = (AT_ONCE, LATE, NEVER_READY, SILENT)
 _NOTIFY: Final = {
     Way.SIGNAL: "signal HUP /shared/pid",
     Way.HTTP: "http POST http://127.0.0.1:9000/reload",
-    **dict.fromkeys((Way.VARIABLE, Way.SIDECAR, Way.TWO), "restart"),
+    **dict.fromkeys(RESTARTED_WAYS, "restart"),
 }
 
 
@@ -79,18 +84,23 @@ def backend() -> list[Document]:
     ]
 
 
-def consumers(name: str, secret: str, way: Way, program: Program, **spec: Any) -> list[Document]:
+def consumers(
+    name: str, secret: str, way: Way, program: Program, reports: starts.Starts, **spec: Any
+) -> list[Document]:
     """Return a service account and its workloads, whose pods have the label case=`name`.
 
-    The workload `name` runs the program. `spec` is added to its spec.
+    The workload `name` runs the program, and reports its starts. `spec` is added to the spec of each workload.
     """
     if way in (Way.VARIABLE, Way.JOB, Way.TWO):
         settings, setup = {"env": f"{secret} as TOKEN"}, 'TOKEN_FILE=/shared/token; printf %s "$TOKEN" > $TOKEN_FILE'
     else:
         settings, setup = {"secrets": secret}, f"TOKEN_FILE=/run/secrets/raftsafe/{secret}"
     settings |= {"inject": "true"} | ({"notify": _NOTIFY[way]} if way in _NOTIFY else {})
-    server = _container("app", f"{setup}; export TOKEN_FILE; {program.script}", program.probes)
+    server = _container("app", f"{setup}; export TOKEN_FILE; {starts.REPORT}; {program.script}", program.probes)
+    server["env"] = starts.VARIABLES
+    server["volumeMounts"].append(starts.MOUNT)
     pod = _pod([server], name)
+    pod["volumes"].append(reports.volume)
     if way == Way.SIGNAL:
         settings["user"] = "0"
     elif way == Way.HTTP:
@@ -104,7 +114,7 @@ def consumers(name: str, secret: str, way: Way, program: Program, **spec: Any) -
     documents = [_object("v1", "ServiceAccount", name), _workload(kind, name, metadata, pod, **spec)]
     if way == Way.TWO:  # this one is restarted first, and works with any value
         unaffected = _pod([_container("app", _BACKEND, _listens(PORT))], name)
-        documents.append(_workload("Deployment", f"front-{name}", metadata, unaffected))
+        documents.append(_workload("Deployment", f"front-{name}", metadata, unaffected, **spec))
     return documents
 
 
