@@ -45,7 +45,7 @@ class Canary:
         scene, row = self._scene, self._row
         self._safe("rollout", "status", self._secret, "--wait", "--timeout", "120")
         victims = self._victims()
-        dry_run = "" if row.one_pod_goes_first else self._write(row.value, "--canary", "--dry-run")
+        dry_run = "" if row.one_pod_goes_first else self._dry_run()
         with scene.measured() as result:
             advice = self._write(row.value, "--canary")
             self._disturb(victims)
@@ -98,6 +98,10 @@ class Canary:
 
     def _first_holder(self) -> Pod:
         return self._scene.wait("a pod is Ready with the value", lambda: [*filter(is_ready, self._scene.holders())])[0]
+
+    def _dry_run(self) -> str:
+        declared = {"fields": {FIELD: self._row.value}, "for": [f"{self._scene.namespace}/default"], "canary": True}
+        return self._safe("apply", "-f", "-", "--dry-run", stdin=json.dumps({"secrets": {self._secret: declared}}))
 
     def _write(self, value: Value, *options: str) -> str:
         return self._safe("put", self._secret, "--field", FIELD, "--timeout", "120", *options, stdin=value)
