@@ -25,7 +25,8 @@ TOKENS: Final = "/apis/authentication.k8s.io/v1/tokenreviews"
 ACCESS: Final = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
 PODS: Final = re.compile(r"/api/v1(?:/namespaces/([^/?]+))?/pods\?(.*)")
 WORKLOADS: Final = re.compile(
-    r"/apis/(?:batch|apps)/v1(?:/namespaces/[^/?]+)?/(?:cronjobs|deployments|statefulsets|daemonsets)\?.*"
+    r"/apis/(?:batch|apps|policy)/v1(?:/namespaces/([^/?]+))?"
+    r"/(cronjobs|deployments|statefulsets|daemonsets|poddisruptionbudgets)\?.*"
 )
 METADATA: Final = re.compile(r"/api/v1/(pods|serviceaccounts)\?(.*)")
 KINDS: Final = {
@@ -84,6 +85,8 @@ class ReviewApi:
         self.switches = Switches()
         self.pods: dict[str, dict[str, Any]] = {}
         """The pods that exist, by name."""
+        self.workloads: dict[str, list[dict[str, Any]]] = {}
+        """The workloads that exist, by resource."""
         self.metadata = {"pods": MetadataStore(), "serviceaccounts": MetadataStore()}
         """By resource, the objects that tokens were issued for."""
         self.requests: Counter[str] = Counter()
@@ -115,8 +118,12 @@ class ReviewApi:
         if pod_list := PODS.fullmatch(path):
             # The groups of the pattern are the namespace, if there is one, and the query.
             return 200, self._list_pods(pod_list[1], parse_qs(pod_list[2]))
-        if WORKLOADS.fullmatch(path):
-            return 200, {"kind": "List", "metadata": {}, "items": []}
+        if workload_list := WORKLOADS.fullmatch(path):
+            namespace, resource = workload_list.groups()
+            found = [
+                each for each in self.workloads.get(resource, ()) if namespace in (None, each["metadata"]["namespace"])
+            ]
+            return 200, {"kind": "List", "metadata": {}, "items": found}
         if self.switches.review_status:
             return self.switches.review_status, _problem(self.switches.review_status)
         spec = body.get("spec")

@@ -23,7 +23,7 @@ def start_sidecars(cluster: DevCluster, names: Iterable[str], namespace: str) ->
     deadline = time.monotonic() + TIMEOUT_SECONDS
 
     def count_waiting() -> int:
-        waiting[:] = [each for each in waiting if not _has_secrets(each)]
+        waiting[:] = [each for each in waiting if not has_secrets(each)]
         return len(waiting)
 
     def wait_for_fewer_than(limit: int) -> None:
@@ -41,7 +41,7 @@ def start_sidecars(cluster: DevCluster, names: Iterable[str], namespace: str) ->
     return started
 
 
-def _has_secrets(workload: Workload) -> bool:
+def has_secrets(workload: Workload) -> bool:
     try:
         return bool(json.loads((workload.mount / "..data/..manifest.json").read_bytes())["complete"])
     except FileNotFoundError:
