@@ -14,6 +14,9 @@ from statefulset.dev.harness import DevCluster, Options
 
 NAMESPACE: Final = "demo"
 DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (f"{NAMESPACE}/*",))
+RESTARTED_PREFIX: Final = "web-"
+"""The start of the names of the pods that read their secret only at startup (deployment.py)."""
+RESTARTED_SETTINGS: Final = {"SAFE_NOTIFY": "restart", "SAFE_SECRETS": "shop/key"}
 
 
 class Application(BaseHTTPRequestHandler):
@@ -60,7 +63,9 @@ class Cluster(DevCluster):
         self.applications = Applications(self, bad)
 
     def _marked(self, env: dict[str, str]) -> dict[str, str]:
-        if "SAFE_POD" in env:  # each request is a process, and a hundred of them share the processors
+        if env.get("SAFE_POD", "").startswith(RESTARTED_PREFIX):
+            env = env | RESTARTED_SETTINGS
+        elif "SAFE_POD" in env:  # each request is a process, and a hundred of them share the processors
             url = f"http://127.0.0.1:{self.applications.server_port}/{env['SAFE_POD']}"
             env = env | {"SAFE_NOTIFY": f"http POST {url} spread=5 timeout=30"}
             env = env | {"SAFE_VERIFY": f"http GET {url} within=10 timeout=30"}
