@@ -80,7 +80,7 @@ class FirstPodWatch:
     def advance(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod | Rollback:
         """Return the workload's FirstPod after the next step, which is the same one if there is none yet."""
         pod = view.pod(first.uid)
-        progress = first, frozenset(each.uid for each in view.pods), pod is not None and _has_started(pod)
+        progress = first, {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
         if progress != self._progress:
             self._progress, self._progress_at = progress, now
         idle_seconds = now - self._progress_at

@@ -2,7 +2,7 @@
 
 A *canary* gives a new value to a few pods first. Pods that reload the secret while they run get it in *waves*: one pod,
 then a quarter, then all. A pod that reads it only at startup (`pinned`) cannot, so safe-control, the controller,
-restarts its workload and a new pod tries it.
+replaces it and the new pod tries the value.
 
 A `Rollout` has one `Standing`, or status report, for each pod. A pod is `outside_canary` if it is the secret's applier
 or does not use the secret.
@@ -21,7 +21,7 @@ from node.model.evidence import Gap
 from node.model.pods import has_probe, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
-from statefulset.client import canaries, evidence
+from statefulset.client import canaries, evidence, whole_restarts
 from statefulset.client.evidence import Witness
 from statefulset.client.merge import Rollout, full_name
 from statefulset.controller.restart_plan import Workload
@@ -102,7 +102,7 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     warnings = [
         *_describe_untried(rollout, witnesses),
         *evidence.describe_gaps(rollout, consumers),
-        *evidence.grouped(_find_risks(rollout, cluster, restarted)),
+        *evidence.grouped(_find_risks(rollout, cluster, restarted - whole_restarts.with_first_pod(consumers))),
     ]
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
     notes = [canaries.describe_later_start(rollout.canary), *(f"warning: {warning}" for warning in warnings)]

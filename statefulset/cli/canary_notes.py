@@ -3,7 +3,7 @@
 The write has already succeeded, so a check that fails or takes too long causes only a warning.
 
 A *canary* gives a new value to a few pods first. Pods that reload the secret get it in *waves*. For pods that read it
-only at startup, safe-control restarts a workload. `HIDDEN` replaces the namespace of a pod that the user may not see.
+only at startup, safe-control replaces them. `HIDDEN` replaces the namespace of a pod that the user may not see.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumers
@@ -20,7 +20,7 @@ from sidecar.wire import reasons
 from statefulset import installation, output
 from statefulset.cli import answers, canary_advice
 from statefulset.cli.canary_advice import Advice, ClusterView, PodDetails
-from statefulset.client import evidence, rollouts
+from statefulset.client import evidence, rollouts, whole_restarts
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout
 from statefulset.client.together import BackgroundCall
@@ -38,41 +38,53 @@ TIMEOUT_SECONDS: Final = 8.0
 APPLY_TIMEOUT_SECONDS: Final = 30.0
 """How long those about all secrets of a file may."""
 RESTART_PLAN: Final = "one workload is restarted to try it"
+_FIRST_POD_PLAN: Final = "one pod is replaced to try it"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets that one message names."""
 
 
+class _Notes(NamedTuple):
+    """What to say about one canary."""
+
+    plan: str
+    warnings: Sequence[str]
+
+
 def note_put(client: Client, name: str, *, with_plan: bool = True) -> None:
     """Warn of the ways in which a wrong value could pass the canary of a secret, after saying how that proceeds."""
-    advice = _fetch_advice(client, name, time.monotonic() + TIMEOUT_SECONDS)
-    if with_plan and (plan := _describe_plan(advice)):
+    plan, warnings = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS)
+    if with_plan and plan:
         output.note(f"{plan}; follow it: safe rollout status {name} --wait")
-    for warning in advice.warnings:
+    for warning in warnings:
         output.note(warning)
 
 
 def note_applied(client: Client, names: Sequence[str]) -> None:
     """Report how the canaries of these secrets will proceed. Secrets with the same plan share one line."""
     deadline = time.monotonic() + APPLY_TIMEOUT_SECONDS
-    advice = {name: _fetch_advice(client, name, min(deadline, time.monotonic() + TIMEOUT_SECONDS)) for name in names}
-    for plan in dict.fromkeys(filter(None, map(_describe_plan, advice.values()))):
-        output.note(
-            f"{output.few([name for name in names if _describe_plan(advice[name]) == plan], MAX_NAMES_SHOWN)}: {plan}"
-        )
-    for warning in dict.fromkeys(warning for secret_advice in advice.values() for warning in secret_advice.warnings):
-        concerned = output.few([name for name in names if warning in advice[name].warnings], MAX_NAMES_SHOWN)
+    notes = {name: _fetch_notes(client, name, min(deadline, time.monotonic() + TIMEOUT_SECONDS)) for name in names}
+    for plan in dict.fromkeys(each.plan for each in notes.values() if each.plan):
+        output.note(f"{output.few([name for name in names if notes[name].plan == plan], MAX_NAMES_SHOWN)}: {plan}")
+    for warning in dict.fromkeys(warning for each in notes.values() for warning in each.warnings):
+        concerned = output.few([name for name in names if warning in notes[name].warnings], MAX_NAMES_SHOWN)
         output.note(f"{concerned}: {warning}" if len(names) > 1 else warning)
 
 
-def _describe_plan(advice: Advice) -> str:
-    """Describe the steps of the canary; "" if no pod gets the value during it."""
+def _describe_plan(advice: Advice, with_first_pod: int) -> str:
+    """Describe the steps of the canary; "" if no pod gets the value during it.
+
+    `with_first_pod` is the number of workloads in which one pod goes first.
+    """
     first = "one running pod gets it" if advice.restarts else "its only pod gets it"
     waves = {0: "", 1: first, 2: "one pod gets it first, then the other"}.get(advice.wave_pods, answers.CANARY_WAVES)
     restarts = {0: "", 1: RESTART_PLAN}.get(advice.restarted_workloads, f"{RESTART_PLAN} first, then the rest")
+    if with_first_pod and advice.restarts:
+        others = ", then one of each other workload" if with_first_pod > 1 else ""
+        restarts = f"{_FIRST_POD_PLAN}{others}, then all are restarted"
     return "; then ".join(filter(None, (waves, restarts)))
 
 
-def _fetch_advice(client: Client, name: str, deadline: float) -> Advice:
+def _fetch_notes(client: Client, name: str, deadline: float) -> _Notes:
     """Query the nodes and the API server for advice on a canary.
 
     `deadline` is in monotonic seconds. The API server is queried only if the store is reached through it (`tunnel`).
@@ -85,7 +97,7 @@ def _fetch_advice(client: Client, name: str, deadline: float) -> Advice:
     except ClientError as error:
         why = error.message
     if rollout is None:
-        return Advice([f"warning: no workload was checked, so a wrong value may pass: {why}"])
+        return _Notes("", [f"warning: no workload was checked, so a wrong value may pass: {why}"])
     consumers = BackgroundCall(functools.partial(evidence.ask_consumers, client, name))
     cluster, tunnel = ClusterView(), client.connection.tunnel
     if tunnel is not None:
@@ -93,7 +105,9 @@ def _fetch_advice(client: Client, name: str, deadline: float) -> Advice:
             functools.partial(view_cluster, tunnel.user.session, tunnel.namespace, rollout)
         )
         cluster = cluster_request.result_by(deadline, cluster)
-    return canary_advice.advise(rollout, cluster, consumers.result_by(deadline, Consumers(error=why)))
+    listed = consumers.result_by(deadline, Consumers(error=why))
+    advice = canary_advice.advise(rollout, cluster, listed)
+    return _Notes(_describe_plan(advice, len(whole_restarts.with_first_pod(listed))), advice.warnings)
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:

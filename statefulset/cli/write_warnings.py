@@ -1,4 +1,5 @@
-"""Warns, before a value is written, that it will reach no application, as after a mistyped name of a field or secret.
+"""Warns, before a value is written, that it will reach no application, as after a mistyped name of a field or secret,
+or that its canary will restart a whole workload.
 
 These lookups never fail a command. They are skipped for a user who may not read the secret's metadata.
 """
@@ -63,7 +64,8 @@ def _warn_of_new_secret(client: Client, name: str) -> None:
 def warn_of_fields(
     client: Client, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool, is_patch: bool = False
 ) -> None:
-    """Warn of the fields that a write adds or changes, and that no pod reads.
+    """Warn of the fields that a write adds or changes, and that no pod reads. With a canary, also warn of workloads in
+    which no pod can go first.
 
     `sizes` has the fields that it writes. One with its stored size may be unchanged, unless it is named in a patch.
     """
@@ -74,15 +76,35 @@ def warn_of_fields(
         return  # the commonest write has no name to mistype, and is spared a list of pods
     changes = unread_fields.changes_by_size(before, dict.fromkeys(sizes) if is_patch else sizes)
     changes = dataclasses.replace(changes.without(stored.reserved), removed=frozenset())
-    if not changes.written:
+    if not (changes.written or canary):
         return
+    consumers = _ask_consumers(client, stored)
+    if changes.written:
+        readings, others = unread_fields.readings_of(consumers), before.keys() - stored.reserved
+        for warning in unread_fields.describe_unread(stored.name, changes, others, readings, canary=canary):
+            output.note(f"warning: {warning}")
+    if canary:
+        _warn_of_whole_restarts(stored.name, consumers)
+
+
+def warn_of_rotation(client: Client, name: str) -> None:
+    """Warn of the workloads in which no pod can go first, if the secret's rotations have a canary."""
+    if (stored := read_for_put(client, name, canary=False)) is not None and stored.rotate_canary:
+        _warn_of_whole_restarts(name, _ask_consumers(client, stored))
+
+
+def _ask_consumers(client: Client, stored: Secret) -> Consumers:
     from statefulset.client import evidence  # slow to import
 
     ask = functools.partial(evidence.ask_consumers, client, stored.name)
-    readings = unread_fields.readings_of(_in_time(ask, Consumers(error="timed out"))) if stored.grants else set()
-    others = before.keys() - stored.reserved
-    for warning in unread_fields.describe_unread(stored.name, changes, others, readings, canary=canary):
-        output.note(f"warning: {warning}")
+    return _in_time(ask, Consumers(error="timed out")) if stored.grants else Consumers()
+
+
+def _warn_of_whole_restarts(name: str, consumers: Consumers) -> None:
+    from statefulset.client import whole_restarts  # slow to import
+
+    for warning in whole_restarts.describe(consumers):
+        output.note(f"warning: {name}: {warning}")
 
 
 def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> None:

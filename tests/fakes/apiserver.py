@@ -213,11 +213,11 @@ class ApiServer:
         return {"kind": "Review", "metadata": {}, "spec": spec, "status": {"allowed": allowed}}
 
     def _evict(self, key: Key) -> None:
-        """Evict a pod, with a disruption budget of one for all pods with the same `component`."""
+        """Evict a pod, with a disruption budget of one for all pods with the same `component`, if it has that label."""
         with self.cluster.changed:
             label = "app.kubernetes.io/component"
-            selector = f"{label}={self.cluster.get(key)['metadata']['labels'][label]}"
-            for each in self.cluster.list("", "pods", key[2], selector):
+            component = self.cluster.get(key)["metadata"]["labels"].get(label)
+            for each in self.cluster.list("", "pods", key[2], f"{label}={component}") if component else ():
                 if not pod_status.ready(each):
                     raise Refusal(429, "the budget needs the others")
             self.cluster.delete(key)

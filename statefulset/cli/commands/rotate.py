@@ -10,7 +10,7 @@ from node.model import requests, routes
 from node.model.answers import Secret
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing, rotation_warnings
+from statefulset.cli import answers, cluster_notes, options, parsing, rotation_warnings, write_warnings
 from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
@@ -88,6 +88,8 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
     if force and now:
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
+        if not (now or force):
+            write_warnings.warn_of_rotation(client, name)
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
         cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)

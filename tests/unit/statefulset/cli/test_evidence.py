@@ -18,8 +18,8 @@ class Kubernetes:
     """The API server as a store node sees it. Adding a pod also connects its sidecar to the node."""
 
     def __init__(self, node):
-        self.node, self.lists, self.spec = node, defaultdict(list), {}
-        self.status, self.permits_restarts = 200, True
+        self.node, self.lists, self.spec = node, defaultdict(list), {"replicas": 2}
+        self.status, self.permits_restarts, self.permits_evictions = 200, True, True
 
     async def request(self, method, path, most):
         items = self.lists.get(path.partition("?")[0].rpartition("/")[2])
@@ -27,6 +27,9 @@ class Kubernetes:
 
     async def may_restart(self, *_):
         return self.permits_restarts
+
+    async def may_evict(self, *_):
+        return self.permits_evictions
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
             namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="", **receipt):  # fmt: skip
@@ -104,7 +107,7 @@ def put(safe, *options):
 def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, pod, start, remedy):
     kubernetes.add(**pod)
     kubernetes.add("good", "signal", verify=True)
-    _, warning = put(safe)
+    _, warning = (line for line in put(safe) if "in one pod first" not in line)
     assert warning.startswith(f"warning: {start}") and remedy in warning
 
 
@@ -114,10 +117,13 @@ def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes
         ([{"verify": True, "old": True}], "its only pod gets it"),
         ([{"verify": True}] * 2, "one pod gets it first, then the other"),
         ([{"verify": True, "notify": "http"}] * 3, "one pod gets it first, then a quarter, then all"),
-        ([{"notify": "restart"}, {"notify": "restart", "ready": False}], "one workload is restarted to try it"),
         (
-            [{"notify": "restart", "name": name} for name in "ab"],
-            "one workload is restarted to try it first, then the rest",
+            [{"notify": "restart"}] * 2 + [{"notify": "restart", "ready": False}],
+            "one pod is replaced to try it, then all are restarted",
+        ),
+        (
+            [{"notify": "restart", "name": name} for name in "aabb"],
+            "one pod is replaced to try it, then one of each other workload, then all are restarted",
         ),
     ],
 )
@@ -125,6 +131,35 @@ def test_well_configured_workloads_get_only_the_plan(safe, kubernetes, pods, pla
     for pod in pods:
         kubernetes.add(**pod)
     assert put(safe) == [f"{plan}; follow it: safe rollout status {NAME} --wait"]
+
+
+@pytest.mark.parametrize(
+    ("cause", "remedy"),
+    [
+        ("one replica", "it has one replica"),
+        ("unready", "fewer than two of its pods are Ready"),
+        ("strict budget", "PodDisruptionBudget"),
+        ("used budget", "PodDisruptionBudget"),
+        ("permission", "apply the manifests"),
+    ],
+)
+def test_whole_restart_is_announced_before_the_write_and_in_a_dry_run(safe, kubernetes, cause, remedy):
+    kubernetes.add(notify="restart")
+    kubernetes.add(notify="restart", ready=cause != "unready")
+    kubernetes.spec["replicas"] = 1 if cause == "one replica" else 2
+    kubernetes.permits_evictions = cause != "permission"
+    if cause.endswith("budget"):
+        status = {"desiredHealthy": 2 if cause == "strict budget" else 1, "expectedPods": 2}
+        budget = {"metadata": {"namespace": "payments", "name": "all"}, "spec": {"selector": {}}, "status": status}
+        kubernetes.lists["poddisruptionbudgets"].append(budget)
+    declared = json.dumps({"secrets": {NAME: {"value": "three", "canary": True}}}).encode()
+    previewed = safe("apply", "-f", "-", "--dry-run", stdin=declared)
+    refused = safe("put", NAME, "--canary", "--if-version", "7", stdin=b"two")
+    warning, plan = put(safe)
+    assert warning.startswith(f"warning: {NAME}: StatefulSet payments/web cannot try the value in one pod first")
+    assert remedy in warning and plan.startswith("one workload is restarted to try it; ")
+    assert (previewed.code, warning in previewed.error) == (0, True), previewed.error
+    assert refused.code != 0 and warning in refused.error
 
 
 def test_workload_that_is_not_restarted_leaves_the_value_untried(safe, kubernetes):

@@ -12,6 +12,7 @@ import pytest
 from node.clock import SystemClock
 from node.generated.steps import next_step
 from node.settings import Settings
+from node.store.canary import FirstPod
 from node.store.command_bytes import encode
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire.messages import Report
@@ -360,3 +361,87 @@ def test_wait_for_an_applier_does_not_block_the_restart_for_another_secret(api, 
     server.node.sidecars.add("web-0", {SECRET: 1, "shop/other": 2}, namespace="shop", report=report)
     start_control().reconcile()
     assert web.restarted is not None
+
+
+def order_eviction(web, admit, pod="web-1"):
+    uid = web.cluster.get(("", "pods", "shop", pod))["metadata"]["uid"]
+    admit(1, first_pods=(FirstPod(f"shop/{web.kind}/web", "shop/web", 1, evict=pod, evict_uid=uid),))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_only_the_named_pod_is_evicted_and_not_its_successor(api, server, start_control, put, admit, kind):
+    web = Workload(api, server, kind)
+    put("dHdv", canary=True)
+    order_eviction(web, admit)
+    assert start_control().reconcile()
+    assert web.pods() == ["web-0"]
+    web.create_pod(1, 2)
+    start_control().reconcile()
+    assert (web.pods(), web.restarted, api.cluster.denied) == (["web-0", "web-1"], None, [])
+
+
+def test_eviction_that_a_budget_forbids_is_reported_and_repeated(api, server, start_control, put, admit):
+    web = Workload(api, server)
+    web.create_pod(0, 1, ready=False)
+    for name in web.pods():
+        api.cluster.patch(("", "pods", "shop", name), {"metadata": {"labels": {"app.kubernetes.io/component": "web"}}})
+    put("dHdv", canary=True)
+    order_eviction(web, admit)
+    start_control().reconcile()
+    (event,) = api.cluster.list("", "events", "shop")
+    assert web.pods() == ["web-0", "web-1"] and "disruption budget" in event["message"]
+    web.create_pod(0, 1)
+    api.cluster.patch(("", "pods", "shop", "web-1"), {"metadata": {"labels": {"app.kubernetes.io/component": None}}})
+    start_control().reconcile()
+    assert web.pods() == ["web-0"]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("ready", [True, False])
+def test_undo_removes_the_first_pod_and_leaves_its_workload_unchanged(
+    api, server, store, start_control, put, kind, ready
+):
+    web = Workload(api, server, kind)
+    put("dHdv", canary=True)
+    undo(store, web, ready)
+    start_control().reconcile()
+    assert (web.pods(), web.restarted) == (["web-0"], None)
+
+
+def test_undo_keeps_a_first_pod_while_no_other_serves(api, server, store, start_control, put):
+    web = Workload(api, server)
+    put("dHdv", canary=True)
+    undo(store, web, ready=True)
+    web.set_status(available=1)
+    start_control().reconcile()
+    assert (web.pods(), web.restarted) == (["web-0", "web-1"], None)
+
+
+def test_undo_during_the_restart_takes_it_back_and_then_removes_the_first_pod(
+    api, server, store, start_control, put, admit
+):
+    web, control = Workload(api, server), start_control()
+    put("dHdv", canary=True)
+    web.create_pod(1, 2)
+    admit(1, account="shop/web", restart_stage="all")
+    control.reconcile()
+    assert web.restarted is not None
+    web.create_pod(2, 2)
+    store.change("POST", f"/v1/secrets/{SECRET}/undo", {"why": "it crashes"})
+    for number, started in enumerate((None, 2, 2)):
+        web.report(number, 3, started=started)
+    control.reconcile()
+    web.set_status(available=2)
+    control.reconcile()
+    assert web.restarted is None and "web-0" in web.pods() and "web-1" not in web.pods()
+
+
+def test_workload_that_goes_last_is_restarted_only_when_the_store_releases_it(api, server, start_control, put, admit):
+    web, cache = Workload(api, server), Workload(api, server, "StatefulSet", name="cache")
+    put("dHdv", canary=True)
+    admit(1, account="shop/web", restart_stage="all", last=("shop/StatefulSet/cache",))
+    start_control().reconcile()
+    assert web.restarted is not None and cache.restarted is None
+    admit(1, restart_stage="all", last=())
+    start_control().reconcile()
+    assert cache.restarted is not None

@@ -1,0 +1,357 @@
+"""One pod of a workload tries a value first, with a model of Kubernetes' controllers and safe-control's choices.
+
+The oracle is the set of pods that started with the new value."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from typing import Any
+
+import pytest
+
+from node.api import views
+from node.delivery import policy
+from node.delivery.first_set import MAX_WAIT_SECONDS
+from node.model.levels import Level
+from node.model.workloads import RESTARTED_AT
+from node.store import commands as c
+from node.store.levels import NEWEST, RELEASES
+from statefulset.controller import restart_canary
+
+from .cluster import Cluster, Pod, timestamp
+from .test_driver import NAME, NODES
+
+pytestmark = pytest.mark.extended
+
+STEP_SECONDS = 3
+
+
+class Workload:
+    """Creates missing pods, and replaces those of an older template. A new pod connects in the step after its creation."""
+
+    def __init__(self, shop: Shop, name: str, replicas: int = 3, kind: str = "Deployment", **spec: Any) -> None:
+        self.shop, self.name, self.kind, self.serial = shop, name, kind, itertools.count()
+        self.spec = {"replicas": replicas, "template": {"metadata": {"labels": {"app": name}}}, **spec}
+        self.fails_after: int | None = None
+        """How long a pod stays Ready with the new value."""
+        self.can_create = self.can_schedule = True
+        self.pods: dict[Pod, float] = {}
+        self.created: list[Pod] = []
+        self.restarted_at: float | None = None
+        self.fewest_ready = replicas
+        shop.workloads[f"{kind.lower()}s/{name}"] = self.spec
+        shop.all.append(self)
+        for _ in range(replicas):
+            self.add_pod().start()
+
+    @property
+    def with_value(self) -> list[Pod]:
+        return [pod for pod in self.created if pod.versions[:1] == [2]]
+
+    @property
+    def ready(self) -> list[Pod]:
+        return [pod for pod in self.pods if pod.container["ready"]]
+
+    def add_pod(self) -> Pod:
+        taken = {pod.name for pod in self.pods}
+        numbers = itertools.count() if self.kind == "StatefulSet" else self.serial
+        name = next(name for number in numbers if (name := f"{self.name}-{number}") not in taken)
+        pod = self.shop.create(name, "default", "ReplicaSet" if self.kind == "Deployment" else self.kind)
+        pod.object["metadata"]["annotations"] = self.spec["template"]["metadata"].get("annotations")
+        pod.template = self.spec["template"]
+        self.pods[pod] = self.shop.now
+        self.created.append(pod)
+        return pod
+
+    def remove(self, pod: Pod) -> None:
+        pod.delete() if pod.sidecar else self.shop.listed.remove(pod)
+        del self.pods[pod]
+
+    def deploy(self) -> None:
+        self.spec["template"] = {**self.spec["template"], "revision": self.shop.now}
+
+    def restart(self) -> None:
+        self.restarted_at = self.shop.now
+        metadata = {"labels": {"app": self.name}, "annotations": {RESTARTED_AT: timestamp(self.shop.now)}}
+        self.spec["template"] = {"metadata": metadata}
+
+    def reconcile(self) -> None:
+        for pod, began in self.pods.items():
+            self._run(pod, self.shop.now - began)
+        old = [pod for pod in self.pods if pod.template != self.spec["template"]]
+        surge = 1 if old and self.kind == "Deployment" and "strategy" not in self.spec else 0
+        if "strategy" in self.spec:
+            replaced = old
+        else:
+            replaced = old[-1:] if len(self.ready) >= self.spec["replicas"] + surge else []
+        surplus = list(self.pods)[self.spec["replicas"] + surge :]
+        for pod in dict.fromkeys(replaced + surplus):
+            self.remove(pod)
+        surge = surge if len(old) > len(replaced) else 0
+        while self.can_create and len(self.pods) < self.spec["replicas"] + surge:
+            self.add_pod()
+        self.fewest_ready = min(self.fewest_ready, len(self.ready))
+
+    def _run(self, pod: Pod, age: float) -> None:
+        if pod.sidecar is None and self.can_schedule:
+            was_scheduled, pod.object["spec"]["nodeName"] = "nodeName" in pod.object["spec"], "worker"
+            if not was_scheduled:
+                self.pods[pod] = self.shop.now
+            waits = policy.awaits_first_pod(self.shop.record, "shop", "default", pod.name, pod.uid)
+            if was_scheduled and not (waits and age <= MAX_WAIT_SECONDS):
+                pod.start()
+        elif pod in self.with_value and pod in self.ready and self.fails_after is not None and age >= self.fails_after:
+            pod.set_ready(False)
+
+    def candidate(self, skipped_as: str) -> restart_canary.Candidate:
+        waiting = [pod.object["metadata"] for pod in self.pods if pod.versions == [1]]
+        document = {"metadata": {}, "spec": self.spec, "status": {}}
+        has_new_pods = any(pod in self.pods for pod in self.with_value)
+        return restart_canary.Candidate((self.kind, self.name), document, waiting, has_new_pods, skipped_as)
+
+
+class Shop(Cluster):
+    """All workloads share one service account."""
+
+    grants = ("shop/default",)
+
+    def __init__(self, level: int = NEWEST) -> None:
+        self.all: list[Workload] = []
+        self.control_is_up = True
+        super().__init__(level)
+        self.evictions_allowed = True
+
+    def begin(self) -> None:
+        self.step(5)
+        self.put(b"two", canary=True)
+        self.began = self.now
+
+    def step(self, seconds: float = STEP_SECONDS) -> None:
+        super().step(seconds)
+        if self.record.trying and self.control_is_up:
+            self._control(views.canary(self.record))
+        for workload in self.all:
+            workload.reconcile()
+
+    def _control(self, canary: Any) -> None:
+        evicted = {first.evict_uid for first in canary.first_pods}
+        for workload, pod in [(each, pod) for each in self.all for pod in each.pods if pod.uid in evicted]:
+            workload.remove(pod)
+        if canary.restarting:
+            skipped = dict(self.record.skipped) | dict.fromkeys(canary.last, "last")
+            candidates = [each.candidate(skipped.get(f"shop/{each.kind}/{each.name}", "")) for each in self.all]
+            for chosen in restart_canary.due(candidates, canary):
+                next(each for each in self.all if each.name == chosen.workload[1]).restart()
+
+    def change_leader(self) -> None:
+        self.leader = NODES[(NODES.index(self.leader) + 1) % len(NODES)]
+
+    def add_budget(self, workload: Workload, allowed: int, required: int) -> dict[str, int]:
+        status = {"disruptionsAllowed": allowed, "desiredHealthy": required, "expectedPods": len(workload.pods)}
+        metadata = {"namespace": "shop", "name": f"budget-{len(self.budgets)}"}
+        selector = {"matchLabels": {"app": workload.name}}
+        self.budgets.append({"metadata": metadata, "spec": {"selector": selector}, "status": status})
+        return status
+
+    def waiting(self) -> dict[str, str]:
+        return {each.workload: each.reason for each in self.drivers[self.leader].waiting(self.record)}
+
+
+KINDS = {"rolling": {}, "recreated": {"strategy": {"type": "Recreate"}}, "stateful": {"kind": "StatefulSet"}}
+
+
+def started(**spec: Any) -> tuple[Shop, Workload]:
+    shop = Shop()
+    web = Workload(shop, "web", **spec)
+    shop.begin()
+    return shop, web
+
+
+def observed() -> tuple[Shop, Workload]:
+    shop, web = started()
+    shop.until(lambda: web.with_value)
+    shop.run(3)
+    return shop, web
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(("replicas", "fails_after"), [(2, 0), (8, 80)])
+def test_wrong_value_reaches_one_pod(kind: str, replicas: int, fails_after: int) -> None:
+    shop, web = started(replicas=replicas, **KINDS[kind])
+    web.fails_after = fails_after + 3 * STEP_SECONDS
+    assert shop.finish().startswith(f"undone: shop/{web.with_value[0].name}: ")
+    assert (len(web.with_value), web.fewest_ready, web.restarted_at) == (1, replicas - 1, None)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_right_value_costs_one_more_pod_and_one_more_observation(kind: str) -> None:
+    durations = []
+    for level in (NEWEST, Level.EVIDENCE):
+        shop = Shop(level)
+        web = Workload(shop, "web", **KINDS[kind])
+        shop.begin()
+        assert (shop.finish(), shop.record.skipped) == ("passed", ())
+        assert len(web.created) == 6 + (level == NEWEST) and all(pod in web.with_value for pod in web.pods)
+        durations.append(shop.now - shop.began)
+    assert 90 <= durations[0] - durations[1] <= 90 + 8 * STEP_SECONDS
+
+
+@pytest.mark.parametrize(("failing", "reached"), [("abc", [1, 0, 0]), ("c", [1, 1, 1])])
+def test_each_workload_tries_the_value_in_one_pod_after_the_first(failing: str, reached: list[int]) -> None:
+    shop = Shop()
+    workloads = [Workload(shop, name) for name in "abc"]
+    for workload in workloads:
+        workload.fails_after = 40 if workload.name in failing else None
+    shop.begin()
+    assert shop.finish().startswith("undone")
+    assert [len(each.with_value) for each in workloads] == reached
+
+
+def test_scaling_up_gives_the_value_to_no_other_pod() -> None:
+    shop, web = started()
+    web.fails_after = 60
+    shop.until(lambda: shop.record.trying.first_pods)
+    web.spec["replicas"] = 6
+    shop.run(6)
+    web.spec["replicas"] = 9
+    assert shop.finish().startswith("undone") and len(web.with_value) == 1
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_no_two_pods_have_a_wrong_value_at_once_whatever_happens(seed: int) -> None:
+    rng = random.Random(seed)
+    shop, web = started(replicas=rng.randint(2, 5), **KINDS[rng.choice(sorted(KINDS))])
+    web.fails_after = 70
+    troubles = [
+        shop.change_leader,
+        web.deploy,
+        lambda: web.remove(rng.choice(list(web.pods))),
+        lambda: web.spec.update(replicas=rng.randint(2, 6)),
+        lambda: setattr(shop, "control_is_up", not shop.control_is_up),
+    ]
+    for step in range(300):
+        if step < 40 and rng.random() < 0.2:
+            rng.choice(troubles)()
+        shop.control_is_up |= step >= 40
+        shop.step()
+        assert sum(pod in web.pods for pod in web.with_value) <= 1
+        if shop.outcome != "running":
+            break
+    assert shop.outcome.startswith(f"undone: shop/{web.with_value[-1].name}: it ")
+
+
+def test_deleted_first_pod_gets_one_successor_and_the_value_passes() -> None:
+    shop, web = observed()
+    web.remove(web.with_value[0])
+    shop.until(lambda: web.restarted_at)
+    assert len(web.with_value) == 2 and web.restarted_at - web.pods[web.with_value[1]] >= 90
+    assert shop.finish() == "passed"
+
+
+def test_replacement_that_missed_its_admission_is_followed_by_another() -> None:
+    shop, web = started()
+    shop.until(lambda: len(web.created) == 4)
+    shop.api_is_up = False
+    shop.run(8)
+    shop.api_is_up = True
+    assert web.created[-1].versions == [1]
+    shop.until(lambda: web.with_value)
+    assert web.fewest_ready == 2 and shop.finish() == "passed"
+
+
+def test_value_is_undone_and_nothing_is_restarted_if_no_pod_is_evicted() -> None:
+    shop, web = started()
+    shop.control_is_up = False
+    shop.run(20)
+    assert shop.waiting() == {"shop/Deployment/web": "not_evicted"}
+    assert "web-0 was not evicted within 5 minutes" in shop.finish() and len(web.created) == 3
+
+
+def test_no_second_pod_is_evicted_while_the_first_is_not_replaced() -> None:
+    shop, web = started(replicas=4)
+    web.can_create = False
+    assert "no new pod of it has tried the version" in shop.finish() and web.fewest_ready == 3
+
+
+def test_pending_replacement_holds_the_canary_although_another_workload_has_passed() -> None:
+    shop = Shop()
+    first, crowded = Workload(shop, "a"), Workload(shop, "b")
+    crowded.can_schedule = False
+    shop.begin()
+    assert shop.finish() == "running" and shop.waiting() == {"shop/Deployment/b": "pending"}
+    assert first.restarted_at is None
+    crowded.can_schedule = True
+    assert (shop.finish(), shop.record.skipped) == ("passed", ())
+
+
+def test_budget_that_is_used_up_is_waited_for() -> None:
+    shop, web = started()
+    budget = shop.add_budget(web, allowed=0, required=2)
+    shop.run(30)
+    assert len(web.created) == 3 and web.restarted_at is None
+    budget["disruptionsAllowed"], web.fails_after = 1, 40
+    assert shop.finish().startswith("undone") and len(web.with_value) == 1
+
+
+@pytest.mark.parametrize("cause", ["strict budget", "two budgets", "used budget", "permission", "one replica"])
+def test_workload_is_restarted_whole_if_no_pod_can_go_first(cause: str) -> None:
+    shop, web = started(replicas=1 if cause == "one replica" else 3)
+    shop.evictions_allowed = cause != "permission"
+    for allowed, required in {"strict": [(0, 3)], "two": [(1, 2)] * 2, "used": [(0, 2)]}.get(
+        cause.split(maxsplit=1)[0], ()
+    ):
+        shop.add_budget(web, allowed, required)
+    assert shop.finish() == "passed" and len(web.created) == 2 * web.spec["replicas"]
+    assert web.restarted_at - shop.began < (160 if cause == "used budget" else 30)
+
+
+@pytest.mark.parametrize("clients", [1, 3])
+def test_server_with_one_pod_is_restarted_after_its_clients(clients: int) -> None:
+    shop = Shop()
+    server, web = Workload(shop, "cache", 1, "StatefulSet"), Workload(shop, "web", clients)
+    shop.begin()
+    shop.until(lambda: server.restarted_at)
+    assert all(pod.versions != [1] for pod in web.pods)
+    assert shop.finish() == "passed" and server.with_value
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_workload_that_is_scaled_away_leaves_the_value_untried(replicas: int) -> None:
+    shop, web = started(replicas=replicas)
+    shop.until(lambda: web.with_value)
+    shop.run(5)
+    web.spec["replicas"] = 0
+    shop.run(12)
+    assert (shop.outcome, shop.record.skipped) == ("untried", (("shop/Deployment/web", "gone"),))
+
+
+@pytest.mark.parametrize(("fails_after", "outcome"), [(None, "passed"), (60, "undone")])
+def test_canary_that_restarts_a_workload_ends_after_the_level_has_risen(fails_after: int | None, outcome: str) -> None:
+    shop = Shop(Level.EVIDENCE)
+    web, other = Workload(shop, "a"), Workload(shop, "b")
+    web.fails_after = fails_after
+    shop.begin()
+    shop.until(lambda: web.with_value)
+    shop.do(c.RaiseLevel, level=NEWEST, release=RELEASES[NEWEST])
+    assert shop.finish().startswith(outcome) and len(other.with_value) == (3 if outcome == "passed" else 0)
+
+
+def test_new_value_first_undoes_the_one_that_a_first_pod_started_with() -> None:
+    shop, _ = observed()
+    shop.put(b"three", canary=True)
+    assert shop.record.find(2).mark in ("undone", "superseded") and shop.record.trying.before == 3
+    assert not shop.record.trying.first_pods
+
+
+def test_only_pods_of_the_workload_wait_for_its_vacancy() -> None:
+    shop, _ = started()
+    shop.control_is_up = False
+    shop.until(lambda: shop.record.trying.first_pods)
+    pods = [
+        ("shop", "default", "web-x"),
+        ("shop", "default", "api-x"),
+        ("shop", "other", "web-x"),
+        ("bank", "default", "web-x"),
+    ]
+    assert [policy.awaits_first_pod(shop.store.get(NAME), *pod, "uid") for pod in pods] == [True, False, False, False]
