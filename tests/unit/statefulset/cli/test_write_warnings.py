@@ -46,6 +46,7 @@ def test_near_miss_is_named_even_if_the_write_then_fails(safe, keyed, command, e
 
 def test_new_field_is_untried_in_a_pod_that_gets_all(safe, keyed):
     keyed("db:*")
+    keyed("db:*")
     assert patch(safe, "REGION=eu") == []
     assert patch(safe, "NOTE=other", "--canary") == []
     (warning,) = patch(safe, "ZONE=a", "--canary")
