@@ -44,7 +44,9 @@ def _subject(secret: str, canary: Canary) -> tuple[str, str]:
 
 def event_name(secret: str, canary: Canary) -> str:
     """Return the Event's name, which is unique to the canary's current step and the same in every replica."""
-    step = f"{secret} {canary.version} {canary.wave} {canary.state} {canary.since_ms}"
+    # The eviction of a pod and the admission of its replacement are one step.
+    began = [first.workload for first in canary.first_pods] or canary.since_ms
+    step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}"
     name = _subject(secret, canary)[1][: event_schedule.MAX_NAME_CHARS].rstrip(".-")
     return f"{name}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
 

@@ -8,6 +8,7 @@ import pytest
 
 from node.model.answers import Canary
 from node.model.basic import WHY_NOT_KEPT
+from node.store.canary import FirstPod
 from statefulset.client import canaries
 from statefulset.controller.canary_events import EVENT_TTL_SECONDS, CanaryEvents, event
 from statefulset.kube.api import Api
@@ -126,3 +127,11 @@ def test_canary_without_a_first_pod_has_events_at_its_safe_secret(api, store, ad
     involved = [each["involvedObject"] for each in api.cluster.list("", "events", "shop")]
     assert [(each["kind"], each["name"]) for each in involved] == [("SafeSecret", "db")] * 2
     assert api.cluster.denied == []
+
+
+def test_eviction_and_admission_of_a_first_pod_are_one_event(api, admit, replica):
+    for step in ({"evict": "web-0", "evict_uid": "old"}, {"uid": "new"}):
+        admit(1, first_pods=(FirstPod("shop/Deployment/web", "shop/web", 1, **step),))
+        replica().reconcile()
+    message = "shop/db: version 2 is in a canary; one pod of Deployment shop/web tries it"
+    assert said(api) == [("Normal", "CanaryWave", message)]
