@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final
 
+from node.canaries.cut_off import connected_pods, digests_of
 from node.canaries.health import Listing
 from node.canaries.holders import holdings, merge_holdings
 from node.canaries.observer import PodObserver
@@ -174,12 +175,17 @@ class CanaryDriver:
     async def _report(self, active: list[Record]) -> None:
         """Announce a report on each active canary. After the last canary ends, announce that once."""
         if self._clock.now() >= self._first_report_at and (active or self._last_reports):
-            self._last_reports = {record.name: await self._report_on(record) for record in active}
-            self._raft.announce(canaries={name: encode_report(report) for name, report in self._last_reports.items()})
+            reports, digests = {}, {}
+            for record in active:
+                standings = await self._connected(record)
+                digests[record.name] = digests_of(standings)
+                reports[record.name] = await self._report_on(record, standings)
+            self._last_reports = reports
+            encoded = {name: encode_report(report) for name, report in reports.items()}
+            self._raft.announce(canaries=encoded, canary_pods=digests)
 
-    async def _report_on(self, record: Record) -> CanaryReport:
-        """Build the report on this node's pods, connected and departed, for one canary."""
-        standings = await self._connected(record)
+    async def _report_on(self, record: Record, standings: list[Standing]) -> CanaryReport:
+        """Build the report on this node's pods for one canary. `standings` are those of the connected ones."""
         receipts = [] if self._receipts is None else await self._receipts(record)
         departed = list(self._departed())
         held = [holdings(record, part, self._clock.wall_ms()) async for part in _in_slices(receipts + departed)]
@@ -200,7 +206,7 @@ class CanaryDriver:
             return
         self._track_only(active)
         defects = await self._checker.defects(active) if self._checker else {}
-        announced, away = self._announced_reports(), self._away_nodes()
+        announced, digests, away = self._announced("canaries"), self._announced("canary_pods"), self._away_nodes()
         for record in active:
             reports = {node: parse_report(by_secret.get(record.name)) for node, by_secret in announced.items()}
             # A stale node that has this change of the secret still counts, since it may serve an unhealthy pod.
@@ -209,12 +215,13 @@ class CanaryDriver:
                 for node, node_report in reports.items()
                 if node not in away or (node_report is not None and node_report.index == record.index)
             }
+            connected = connected_pods(digests[node].get(record.name) for node in counted_reports)
             with contextlib.suppress(Retry):  # the next pass tries again
-                await self._advance(record, counted_reports, defects.get(record.name, ""))
+                await self._advance(record, counted_reports, connected, defects.get(record.name, ""))
 
-    def _announced_reports(self) -> dict[str, dict[str, Any]]:
-        """Return the unparsed reports by member, and then by secret."""
-        announced = {node: parts.get("canaries") for node, parts in self._raft.announcements().items()}
+    def _announced(self, part: str) -> dict[str, dict[str, Any]]:
+        """Return one unparsed part of the announcements by member, and then by secret."""
+        announced = {node: parts.get(part) for node, parts in self._raft.announcements().items()}
         return {node: reports if isinstance(reports, dict) else {} for node, reports in announced.items()}
 
     def _away_nodes(self) -> set[str]:
@@ -229,7 +236,9 @@ class CanaryDriver:
             if now - since >= NODE_AWAY_SECONDS + self._extra_failover_seconds(node)
         }
 
-    async def _decide(self, record: Record, reports: dict[str, CanaryReport | None]) -> Step | None:
+    async def _decide(
+        self, record: Record, reports: dict[str, CanaryReport | None], connected: set[bytes] | None
+    ) -> Step | None:
         """Return the next step of a canary from the nodes' reports and the latest pod list, or None to wait."""
         trial = self._trials[record.name]
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
@@ -239,10 +248,19 @@ class CanaryDriver:
         has_first_pods = self._store.level >= Level.FIRST_PODS
         replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
         return trial.decide(
-            record, reports, pods, self._clock.now(), restarts=restarts, together=together, replicas=replicas
+            record,
+            reports,
+            pods,
+            self._clock.now(),
+            restarts=restarts,
+            together=together,
+            replicas=replicas,
+            connected=connected,
         )
 
-    async def _advance(self, record: Record, reports: dict[str, CanaryReport | None], defect: str) -> None:
+    async def _advance(
+        self, record: Record, reports: dict[str, CanaryReport | None], connected: set[bytes] | None, defect: str
+    ) -> None:
         """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
 
         `defect` is the reason why its certificate is unusable, which undoes the canary at once, or "". So does an
@@ -251,7 +269,7 @@ class CanaryDriver:
         now_ms = self._clock.wall_ms()
         if not is_live(record, now_ms) and record.settled().is_valid(now_ms):
             defect = defect or "it has expired, and the version before it has not"
-        step = Rollback(defect) if defect else await self._decide(record, reports)
+        step = Rollback(defect) if defect else await self._decide(record, reports, connected)
         if step is None or record is not self._store.get(record.name):
             return
         origin = commands.node_origin(self._clock, self._name)

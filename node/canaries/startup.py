@@ -57,10 +57,13 @@ def needs_restart(record: Record) -> bool:
     return not (record.trying.contents == "step" and record.rotation is not None and record.rotation.step == NEXT)
 
 
-def restartable_workloads(secret: str, reports: Collection[CanaryReport], listing: Listing) -> dict[str, bool]:
+def restartable_workloads(
+    secret: str, reports: Collection[CanaryReport], listing: Listing, cut_off: Set[str] = frozenset()
+) -> dict[str, bool]:
     """Return the workloads whose new pods would try the secret, each with whether a sidecar has confirmed that.
 
-    The spec decides while no pod of a workload is Ready, or if a node names only service accounts.
+    The spec decides while no pod of a workload is Ready, if a node names only service accounts, and for the pods whose
+    UID is in `cut_off`.
     """
     running = {pod.group for pod in listing.pods if pod.status and pod.status.ready and pod.status.is_up}
     uids = {uid for report in reports for uid in report.restartable or ()}
@@ -68,7 +71,7 @@ def restartable_workloads(secret: str, reports: Collection[CanaryReport], listin
     may_restart = dict(listing.may_restart)
 
     def tries(pod: Pod) -> bool:
-        is_unreported = pod.account in accounts or pod.group not in running
+        is_unreported = pod.account in accounts or pod.group not in running or pod.uid in cut_off
         uses = not pod.variables or secret in pod.variables or any(sidecar.named for sidecar in pod.sidecars)
         facts = PodFacts(
             notify=pod.notify_kind,

@@ -5,15 +5,16 @@ A canary gives a new version to running pods in waves (progress.py), while their
 
 The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py).
 A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
-for it nor waits for it.
+for it nor waits for it. A running pod without a connection holds the canary (cut_off.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Final
 
+from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
 from node.canaries.replicas import Replicas
@@ -56,6 +57,7 @@ class Trial:
         """Forget what was observed of the previous version. `put_index` is the log index of the write on trial."""
         self._put_index, self._began = put_index, now
         self._health, self._startup, self._unhealthy = PodHealth(), StartupStage(), AlreadyUnhealthy(skipped)
+        self._cut_off = CutOffPods()
         self._tried = self._excuses = False
         self._excused_pods: dict[str, str] = {}
         """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
@@ -73,12 +75,13 @@ class Trial:
         restarts: bool,
         together: bool = False,
         replicas: Mapping[str, Replicas] | None = None,
+        connected: Set[bytes] | None = None,
     ) -> Step | None:
         """Return the next step of the canary, or None to wait. A failure comes first, and the startup stage comes last.
 
         `by_node` has each store node's report, or None. `restarts` is whether the storage level allows the startup
         stage, and `together` whether it allows admitting all service accounts. `replicas` is None unless it allows
-        first pods.
+        first pods. `connected` has the digests of the connected pods, if they are known.
         """
         canary = record.trying
         assert canary is not None
@@ -87,28 +90,36 @@ class Trial:
         self._tried |= canary.tried
         reports = [report for report in by_node.values() if report is not None and report.index == record.index]
         is_complete = len(reports) == len(by_node)
+        self._cut_off.update(record.name, pods, connected if is_complete else None, now)
         self._judge_pods(record, reports, pods, now, is_complete)
         if is_complete and restarts and needs_restart(record):
             self._follow_restarts(record, reports, pods, replicas, now)
         if pods.is_pending and self._unhealthy.workloads:
             return None  # a new leader cannot tell yet whose failures count
-        by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
-        step = self._progress.decide(record, by_node, now, self._health.evidence(now))
+        step = self._decide_waves(record, by_node, now)
         if isinstance(step, Rollback):
             return step
         if self._health.failure:
             return Rollback(self._health.failure)
         # A new pod waits only briefly for its admission, so that does not wait for the waves.
         is_current = is_complete and not (pods.is_pending or pods.error or self._awaits_list(pods, now))
-        if is_current and (first := self._startup.advance_first_pods(canary, self._excused_workloads, now)):
+        first = self._startup.advance_first_pods(canary, self._excused_workloads, now) if is_current else None
+        if self._cut_off.hold(first):
             return self._with_findings(record, pods, first)
         if step is None or self._awaits_list(pods, now):
             return None
         if any(report.admitted_count for report in reports):  # so the step follows a healthy wave
             self._take_proof(record, reports, pods)
-        return self._with_findings(
-            record, pods, self._decide_startup(record, pods, now, together) if step.wave == Wave.OVER else step
-        )
+        if step.wave != Wave.OVER:
+            return self._with_findings(record, pods, step)
+        return self._with_findings(record, pods, self._cut_off.hold(self._decide_startup(record, pods, now, together)))
+
+    def _decide_waves(
+        self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float
+    ) -> Admission | Rollback | None:
+        by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
+        step = self._progress.decide(record, by_node, now, self._health.evidence(now))
+        return None if self._cut_off.holds_waves(record, list(filter(None, by_node.values()))) else step
 
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the first few workloads that the canary waited for at the last decision."""
@@ -123,9 +134,11 @@ class Trial:
             if is_last_hope or (name in unfinished and canary.restarts(update.account)):
                 phases[name] = update.phase
         phases |= self._startup.waiting_for(canary)
+        reasons = {name: phase.value for name, phase in phases.items()}
+        reasons |= {pod.group: CUT_OFF for pod in self._cut_off.lasting}
         return [
-            CanaryWorkload(workload=name, reason=phase.value, seconds=remaining.get(name, 0))
-            for name, phase in sorted(phases.items())[:MAX_SKIPPED]
+            CanaryWorkload(workload=name, reason=reason, seconds=remaining.get(name, 0))
+            for name, reason in sorted(reasons.items())[:MAX_SKIPPED]
         ]
 
     @property
@@ -179,7 +192,8 @@ class Trial:
     ) -> None:
         self.candidates = {account for report in reports for account in report.candidates}
         if not pods.error:
-            self._startup.follow(record, restartable_workloads(record.name, reports, pods), self._health, pods, now)
+            workloads = restartable_workloads(record.name, reports, pods, {pod.uid for pod in self._cut_off.lasting})
+            self._startup.follow(record, workloads, self._health, pods, now)
             if replicas is not None:
                 self._startup.follow_replicas(replicas, reports, self._health, pods)
 

@@ -117,6 +117,7 @@ WORKLOAD_STATES: Final = {
     "stalled": "has not replaced its pods",
     "paused": "is paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",
+    "cut_off": "has a running pod that is not connected",
 }
 """Why a canary waits for a workload, or has skipped it."""
 

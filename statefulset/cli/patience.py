@@ -13,7 +13,7 @@ DELIVERY_SECONDS: Final = 60.0
 """How long the remaining pods may take to get the version after the canary."""
 RESTART_SECONDS: Final = 720.0
 """Longer than the longest back-off between two restarts of a workload, with time to start a pod."""
-_STANDING_STILL: Final = ("pending", "paused", "stalled")
+_STANDING_STILL: Final = ("pending", "paused", "stalled", "cut_off")
 """The store ends every other wait for a workload itself, however long."""
 
 

@@ -321,7 +321,7 @@ def test_nothing_is_announced_without_a_canary(world: World) -> None:
     world.put(b"two", canary=True)
     world.until(lambda: world.record.canary is None)
     world.step()
-    assert all(parts == {"canaries": {}} for parts in world.announcements.values())
+    assert all(parts == {"canaries": {}, "canary_pods": {}} for parts in world.announcements.values())
 
 
 def test_a_canary_begins_when_its_version_is_valid() -> None:
@@ -373,7 +373,7 @@ async def test_report_on_thousands_of_pods_yields_to_the_event_loop_and_loses_no
         return receipts
 
     driver._receipts = connected_receipts
-    reporting, turns = asyncio.ensure_future(driver._report_on(record)), 0
+    reporting, turns = asyncio.ensure_future(driver._report_on(record, [])), 0
     while not reporting.done():
         turns += 1
         await asyncio.sleep(0)

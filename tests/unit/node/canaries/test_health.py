@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 
-from node.canaries.progress import NOT_READY_SECONDS
-
 from .cluster import PROBE, Cluster, Pod
 
 
@@ -72,13 +70,6 @@ def test_disruption_of_the_first_pod_undoes_nothing(disruption: Callable[[Pod], 
     disruption(first)
     cluster.until(lambda: cluster.outcome != "running")
     assert cluster.outcome == "passed"
-
-
-def test_pod_that_vanishes_on_a_ready_node_still_undoes_the_value() -> None:
-    cluster, first, _ = first_wave()
-    first.disconnect(goodbye=False)
-    cluster.run(int(NOT_READY_SECONDS) + 3)
-    assert cluster.outcome == f"undone: shop/{first.name}, which was in the canary, is gone"
 
 
 @pytest.mark.extended
