@@ -12,6 +12,8 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 - An undone canary. Pods that started with its version are replaced at once.
 - An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
+Pods without a connection report nothing, and are left to restart_cut_off.py.
+
 Whatever prevents a restart (restart_plan.py) is logged, and recorded as an Event on the pods.
 
 A *receipt* is what a pod's sidecar last reported. A *canary* puts a new version *on trial* in some pods, and is
@@ -35,6 +37,7 @@ from statefulset.client.errors import ClientError
 from statefulset.controller import restart_canary, restart_evictions, restart_plan
 from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_evict, may_restart
 from statefulset.controller.restart_canary import Candidate
+from statefulset.controller.restart_cut_off import CutOffRestarts
 from statefulset.controller.restart_pauses import Pauses, SecretVersion
 from statefulset.controller.restart_plan import Metadata, Outdated, Workload
 from statefulset.controller.restart_reverts import Reverts
@@ -85,6 +88,7 @@ class Restarts:
         self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
         self._pauses = Pauses()
         self._reverts = Reverts()
+        self._cut_off = CutOffRestarts(api, store, served, now, clock)
         self._versions = Versions(store)
         self._obstacles = ObstacleReporter(api, clock)
         self._trials: dict[str, TrialRestart] = {}  # by workload path; losing it only costs a restart
@@ -96,14 +100,15 @@ class Restarts:
 
         Raises UnavailableError, ForbiddenError."""
         try:
-            self._reconcile_namespaces()
+            sidecars = self._store.sidecars()
+            self._reconcile_namespaces(sidecars.receipts)
+            self._cut_off.reconcile(sidecars)
         except ClientError as error:
             raise UnavailableError(f"restarts: {error.message}") from None
         return self._clock() < self._active_until
 
-    def _reconcile_namespaces(self) -> None:
+    def _reconcile_namespaces(self, receipts: Sequence[Sidecar]) -> None:
         """Handle canaries and outdated pods in each namespace that has some and in which restarts are allowed."""
-        receipts = self._store.sidecars().receipts
         affected = {receipt.namespace for receipt in receipts if receipt.connected and _may_need_restart(receipt)}
         running = self._versions.refresh()
         evictions = list(restart_evictions.orders(running))

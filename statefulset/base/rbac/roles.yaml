@@ -157,3 +157,7 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
+  # A pod whose service account was recreated has lost its connection, and is replaced.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [get]
