@@ -78,6 +78,8 @@ class PodFilter:
             consumer,
             namespace=HIDDEN,
             pod=consumer.pod and self._pseudonym(secret, consumer.namespace, consumer.pod),
+            serviceaccount=consumer.serviceaccount
+            and self._pseudonym(secret, consumer.namespace, consumer.pod, consumer.serviceaccount),
             kind=consumer.kind if consumer.kind in (*RESTARTABLE_KINDS, *JOB_KINDS) else "Pod",
             workload=self._pseudonym(secret, consumer.namespace, consumer.kind, consumer.workload),
             not_replaced=consumer.not_replaced and HIDDEN_NOT_REPLACED,

@@ -14,17 +14,19 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from node.canaries.cut_off import must_connect
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
-from node.model import pods
+from node.model import cut_off, pods
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
 from node.model.workloads import wants_pods
 from node.rotations.census import Census, Pod, list_objects, scopes
+from node.rotations.pod_status import milliseconds
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -51,7 +53,7 @@ class ConsumerFinder:
     def __init__(
         self, api: KubeApi, namespace: str, clock: Clock, level: Callable[[], int] = lambda: Level.FIRST_PODS
     ) -> None:
-        self._api, self._namespace, self._level = api, namespace, level
+        self._api, self._namespace, self._clock, self._level = api, namespace, clock, level
         self._census = Census(api, namespace, clock, keeps_lists=False)
         """Not shared with canaries and rotations, so that requests cannot delay them."""
         self._replicas = ReplicaReader(
@@ -89,14 +91,38 @@ class ConsumerFinder:
         kept = compare(restarted, documents).kept
         replicas = await self._replicas.of({pod.group for pod in restarted}, documents, {})
         obstacles = self._why_no_first_pod(restarted, replicas)
+        causes = await self._causes_if_disconnected([pod for pod in listed if must_connect(record.name, pod)])
         ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
         return [
             replace(
                 _describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready),
                 no_first_pod=obstacles.get(pod.group, ""),
+                serviceaccount=pod.serviceaccount,
+                if_disconnected=causes.get(pod.full_name, ""),
             )
             for pod in listed
         ]
+
+    async def _causes_if_disconnected(self, running: Sequence[Pod]) -> dict[str, str]:
+        """Return what would explain a missing connection of each pod, by namespace/name."""
+        created: dict[str, int] = {}
+        try:
+            for namespace, name in scopes({pod.account for pod in running}):
+                selector = "" if name == "*" else f"metadata.name={name}"
+                created.update(
+                    await list_objects(self._api, "/api/v1", "serviceaccounts", namespace, _creation, selector)
+                )
+        except ApiUnavailable:  # the pods count even if their cause is not known
+            created = dict.fromkeys((pod.account for pod in running), 0)
+        return {
+            pod.full_name: cut_off.cause(
+                pod.created_ms,
+                created.get(pod.account),
+                bool(pod.status and pod.status.is_sidecar_down),
+                self._clock.wall_ms(),
+            )
+            for pod in running
+        }
 
     def _why_no_first_pod(self, restarted: Sequence[Pod], found: Mapping[str, Replicas]) -> dict[str, NoFirstPod]:
         """Return the reason for each of these pods' workloads in which one pod could not go first at the moment."""
@@ -137,6 +163,11 @@ class ConsumerFinder:
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
             return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"])
         return None
+
+
+def _creation(account: Mapping[str, Any]) -> tuple[str, int]:
+    metadata = account["metadata"]
+    return f"{metadata['namespace']}/{metadata['name']}", milliseconds(metadata.get("creationTimestamp"))
 
 
 def _describe(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 from node.model.answers import HIDDEN, Answer, doc, one_of
+from node.model.cut_off import CAUSES
 from node.model.evidence import NoFirstPod
 
 HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
@@ -33,6 +34,10 @@ class Consumer(Answer, frozen=True, kw_only=True):
     no_first_pod: Annotated[
         str, one_of("", *NoFirstPod, description="Why a canary would restart its workload without one pod going first.")
     ] = NoFirstPod.LEVEL.value  # a node before 0.7.0 omits it
+    serviceaccount: Annotated[str, doc("The service account of the pod.")] = ""
+    if_disconnected: Annotated[
+        str, one_of("", *CAUSES, description="The cause if no node serves this pod; empty if it needs no connection.")
+    ] = ""
 
 
 class Consumers(Answer, frozen=True, kw_only=True):

@@ -18,8 +18,10 @@ import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.model import answers_consumers
 from node.model import pods as specs
 from node.model.answers import HIDDEN, Sidecar, Standing
+from node.model.cut_off import CAUSES, NO_CONNECTION
 from sidecar.wire import reasons
 from statefulset.client.cut_off import stays_connected
 from statefulset.client.decoding import amended
@@ -142,6 +144,35 @@ def apply_census(rollout: Rollout, census: Census) -> Rollout:
     stranded = stranded | {key(pod): machine for pod, machine in unreported if machine}
     inits = list(_running_init_pods(rollout, census.consumers))
     return dataclasses.replace(rollout, pods=pods, init_pods=inits, accounted=True, away=stranded)
+
+
+def apply_consumers(rollout: Rollout, consumers: answers_consumers.Consumers) -> Rollout:
+    """Count the cut-off pods that a store node has listed, and add their causes. This needs no permission for pods."""
+    listed = {(each.namespace, each.pod): each for each in consumers.consumers if each.if_disconnected}
+    known = set(map(name_of, rollout.pods))
+    missing = [
+        _unreported_standing(Pod(each.namespace, each.pod, each.serviceaccount, "", 0, False, False))
+        for name, each in listed.items()
+        if name not in known
+    ]
+    pods = list(rollout.pods)
+    if any(pod.namespace == HIDDEN for pod in missing):  # these replace the placeholders of `_apply_to_hidden_pods`
+        pods = [pod for pod in pods if (pod.namespace, pod.serviceaccount) != (HIDDEN, _UNKNOWN) or not pod.counts]
+    explained = (
+        _as_cut_off(pod, rollout, listed[name_of(pod)].if_disconnected) if name_of(pod) in listed else pod
+        for pod in (*pods, *missing)
+    )
+    return dataclasses.replace(rollout, pods=sorted(explained, key=name_of))
+
+
+def _as_cut_off(pod: Standing, rollout: Rollout, cause: str) -> Standing:
+    """Make the rollout wait for a pod that must be connected and is not, and add the cause to its detail."""
+    if pod.connected or rollout.stranded_on(pod) or pod.reason in reasons.NOT_WAITED_FOR:
+        return pod
+    # An absent member may be serving it, or a node has said why it refuses it.
+    is_explained = cause == NO_CONNECTION and (rollout.absent or pod.reason == reasons.AHEAD)
+    details = (pod.detail, "" if is_explained else CAUSES.get(cause, cause))
+    return amended(pod, counts=True, detail="; ".join(filter(None, details)))
 
 
 def _apply_to_hidden_pods(rollout: Rollout, census: Census, consumers: Consumers) -> Rollout:

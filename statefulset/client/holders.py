@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from node.model.answers import Sidecar, Standing
 from node.model.answers_consumers import Consumer, Consumers
+from node.model.cut_off import CAUSES
 from node.model.evidence import Gap, PodFacts, proof_of
 from statefulset import output
 from statefulset.client import evidence, merge
@@ -105,6 +106,8 @@ def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Con
             result.unknown.append(_describe_init_pod(pod))
         else:
             result.since_ms = max(result.since_ms or 0, pod.at_ms)
+    if rollout.unlisted:
+        result.unknown.append(f"whether running pods are missing here: {rollout.unlisted}")
     # With fewer failures than absent members, the client has no address for some of the members.
     silence = "did not respond" if len(rollout.failures) >= len(rollout.absent) else "was not queried"
     result.unknown += [f"{node} {silence}, and may serve pods with an older value" for node in rollout.unasked]
@@ -163,7 +166,7 @@ def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mappi
         _record_pod_without_version(result, pod, secret, receipts)
         return False
     if not pod.connected:
-        result.unknown.append(f"{name} is not connected, and had version {used}")
+        result.unknown.append(f"{name} is not connected, and had version {used}{_cause(pod)}")
         return False
     if pod.pinned and pod.in_use is None:
         _record_unknown_start_version(result, name, (receipts or {}).get(name))
@@ -191,11 +194,16 @@ def _pods_with_current_reports(
             if not _used_newest_before_loss(pod, receipts.get(name), rollout.version):
                 result.stranded.setdefault(machine, []).append(name)
         elif not pod.node:
-            result.unknown.append(f"{name} is running, but is not connected to a node that responded")
+            result.unknown.append(f"{name} is running, but is not connected to a node that responded{_cause(pod)}")
         elif pod.node in rollout.absent:
-            result.unknown.append(f"{name} was served by {pod.node}, and has not reconnected")
+            result.unknown.append(f"{name} was served by {pod.node}, and has not reconnected{_cause(pod)}")
         else:
             yield pod
+
+
+def _cause(pod: Standing) -> str:
+    """Return why a pod is not connected, in parentheses, or "" if that is not known."""
+    return next((f" ({cause})" for cause in CAUSES.values() if cause in pod.detail), "")
 
 
 def _record_pod_without_version(

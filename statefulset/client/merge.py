@@ -163,6 +163,8 @@ class Rollout:
     """The pods that safe-control is going to replace, and their replacements until those are Ready."""
     not_restarted: Mapping[str, str] = field(default_factory=dict)
     """Why each other pod that asks for a restart gets none, by namespace/name."""
+    unlisted: str = ""
+    """Why neither the store nor the user could list the running pods, so that a cut-off one may be missing."""
 
     @property
     def is_held(self) -> bool:

@@ -11,7 +11,7 @@ import dataclasses
 from typing import TYPE_CHECKING
 
 from node.model import queries, routes
-from statefulset.client import census, merge
+from statefulset.client import census, evidence, merge
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
 
@@ -30,11 +30,19 @@ def ask(client: Client, name: str) -> Rollout:
 
 
 def account(client: Client, rollout: Rollout, *, thorough: bool = False) -> Rollout:
-    """Correct a rollout with the pods that exist in Kubernetes. Without a kubeconfig, return it unchanged.
+    """Correct a rollout with the pods that exist in Kubernetes, as a store node and the user's kubeconfig show them.
 
-    A grant to all namespaces requires listing all pods, which is done only if a member or a pod is missing, or if
-    `thorough` is set. Raises ClientError as `ask` does.
+    For a grant to all namespaces, the user's rights are used only if a member or a pod is missing, or if `thorough` is
+    set. Raises ClientError as `ask` does.
     """
+    rollout = _with_census(client, rollout, thorough)
+    consumers = evidence.ask_consumers(client, rollout.name)
+    unlisted = "" if rollout.accounted or consumers.consumers else consumers.error
+    return dataclasses.replace(census.apply_consumers(rollout, consumers), unlisted=unlisted)
+
+
+def _with_census(client: Client, rollout: Rollout, thorough: bool) -> Rollout:
+    """Correct a rollout with the pods that the user may list. Without a kubeconfig, return it unchanged."""
     pods = PodLookup.for_connection(client.connection)
     if pods is None:
         return rollout

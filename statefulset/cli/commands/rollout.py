@@ -73,8 +73,7 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             polled_version, progress = progress.version, rollouts.account(client, progress)
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
-            # With a tunnel, `account` lists pods from the API server, so poll at the slower interval.
-            pause = pause if client.connection.tunnel is None else CENSUS_INTERVAL_SECONDS
+            pause = CENSUS_INTERVAL_SECONDS
         if progress.complete or progress.expired or progress.undone or seconds_left <= 0:
             return progress
         if (line := _summarize(progress)) != last_printed:
@@ -261,6 +260,11 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
     if progress.canary is not None and progress.canary.restarting:
         output.note(canaries.pending_hint(progress.name, progress.canary))
+    if any(workload.reason == "cut_off" for workload in progress.waiting):
+        output.note(
+            "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
+            f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
+        )
     if progress.restarting:
         output.note(
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
@@ -290,14 +294,15 @@ def rollout() -> None:
 def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: bool) -> None:
     """Show how many pods have the newest version of a secret in their files, and why the others do not.
 
-    Queries every node. Pods that have not been connected for two minutes, even running ones, or are not granted the
-    secret, are shown and not waited for. An application that reads the secret only when it starts is waited for if
-    `notify: restart` will replace its pod, and is otherwise only shown. The first line also counts the pods whose
-    notification failed. They do not change the exit code, and neither do the pods listed as unhealthy.
-    Before you revoke an old value, check `safe history --pods`.
+    Queries every node. A running pod that is not connected is waited for, and shown with the cause, unless it belongs
+    to a Job. A pod that is not granted the secret is shown and not waited for.
 
-    The pods of a lost member are waited for until they reconnect. With a kubeconfig it also checks which pods exist.
-    Those on a NotReady Kubernetes node are shown and not waited for: they may still run with an older version.
+    An application that reads the secret only when it starts is waited for if `notify: restart` will replace its pod,
+    and is otherwise only shown. The first line also counts the pods whose notification failed. They do not change the
+    exit code, and neither do the pods listed as unhealthy. Before you revoke an old value, check `safe history --pods`.
+
+    The pods of a lost member are waited for until they reconnect. Pods on a NotReady Kubernetes node are shown and not
+    waited for: they may still run with an older version.
 
     \b
     Exit codes:
@@ -318,6 +323,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         output.say_json(progress.as_json())
     else:
         _print_rollout(progress, client.connection)
+    if progress.unlisted:
+        output.note(f"warning: running pods that are not connected may be missing: {progress.unlisted}")
     for failure in failures:
         output.note(f"warning: {failure.describe()}")
         output.note(f"hint: {failure.remedy()}")
