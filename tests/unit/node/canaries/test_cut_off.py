@@ -7,6 +7,7 @@ import pytest
 from node.canaries.cut_off import connected_pods
 
 from .cluster import Cluster, Pod
+from .test_first_pods import Shop, Workload
 
 pytestmark = pytest.mark.extended
 
@@ -109,6 +110,17 @@ def test_safe_control_is_not_blamed_while_a_pod_that_needs_a_restart_is_cut_off(
     cluster.run(60)
     assert cluster.outcome == "running", "safe-control gets its full time"
     assert cluster.finish().startswith("undone")
+
+
+@pytest.mark.parametrize(("fails_after", "outcome", "reached"), [(40, "undone", 1), (None, "passed", 4)])
+def test_workload_whose_pods_are_all_cut_off_tries_the_value_in_a_first_pod(fails_after, outcome, reached):
+    shop = Shop()
+    web = Workload(shop, "web")
+    web.fails_after = fails_after
+    for pod in web.pods:
+        pod.node = "no store node"
+    shop.begin()
+    assert shop.finish().startswith(outcome) and len(web.with_value) == reached
 
 
 @pytest.mark.parametrize("case", ["terminating", "NotReady node", "Job", "init", "Pending"])
