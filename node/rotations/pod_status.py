@@ -18,6 +18,10 @@ CRASH_LOOP_MS: Final = 600_000
 """A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
 CRASH_JITTER_MS: Final = 10_000
 """How much longer than its last run a container in a crash loop may last."""
+_STOPPED_EXIT_CODES: Final = (0, 137, 143)
+"""How a container ends that the kubelet stops: gracefully, by SIGKILL, or by SIGTERM."""
+_PLAIN_EXITS: Final = ("Completed", "Error")
+"""The kubelet's reasons for an exit whose cause it does not name, as it does with OOMKilled."""
 
 
 class PodStatus(NamedTuple):
@@ -128,8 +132,7 @@ def parse(pod: Object) -> PodStatus | None:
     ready = containers_ready and _is_true(conditions, "Ready")
     changed_ms = milliseconds(conditions.get("Ready", {}).get("lastTransitionTime"))
     started = bool(main_states) and all(_in_state(state, "running") is not None for state in states)
-    # The tuples start with their time, so this is the most recent crash of any container.
-    crashed_ms, last_crash, reason = max(map(_last_crash, states + init_states), default=(0, "", ""))
+    crashed_ms, last_crash, reason = _latest_crash(containers, states + init_states, 0 if ready else changed_ms)
     crashes = sum(map(_crashes, states + init_states))
     return (_StatusWithoutSidecar if cut_off.is_sidecar_down(pod) else PodStatus)(
         ready=ready,
@@ -220,8 +223,19 @@ def _crashes(container: Object) -> int:
     return int(container.get("restartCount", 0)) + (1 if has_failed or backs_off else 0)
 
 
-def _last_crash(container: Object) -> tuple[int, str, str]:
-    """Return when the container last crashed, a description, and the kubelet's reason."""
+def _latest_crash(containers: Sequence[Object], states: Sequence[Object], unready_ms: int) -> tuple[int, str, str]:
+    """Return the most recent `_last_crash` of any container. `unready_ms` is since when the pod is not ready, or 0."""
+    probed = {container.get("name") for container in containers if container.get("startupProbe")}
+    crashes = (_last_crash(state, unready_ms if state.get("name") in probed else 0) for state in states)
+    return max(crashes, default=(0, "", ""))
+
+
+def _last_crash(container: Object, unready_ms: int) -> tuple[int, str, str]:
+    """Return when the container last crashed, a description, and the kubelet's reason.
+
+    `unready_ms` is 0 unless it has a startup probe. Its status does not say that the kubelet has stopped it for failing
+    that probe, and the exit code alone suggests another cause.
+    """
     if not _crashes(container):
         return 0, "", ""
     ended = _in_state(container, "terminated") or {}
@@ -229,6 +243,9 @@ def _last_crash(container: Object) -> tuple[int, str, str]:
     if not ended.get("exitCode"):
         ended = (container.get("lastState") or {}).get("terminated") or {}
     outcome = f"exited with code {ended['exitCode']}" if "exitCode" in ended else "restarted"
+    was_never_ready = 0 < unready_ms <= milliseconds(ended.get("startedAt"))
+    if was_never_ready and ended.get("exitCode") in _STOPPED_EXIT_CODES and ended.get("reason") in _PLAIN_EXITS:
+        outcome += ", probably stopped by its startup probe"
     return milliseconds(ended.get("finishedAt")), f"container {container['name']} {outcome}", ended.get("reason", "")
 
 
