@@ -1,5 +1,5 @@
-# A sample application with a health check, for the guide to canary rollouts.
-# It stands in for one whose database accepts the passwords "first" and "second".
+# The sample of the README and of the guide to canaries: an application with three replicas and a key in a variable.
+# Its code knows nothing about raftsafe. Any image with Python works, and this one is already in the cluster.
 apiVersion: v1
 kind: Namespace
 metadata: {name: example}
@@ -12,7 +12,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: example}
 spec:
-  replicas: 5
+  replicas: 3
   selector:
     matchLabels: {app: web}
   template:
@@ -20,26 +20,82 @@ spec:
       labels: {app: web}
       annotations:
         raftsafe.io/inject: "true"
-        raftsafe.io/secrets: db
-        raftsafe.io/verify: http GET http://127.0.0.1:8080/healthz within=5
+        raftsafe.io/replace-secrets: payments
+        raftsafe.io/notify: restart
     spec:
       serviceAccountName: web
       terminationGracePeriodSeconds: 1
       containers:
         - name: web
-          # Any image with Python works. This one is already in the cluster.
           image: localhost/raftsafe/node:0.7.0
           command:
             - python3
             - -c
             - |
+              import os
               from http.server import BaseHTTPRequestHandler, HTTPServer
-              from pathlib import Path
+              from urllib.request import Request, urlopen
 
-              class Health(BaseHTTPRequestHandler):
+              class Shop(BaseHTTPRequestHandler):
                   def do_GET(self):
-                      password = Path("/run/secrets/raftsafe/db").read_text()
-                      self.send_response(200 if password in ("first", "second") else 503)
+                      if self.path == "/checkout":
+                          urlopen(Request("http://payments:8080/", headers={"X-Key": os.environ["API_KEY"]})).close()
+                      self.send_response(200)
                       self.end_headers()
 
-              HTTPServer(("127.0.0.1", 8080), Health).serve_forever()
+              HTTPServer(("", 8080), Shop).serve_forever()
+          env:
+            - name: API_KEY
+              valueFrom:
+                secretKeyRef: {name: payments, key: value}
+          # As in most applications, the readiness probe does not use the key.
+          readinessProbe:
+            httpGet: {path: /healthz, port: 8080}
+            periodSeconds: 5
+            timeoutSeconds: 10
+          startupProbe:
+            exec:
+              command:
+                - python3
+                - -c
+                - |
+                  import os, urllib.request as http
+                  http.urlopen(http.Request("http://payments:8080/", headers={"X-Key": os.environ["API_KEY"]}))
+            periodSeconds: 5
+            timeoutSeconds: 10
+            failureThreshold: 3
+---
+# The rest stands in for a provider's API, which accepts the keys "first" and "second".
+apiVersion: v1
+kind: Service
+metadata: {name: payments, namespace: example}
+spec:
+  selector: {app: payments}
+  ports: [{port: 8080}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: payments, namespace: example}
+spec:
+  selector:
+    matchLabels: {app: payments}
+  template:
+    metadata:
+      labels: {app: payments}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: payments
+          image: localhost/raftsafe/node:0.7.0
+          command:
+            - python3
+            - -c
+            - |
+              from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+              class Payments(BaseHTTPRequestHandler):
+                  def do_GET(self):
+                      self.send_response(200 if self.headers["X-Key"] in ("first", "second") else 401)
+                      self.end_headers()
+
+              ThreadingHTTPServer(("", 8080), Payments).serve_forever()

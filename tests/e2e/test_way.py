@@ -1,7 +1,7 @@
-"""Runs the commands of the operator's and the developer's guides as they are written, as the user of the kubeconfig.
+"""Runs the commands of the operator's guides as they are written, as the user of the kubeconfig.
 
 Building and loading the images is left out, because they are already there. Each test installs into an empty cluster and
-removes everything, so the other tests come first.
+removes everything, so the other tests come first. charts/canary_pages.py types the guide to canaries.
 """
 
 from __future__ import annotations
@@ -29,7 +29,6 @@ pytestmark = [
 ]
 ROOT = Path(__file__).parents[2]
 INSTALL = (ROOT / "docs" / "install.md").read_text("utf-8")
-CANARY = (ROOT / "docs" / "canary.md").read_text("utf-8")
 ELSEWHERE = ("python3 -m venv", "safe images", "kind load")
 OPERATOR = "monitoring.coreos.com"
 DEFAULT = re.compile(r"\(default\)")
@@ -101,7 +100,7 @@ def operator_definitions() -> str:
 @pytest.fixture
 def shell(tmp_path: Path) -> Iterator[Shell]:
     typed = Shell(tmp_path)
-    there = typed("kubectl get namespace raftsafe demo example --ignore-not-found")
+    there = typed("kubectl get namespace raftsafe demo --ignore-not-found")
     assert not there, f"this is installed from nothing, and these are there:\n{there}"
     if not DEFAULT.search(typed("kubectl get storageclass")):
         pytest.skip("the guide needs a default StorageClass")
@@ -109,25 +108,17 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     if not has_operator:
         typed("kubectl create -f -", operator_definitions())
     yield typed
-    typed("kubectl delete --ignore-not-found -f docs/demo.yaml -f docs/examples/canary.yaml")
+    typed("kubectl delete --ignore-not-found -f docs/demo.yaml")
     *_, last = (line for line in lines(INSTALL) if line.startswith("safe install"))
     typed(last.replace("kubectl apply", "kubectl delete --ignore-not-found"))
     if not has_operator:
         typed("kubectl delete -f -", operator_definitions())
 
 
-def test_the_guides_to_installation_and_canaries(shell: Shell) -> None:
+def test_the_guides_to_installation_access_and_metrics(shell: Shell) -> None:
     install(shell)
     give_a_team_access(shell)
     scrape_without_the_operator(shell)
-    for line in lines(CANARY):
-        shell(line)
-    steps = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", CANARY, re.MULTILINE)
-    assert len(steps) == 5
-    for line, expected in steps:
-        printed = shell(f"{line} 2>&1; [ $? = {int('was undone' in expected)} ]")
-        for each in expected.removeprefix("...\n").splitlines():
-            assert without_names_and_times(each) in without_names_and_times(printed), printed
 
 
 def give_a_team_access(shell: Shell) -> None:
@@ -155,10 +146,6 @@ def scrape_without_the_operator(shell: Shell) -> None:
         until(lambda: "\nraftsafe_ready 1" in shell(scrape), "a scrape gets metrics", pause=2)
     finally:
         shell("kubectl delete --ignore-not-found namespace/monitoring clusterrolebinding/scrape")
-
-
-def without_names_and_times(text: str) -> str:
-    return re.sub(r"\bweb-[\w-]+|\S+T\S+Z", "*", text)
 
 
 def install(shell: Shell) -> None:

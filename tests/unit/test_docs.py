@@ -205,6 +205,14 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
     assert set(shown) <= set(code((ROOT / "docs" / guide).read_text("utf-8")))
 
 
+def test_the_plain_case_of_the_readme_is_the_test_secret_of_the_installation_guide() -> None:
+    section = (ROOT / "README.md").read_text("utf-8").split("\n## Deliver a secret\n")[1].partition("\n## ")[0]
+    (put,), annotations = (block.splitlines()[1:-1] for block in FENCE.findall(section))
+    assert f"\n{put} " in (ROOT / "docs" / "install.md").read_text("utf-8")
+    assert len(annotations) == 2
+    assert set(annotations) <= set(map(str.strip, (ROOT / "docs" / "demo.yaml").read_text("utf-8").splitlines()))
+
+
 def test_what_does_not_exist_is_found() -> None:
     here = "tests/unit/test_docs.py"
     good = f"`{here}:wrong_names`, {here}:ROOT, `tests/unit/`, [a](#one-two), [b](#one-two-1), `tox run -e lint,types`"

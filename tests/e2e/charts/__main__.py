@@ -2,7 +2,8 @@
 
 `random` runs seeded pods twice, with real Secrets and with the store. Their containers, probes and hooks must see the
 same arguments, variables, files and capabilities, also after changes and restarts (life.py).
-The other parts are fixed scenarios (scenarios.py), and the steps of docs/helm.md.
+The other parts are fixed scenarios (scenarios.py), the README's first example, and the steps of docs/canary.md
+and docs/helm.md.
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
 Exit code 1 if anything differs or a scenario fails. Exit code 3: this machine cannot run the lab.
@@ -25,13 +26,14 @@ from ...lab.host import LabError
 from ...lab.lab import Lab
 from ..applications.load import say
 from ..healing.store import NAMESPACE, Store
-from . import oracle, report, scenarios
+from . import canary_pages, oracle, report, scenarios
 from .guide import guide
 from .namespace import Namespace, remove_all
 from .neighbours import neighbours
 
 RANDOM: Final = "random"
 QUICK: Final = (
+    canary_pages.readme,
     scenarios.probes,
     scenarios.directory,
     scenarios.disks,
@@ -39,7 +41,7 @@ QUICK: Final = (
     scenarios.job,
     scenarios.denials,
 )
-SLOW: Final = (scenarios.canary, guide, scenarios.missing, scenarios.sub_path, neighbours)
+SLOW: Final = (scenarios.canary, canary_pages.canary_guide, guide, scenarios.missing, scenarios.sub_path, neighbours)
 SCENARIOS: Final = {scenario.__name__.replace("_", "-"): scenario for scenario in (*SLOW, *QUICK)}
 
 

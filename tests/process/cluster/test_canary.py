@@ -26,7 +26,21 @@ pytestmark = pytest.mark.slow
 
 PATH = "/v1/secrets/demo/db"
 PODS = 5
-PAGE = Path(__file__).parents[3] / "docs" / "canary.md"
+TRANSCRIPT = """\
+$ printf wrong | safe put demo/db --canary
+demo/db is at version 2 (5 bytes)
+one pod gets it first, then a quarter, then all; follow it: safe rollout status demo/db --wait
+$ safe rollout status demo/db --wait
+the canary of version 2 was undone: demo/web-3: GET http://127.0.0.1:8080/healthz: the answer was 503
+demo/db version 3: 5 of 5 pods have it
+$ printf second | safe put demo/db --canary
+demo/db is at version 4 (6 bytes)
+$ safe rollout status demo/db --wait
+demo/db version 4: 5 of 5 pods have it
+$ safe history demo/db --pods
+all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check:
+you can revoke any other value, unless an application keeps one in memory or its pod is in mode init
+"""
 
 
 class Applications:
@@ -134,10 +148,9 @@ def alike(text: str) -> str:
     return " ".join(re.sub(r"http://\S+|\S+T\S+Z|\bweb(-\d)?|safe-\d", "*", text).split())
 
 
-def test_the_page_as_it_is_typed(cluster: Cluster, watcher: Watcher) -> None:
+def test_a_wrong_value_and_a_right_one_as_they_are_typed(cluster: Cluster, watcher: Watcher) -> None:
     """A command that only looks is typed again until the pods have got so far."""
-    page = PAGE.read_text("utf-8").replace("example/", "demo/")
-    steps = re.findall(r"^\$ (?:printf (\w+) \| )?safe (.+)\n(?:\.\.\.\n)?((?:[^$`].*\n)*)", page, re.MULTILINE)
+    steps = re.findall(r"^\$ (?:printf (\w+) \| )?safe (.+)\n((?:[^$].*\n)*)", TRANSCRIPT, re.MULTILINE)
     assert len(steps) == 5
     for value, line, shown in steps:
         answers: list[str] = []

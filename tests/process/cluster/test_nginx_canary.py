@@ -1,6 +1,6 @@
-"""Types the README's first example against a real store, four sidecars and four nginx servers.
+"""Types the nginx example of docs/applications.md against a real store, four sidecars and four nginx servers.
 
-The annotations and nginx's configuration come from docs/applications.md. The pods share one host here, so each gets
+The annotations and nginx's configuration come from that page too. The pods share one host here, so each gets
 its own port and directory, and its sidecar finds nginx by a PID file instead of by name.
 """
 
@@ -38,7 +38,8 @@ pytestmark = [
     pytest.mark.skipif(not NGINX, reason="nginx not found: run tests/process/cluster/install-nginx"),
 ]
 
-MARKER = "<!-- typed by tests/process/cluster/test_readme.py -->"
+PAGE = ROOT / "docs" / "applications.md"
+MARKER = "<!-- typed by tests/process/cluster/test_nginx_canary.py -->"
 POD_TEMPLATE, SERVER_BLOCK = blocks("applications.md", "A wrong password in nginx")
 PODS = ("web-1", "web-2", "web-3", "web-4")
 PASSWORD, TYPO = b"correct-horse", b"correct-house"
@@ -174,7 +175,7 @@ def type_command(cluster: Cluster, line: str) -> list[str]:
 
 
 def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: Cluster, pods: dict[str, Pod]) -> None:
-    (put, put_output), (status, status_output) = steps((ROOT / "README.md").read_text("utf-8"), MARKER)
+    (put, put_output), (status, status_output) = steps(PAGE.read_text("utf-8"), MARKER)
 
     with continuous_requests(pods) as statuses:
         assert type_command(cluster, put) == put_output

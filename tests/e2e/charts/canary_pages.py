@@ -1,0 +1,128 @@
+"""Types the README's first example and docs/canary.md, with their sample application, and compares the output."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from ...lab import host
+from ..applications.load import get, repeating, say
+from ..applications.pods import Pod, is_ready
+from .namespace import Namespace, require
+
+README: Final = host.ROOT / "README.md"
+GUIDE: Final = host.ROOT / "docs" / "canary.md"
+SAMPLE: Final = Path("docs/examples/canary.yaml")
+REPLICAS: Final = 3
+PORT: Final = 8080
+OMITTED: Final = "..."
+
+
+class Step(NamedTuple):
+    """A command of a console block, and the lines that the page shows below it."""
+
+    command: str
+    output: list[str]
+
+
+def steps(page: Path) -> list[Step]:
+    found = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", page.read_text("utf-8"), re.MULTILINE)
+    return [Step(command, output.splitlines()) for command, output in found]
+
+
+def _comparable(line: str) -> str:
+    """Remove what differs between runs: the names of pods, and times."""
+    return re.sub(r"\bweb-[\w-]+|\S+T\S+Z", "*", line)
+
+
+class Reader:
+    """Follows the pages in a folder that stands for the checkout, and in a namespace that stands for `example`."""
+
+    def __init__(self, namespace: Namespace, folder: Path) -> None:
+        self.namespace, self.folder = namespace, folder
+
+    def deploy(self) -> None:
+        (self.folder / SAMPLE).parent.mkdir(parents=True)
+        (self.folder / SAMPLE).write_text(self._renamed((host.ROOT / SAMPLE).read_text("utf-8")))
+        (self.folder / "typo.txt").write_text("secnod")
+        (commands,) = re.findall(r"^```sh\n(.*?)^```", GUIDE.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+        self._shell(commands)
+        self.wait_for_replicas()
+
+    def type(self, step: Step) -> str:
+        """Run a command, require the page's output and the exit code that goes with it, and return all output."""
+        code = int(any("was undone" in line for line in step.output))
+        printed = self._shell(f"code=0; {{ {step.command}\n}} 2>&1 || code=$?; [ $code = {code} ]")
+        say(f"$ {step.command}\n{printed}")
+        lines = iter(map(_comparable, printed.splitlines()))
+        for line in step.output:  # in this order; a busy store may add warnings between them
+            require(line == OMITTED or _comparable(self._renamed(line)) in lines, f"{step.command} lacks {line!r}")
+        return printed
+
+    def pods(self) -> dict[str, Pod]:
+        return {pod["metadata"]["name"]: pod for pod in self.namespace.get("pods", "-l", "app=web")["items"]}
+
+    def wait_for_replicas(self) -> dict[str, Pod]:
+        """Return the pods, once all are Ready. The provider must accept the key of each."""
+
+        def ready() -> dict[str, Pod]:
+            pods = self.pods()
+            return pods if len(pods) == REPLICAS and all(map(is_ready, pods.values())) else {}
+
+        pods: dict[str, Pod] = self.namespace.wait("all replicas are Ready", ready, pause=2)
+        for pod in pods.values():
+            get(pod["status"]["podIP"], PORT, "/checkout", timeout_seconds=self.namespace.patience_seconds)
+        return pods
+
+    def try_wrong_key(self, put: Step, status: Step) -> None:
+        """One pod starts with the key, and its startup probe gets it too. Two old pods stay Ready throughout."""
+        before, seen = self.pods(), set[str]()
+        always_ready = set(before)
+
+        def look() -> None:
+            pods = self.pods()
+            seen.update(pods)
+            always_ready.intersection_update(name for name, pod in pods.items() if is_ready(pod))
+
+        with repeating(look, 1):
+            self.type(put)
+            printed = self.namespace.wait("the status is that of the page", lambda: self.type(status), pause=3)
+            after = self.wait_for_replicas()
+        require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
+        removed = seen - before.keys() - after.keys()
+        require(len(removed) == 1, f"these new pods were removed again: {removed}")
+        (first,) = removed
+        require(f"undone: {self.namespace.name}/{first}: " in printed, f"the undo does not name {first}")
+        events = self.namespace.get("events", "--field-selector=reason=Unhealthy")["items"]
+        refused = {event["involvedObject"]["name"] for event in events if "HTTP Error 401" in event["message"]}
+        require(refused == {first}, f"the provider refused the startup probes of {refused}, not only that of {first}")
+
+    def _renamed(self, text: str) -> str:
+        return re.sub(r"\bexample\b", self.namespace.name, text)
+
+    def _shell(self, commands: str) -> str:
+        env = self.namespace.lab.env | {"HOME": str(self.folder), "SAFE_DEV_MEMORY": str(self.folder)}
+        return host.run("env", "-C", self.folder, "bash", "-eo", "pipefail", "-c", self._renamed(commands), env=env)
+
+
+def readme(namespace: Namespace) -> None:
+    """A key with a typo reaches one of three pods, and is undone."""
+    with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
+        reader = Reader(namespace, Path(folder))
+        reader.deploy()
+        reader.try_wrong_key(*steps(README))
+
+
+def canary_guide(namespace: Namespace) -> None:
+    """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
+    wrong, undone, right, passed, history = steps(GUIDE)
+    with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
+        reader = Reader(namespace, Path(folder))
+        reader.deploy()
+        reader.try_wrong_key(wrong, undone)
+        reader.type(right)
+        reader.type(passed)
+        reader.wait_for_replicas()
+        namespace.wait("the old key can be revoked", lambda: reader.type(history), pause=5)
