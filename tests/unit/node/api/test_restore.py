@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from node.model.attributes import NONE
 from node.store import commands
+from node.store.canary import FirstPod
 from node.store.command_bytes import encode
 from node.store.records import Access, Limits
 
@@ -82,6 +83,25 @@ async def test_a_version_on_trial_is_held_back_and_not_lost(api, other):
     assert [(one["version"], one["mark"]) for one in versions] == [(2, ""), (1, "superseded")]
     await other.call("POST", "/v1/secrets/pay/db/rollback", {"to": 1})
     assert other.node.value("pay/db") == {"value": b"on trial"}
+
+
+async def test_backup_and_restore_while_a_first_pod_is_observed(api, other):
+    await api.put("pay/db", b"passed", grants=["pay/web"])
+    earlier = await filled(api)
+    await api.put("pay/db", b"on trial", canary=True)
+    first_pods = (FirstPod("pay/Deployment/web", "pay/web", 1, uid="first"),)
+    origin, store = commands.node_origin(api.node.clock, "safe-0"), api.node.store
+    admit = commands.Admit(**origin, name="pay/db", index=store.get("pay/db").index, wave=1, first_pods=first_pods)
+    await api.node.raft.propose(encode(admit, store.level), 1)
+    meanwhile = await filled(api)
+
+    await restored(other, meanwhile)
+    assert other.node.value("pay/db") == {"value": b"passed"} and other.node.store.get("pay/db").trying is None
+    assert (await restored(api, meanwhile, replace="true", only="pay/*"))["same"] == 1
+    assert store.get("pay/db").trying.first_pods == first_pods
+    found = await restored(api, earlier, replace="true", only="pay/*")
+    assert "cancels the canary" in found["notes"][0]["note"]
+    assert api.node.value("pay/db") == {"value": b"passed"} and store.get("pay/db").trying is None
 
 
 async def test_a_held_back_version_has_no_saved_grants(api, other):
