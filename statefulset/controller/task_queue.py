@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import heapq
 import itertools
+import math
+import sys
 from collections.abc import Callable, Hashable
 from typing import Generic, NamedTuple, TypeVar
 
@@ -26,11 +28,14 @@ class TaskQueue(Generic[T]):
     """Holds each task once, with the time at which it is due.
 
     `group_of` returns a task's group, or None for an urgent task. Among the tasks that are due, the urgent ones come
-    first, and then the groups take turns.
+    first, and then the groups take turns. If urgent tasks have kept the groups waiting for `patience_seconds`, one
+    group gets its turn before them.
     """
 
-    def __init__(self, group_of: Callable[[T], str | None]) -> None:
-        self._group_of = group_of
+    def __init__(self, group_of: Callable[[T], str | None], patience_seconds: float = math.inf) -> None:
+        self._group_of, self._patience_seconds = group_of, patience_seconds
+        self._passed_over_at: float | None = None
+        """Since when only urgent tasks were taken, although that of a group was due."""
         self._numbers = itertools.count()
         self._entries: dict[T, _Entry] = {}
         """The current entry of each queued task."""
@@ -73,11 +78,30 @@ class TaskQueue(Generic[T]):
         return self._waiting[0].due_at if self._waiting else default
 
     def take(self, now: float) -> T | None:
-        """Remove and return the most urgent task that is due, or None.
+        """Remove and return the most urgent task that is due, or None."""
+        self._collect_due(now)
+        if self._ready.keys() <= {None} or None not in self._ready:  # no group waits for an urgent task
+            self._passed_over_at = None
+        elif self._passed_over_at is None:
+            self._passed_over_at = now
+        elif now - self._passed_over_at >= self._patience_seconds:
+            self._passed_over_at = None
+            self._rank_urgent(sys.maxsize)
+            task = self._take_first()
+            self._rank_urgent(-1)
+            return task
+        return self._take_first()
+
+    def _rank_urgent(self, rank: int) -> None:
+        self._last_turn[None] = rank
+        if None in self._ready:
+            self._list_group(None)
+
+    def _take_first(self) -> T | None:
+        """Remove and return the first task of the group with the lowest rank, or None.
 
         Nothing is deleted from the middle of a heap. Outdated entries of groups and tasks are skipped here instead.
         """
-        self._collect_due(now)
         while self._order:
             rank, entry, group = heapq.heappop(self._order)
             ready = self._ready.get(group)
@@ -91,7 +115,7 @@ class TaskQueue(Generic[T]):
             if task is not None:
                 self.remove(task)
                 return task
-        # The queue is idle, so all groups are equal again. Tasks without a group always come first.
+        # The queue is idle, so all groups are equal again. Tasks without a group come first.
         self._last_turn = {None: -1}
         return None
 

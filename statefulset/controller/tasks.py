@@ -89,6 +89,8 @@ RETRY_SECONDS: Final = 5.0
 """The delay before a failed task is retried."""
 ACTIVE_RESTARTS_SECONDS: Final = 2.0
 """The interval between reconciliations of restarts while a change is in progress."""
+_SECRET_PATIENCE_SECONDS: Final = 5.0
+"""How long other tasks may keep all SafeSecrets waiting. With a slow API server, some periodic task is always due."""
 PERIOD_SECONDS: Final = {
     PeriodicTask.WEBHOOK: CHECK_INTERVAL_SECONDS,
     PeriodicTask.NOT_INJECTED: 300.0,
@@ -160,7 +162,7 @@ class Tasks:
         self._has_bundle: set[str] = set()  # namespaces, as the watch last reported them
         # Guards `_queue`, and wakes the worker.
         self._changed = threading.Condition()
-        self._queue: TaskQueue[Task] = TaskQueue(_turn_group)
+        self._queue: TaskQueue[Task] = TaskQueue(_turn_group, _SECRET_PATIENCE_SECONDS)
         for task in PERIOD_SECONDS:
             self._queue.add(task, 0.0)
         # The webhook task runs first, because it determines which namespaces this store serves.
@@ -219,7 +221,7 @@ class Tasks:
         """Remove and return the most urgent task that is due, or None.
 
         SafeSecrets come last, because each watch starts with all of them, and a namespace's first pod cannot start
-        without its bundle. Among SafeSecrets, the namespaces take turns.
+        without its bundle. Among SafeSecrets, the namespaces take turns. One runs every few seconds in any case.
         """
         with self._changed:
             return self._queue.take(self._now())

@@ -46,3 +46,33 @@ def test_draining_the_queue_looks_at_each_task_once():
     for task in tasks:
         queue.add(task, 0)
     assert sorted(iter(lambda: queue.take(0), None)) == sorted(looked_at) == sorted(tasks)
+
+
+def test_urgent_tasks_that_are_always_due_leave_a_turn_to_the_groups():
+    queue, taken = TaskQueue(namespace_of, patience_seconds=5), []
+    for task in ("bundle", "webhook", "a/1", "a/2", "b/1"):
+        queue.add(task, 0)
+    for now in range(0, 36, 3):
+        taken.append(queue.take(now))
+        if not namespace_of(taken[-1]):
+            queue.add(taken[-1], now + 1)
+    assert taken[2::3] == ["a/1", "b/1", "a/2", "bundle"]
+    assert [task for task in taken if not namespace_of(task)] == ["bundle", "webhook"] * 4 + ["bundle"]
+
+
+@given(st.lists(OPERATIONS, max_size=80))
+def test_patience_changes_only_the_order_of_the_tasks_that_are_due(operations):
+    queue, due_at, now = TaskQueue(namespace_of, patience_seconds=1), {}, 0
+    for operation, task, seconds in operations:
+        now += seconds
+        if operation == "add":
+            queue.add(task, now)
+            due_at.setdefault(task, now)
+        elif operation == "remove":
+            queue.remove(task)
+            due_at.pop(task, None)
+        else:
+            taken = queue.take(now)
+            assert taken in due_at if due_at else taken is None
+            due_at.pop(taken, None)
+    assert sorted(iter(lambda: queue.take(now), None)) == sorted(due_at)

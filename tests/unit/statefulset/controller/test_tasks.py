@@ -54,6 +54,17 @@ def test_bundle_task_runs_before_queued_secrets(tasks: Tasks) -> None:
     assert tasks.due() == SecretTask("shop", "s0")
 
 
+def test_slow_periodic_tasks_do_not_starve_a_safesecret() -> None:
+    """Each takes 3 s, so another one is due whenever one ends."""
+    unused, clock = cast(Any, None), SimpleNamespace(now=0.0)
+    tasks = Tasks(*[unused] * 7, "raftsafe", lambda: "a certificate", lambda: clock.now)
+    tasks.add(SecretTask("shop", "db"))
+    while isinstance(task := tasks.due(), PeriodicTask) and clock.now < 60:
+        clock.now += 3
+        tasks.add(task, 5)
+    assert (task, clock.now) == (SecretTask("shop", "db"), 6)
+
+
 def test_the_safesecrets_of_namespaces_take_turns(tasks: Tasks) -> None:
     while tasks.due():
         pass
