@@ -25,7 +25,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
 from node.model.workloads import wants_pods
-from node.rotations.census import Census, Pod, list_objects, scopes
+from node.rotations.census import Census, Pod, list_objects, reading_of, scopes
 from node.rotations.pod_status import milliseconds
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -178,6 +178,7 @@ def _describe(
         kind, name = "CronJob", _SCHEDULED_TIME.sub("", name)
     is_init = pods.mode_for(pod.sidecars, record.name) == "init"
     is_settled = record.trying is None and not record.is_held
+    reading = reading_of(pod, record.name)
     return Consumer(
         namespace=pod.namespace,
         pod=pod.name,
@@ -189,6 +190,8 @@ def _describe(
         init=is_init,
         has_probe=pod.has_probe,
         probes_only_port=pod.probes_only_port,
+        named_fields=tuple(sorted(reading.named)),
+        gets_all_fields=reading.gets_all,
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.start_ms),

@@ -32,6 +32,7 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
 from node.model.answers import CanaryWorkload, Standing
+from node.model.field_changes import FieldChanges
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.staleness import current_members
@@ -117,7 +118,9 @@ class CanaryDriver:
         self._extra_failover_seconds = extra_failover_seconds
         """Returns how much longer than NODE_AWAY_SECONDS the pods of a member need, as in a large store."""
         self._checker = checker
-        """Finds unusable certificates in the versions that canaries are trying, or is None."""
+        """Finds unusable certificates and changed fields in the versions that canaries are trying, or is None."""
+        self._changes: dict[str, FieldChanges] = {}
+        """On the leader, the fields that each active canary changes, by secret name."""
         self._departed, self._receipts, self._observer = departed, receipts, observer
         self._raft, self._store, self._connected = raft, store, connected
         self._clock, self._name = clock, name
@@ -206,6 +209,7 @@ class CanaryDriver:
             return
         self._track_only(active)
         defects = await self._checker.defects(active) if self._checker else {}
+        self._changes = self._checker.changes(active) if self._checker else {}
         announced, digests, away = self._announced("canaries"), self._announced("canary_pods"), self._away_nodes()
         for record in active:
             reports = {node: parse_report(by_secret.get(record.name)) for node, by_secret in announced.items()}
@@ -255,6 +259,7 @@ class CanaryDriver:
             restarts=restarts,
             together=together,
             replicas=replicas,
+            changes=self._changes.get(record.name),
             connected=connected,
         )
 

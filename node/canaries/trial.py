@@ -3,7 +3,8 @@
 A canary gives a new version to running pods in waves (progress.py), while their status in Kubernetes is checked
 (health.py). In the final startup stage, pods that read the secret only at startup are restarted with it (startup.py).
 
-The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py).
+The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py),
+and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.
 A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
 for it nor waits for it. A running pod without a connection holds the canary (cut_off.py).
 """
@@ -17,6 +18,7 @@ from typing import Final
 from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
+from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, WaitingPod
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
@@ -24,6 +26,7 @@ from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
 from node.model.answers import CanaryWorkload
 from node.model.evidence import proof_of
+from node.model.field_changes import FieldChanges
 from node.rotations.census import Pod
 from node.store.canary import MAX_SKIPPED, Skipped, Wave
 from node.store.records import Record
@@ -76,18 +79,22 @@ class Trial:
         together: bool = False,
         replicas: Mapping[str, Replicas] | None = None,
         connected: Set[bytes] | None = None,
+        changes: FieldChanges | None = None,
     ) -> Step | None:
         """Return the next step of the canary, or None to wait. A failure comes first, and the startup stage comes last.
 
         `by_node` has each store node's report, or None. `restarts` is whether the storage level allows the startup
         stage, and `together` whether it allows admitting all service accounts. `replicas` is None unless it allows
         first pods. `connected` has the digests of the connected pods, if they are known.
+
+        Without `changes`, every pod counts as reading what the version changes.
         """
         canary = record.trying
         assert canary is not None
         if canary.index != self._put_index:
             self._begin_version(canary.index, record.skipped, now)
         self._tried |= canary.tried
+        self._readers = Readers(record, changes or FieldChanges())
         reports = [report for report in by_node.values() if report is not None and report.index == record.index]
         is_complete = len(reports) == len(by_node)
         self._cut_off.update(record.name, pods, connected if is_complete else None, now)
@@ -101,6 +108,22 @@ class Trial:
             return step
         if self._health.failure:
             return Rollback(self._health.failure)
+        return self._advance(record, reports, pods, step, now, is_complete=is_complete, together=together)
+
+    def _advance(
+        self,
+        record: Record,
+        reports: Sequence[CanaryReport],
+        pods: Listing,
+        step: Admission | None,
+        now: float,
+        *,
+        is_complete: bool,
+        together: bool,
+    ) -> Step | None:
+        """Return the next step of a canary in which no pod has failed. `step` is that of the waves."""
+        canary = record.trying
+        assert canary is not None
         # A new pod waits only briefly for its admission, so that does not wait for the waves.
         is_current = is_complete and not (pods.is_pending or pods.error or self._awaits_list(pods, now))
         first = self._startup.advance_first_pods(canary, self._excused_workloads, now) if is_current else None
@@ -161,7 +184,8 @@ class Trial:
         if is_complete:
             failing = {uid for report in reports for uid in report.failing}
             self._unhealthy.update(record, pods, self._health.holders | {holder.uid for holder in holders}, failing)
-        self._excuses = self._tried or any(self._can_try(record, pod) for pod in pods.pods)
+        readers = list(filter(self._readers.includes, pods.pods))
+        self._excuses = self._tried or any(self._can_try(record, pod) for pod in readers or pods.pods)
         for pod in pods.pods:
             if self._excuses and self._unhealthy.includes(pod):
                 self._excused_pods[pod.full_name] = pod.uid
@@ -169,7 +193,8 @@ class Trial:
                 self._excused_pods.pop(pod.full_name, None)
         self._health.update(record, holders, pods, now, frozenset(self._excused_pods.values()))
         for pod in self._health.started_well():
-            self._tried |= proof_of(facts_of(record.name, pod)._replace(started_with_value=True)).tries
+            proof = proof_of(facts_of(record.name, pod)._replace(started_with_value=True))
+            self._tried |= proof.tries and self._readers.includes(pod)
             self._unhealthy.acquit(pod)
 
     def _can_try(self, record: Record, pod: Pod) -> bool:
@@ -210,7 +235,8 @@ class Trial:
             elif pod.full_name in proving or (pod.uid in confirmed and proof_of(facts_of(record.name, pod)).tries):
                 proving.add(pod.full_name)
                 self._unhealthy.acquit(pod)
-        self._tried |= bool(proving)
+        listed = {pod.full_name: pod for pod in pods.pods}
+        self._tried |= any(self._readers.includes(listed.get(name)) for name in proving)
 
     def _decide_startup(self, record: Record, pods: Listing, now: float, together: bool) -> Step | None:
         """Return the next step after the waves."""
@@ -220,9 +246,16 @@ class Trial:
             return Admission(Wave.OVER)
         if pods.is_pending:
             return None
+        needs_no_proof = self._tried or self._restarts_no_reader()
         return self._startup.next_step(
-            canary, self._excused_workloads, pods.error, now, tried=self._tried, together=together
+            canary, self._excused_workloads, pods.error, now, tried=needs_no_proof, together=together
         )
+
+    def _restarts_no_reader(self) -> bool:
+        """Return whether the startup stage has pods, but none whose replacement could prove the version."""
+        updates = self._startup.updates.values()
+        pods = [pod for update in updates if update.phase is not Phase.PAUSED for pod in update.pods]
+        return bool(pods) and not any(map(self._readers.includes, pods))
 
     def _with_findings(self, record: Record, pods: Listing, step: Step | None) -> Step | None:
         """Add to an admission what the next leader and the user must know.
@@ -242,6 +275,8 @@ class Trial:
         reasons = self._startup.skipped(record)
         reasons |= dict.fromkeys(_unscheduled_readers(record.name, pods), Phase.PENDING.value)
         reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
+        if step.wave == Wave.OVER:
+            reasons |= self._readers.unread(pods)
         skipped = tuple(sorted(reasons.items())[:MAX_SKIPPED])
         return step._replace(untried=step.wave == Wave.OVER and not self._tried, tried=self._tried, skipped=skipped)
 

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 from node.model.answers import HIDDEN, Answer, doc, one_of
 from node.model.cut_off import CAUSES
 from node.model.evidence import NoFirstPod
+from node.model.field_changes import Reading
 
 HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
 """Replaces `not_replaced`, which can name the workload."""
@@ -38,6 +39,12 @@ class Consumer(Answer, frozen=True, kw_only=True):
     if_disconnected: Annotated[
         str, one_of("", *CAUSES, description="The cause if no node serves this pod; empty if it needs no connection.")
     ] = ""
+    named_fields: Annotated[tuple[str, ...], doc("The fields that it refers to by name.")] = ()
+    gets_all_fields: Annotated[bool, doc("false: it is assumed to read only named_fields.")] = True
+
+    @property
+    def reading(self) -> Reading:
+        return Reading(frozenset(self.named_fields), self.gets_all_fields)
 
 
 class Consumers(Answer, frozen=True, kw_only=True):

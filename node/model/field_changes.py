@@ -8,6 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from typing import Final
+
+UNREAD: Final = "unread"
+"""The reason with which a canary lists a field among the workloads that it has skipped."""
+
+
+def unread_field(secret: str, field: str) -> str:
+    """Return the name under which a canary lists a field that no pod reads."""
+    return f"{secret.partition('/')[0]}/field/{field}"
 
 
 @dataclass(frozen=True)

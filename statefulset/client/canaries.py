@@ -8,11 +8,12 @@ must restart to try the version. `absent` means that the secret was deleted befo
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, FirstPod
+from node.model.field_changes import UNREAD
 from statefulset import output
 
 if TYPE_CHECKING:
@@ -113,6 +114,14 @@ def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "")
         for workload in workloads
     )
     return output.few(list(dict.fromkeys(phrases)), MAX_WORKLOADS_SHOWN)
+
+
+def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> list[str]:
+    """Return a line about the workloads that a canary has skipped, and one about the fields that no pod reads."""
+    workloads = describe_workloads((entry for entry in skipped if entry.reason != UNREAD), namespace)
+    fields = [entry.workload.rpartition("/")[2] for entry in skipped if entry.reason == UNREAD]
+    unread = f"untried fields, which no pod is known to read: {output.few(fields, MAX_WORKLOADS_SHOWN)}"
+    return ([f"did not try it: {workloads}"] if workloads else []) + ([unread] if fields else [])
 
 
 def describe_untried(version: int) -> str:

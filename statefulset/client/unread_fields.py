@@ -30,7 +30,7 @@ def changes_by_size(before: Mapping[str, int], after: Mapping[str, int | None]) 
 def readings_of(consumers: Consumers) -> set[Reading]:
     """Return how the pods read the secret. If some could not be listed, those are assumed to get all fields."""
     pods = (consumer for consumer in consumers.consumers if consumer.pod and not consumer.leaving)
-    return {Reading() for _ in pods} | ({Reading()} if consumers.error else set())
+    return {pod.reading for pod in pods} | ({Reading()} if consumers.error else set())
 
 
 def describe_unread(

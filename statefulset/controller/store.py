@@ -144,8 +144,7 @@ class Store:
         consumers = evidence.ask_consumers(self._client, name)
         rollout, namespace = self.rollout(name), name.partition("/")[0]
         gaps = evidence.describe_gaps(rollout, consumers, namespace)
-        skipped = canaries.describe_workloads(rollout.skipped, namespace)
-        return [f"did not try it: {skipped}", *gaps] if skipped else gaps
+        return canaries.describe_skipped(rollout.skipped, namespace) + gaps
 
     def sidecars(self) -> Sidecars:
         """Return the receipts from all nodes. This also works without a quorum."""

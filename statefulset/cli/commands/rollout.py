@@ -241,6 +241,15 @@ def _table_rows(progress: Rollout) -> list[tuple[str, ...]]:
     return rows + [(f"{count} in other namespaces", "-", "-", *cells) for cells, count in sorted(hidden_counts.items())]
 
 
+def _print_untried(progress: Rollout) -> None:
+    """Print what the canary has not tried: the whole version, workloads or fields."""
+    if progress.untried:
+        skipped = "its canary was skipped, so pods will get this version untested"
+        output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
+    for line in canaries.describe_skipped(progress.skipped):
+        output.say(line)
+
+
 def _print_rollout(progress: Rollout, connection: Connection) -> None:
     """Print the summary, a table of the pods that need attention, and notes on what is unknown."""
     from statefulset.client.merge import few_pods
@@ -249,11 +258,7 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     if progress.undone and progress.canary:
         output.say(canaries.describe_canary(progress.canary))
     output.say(_summarize(progress))
-    if progress.untried:
-        skipped = "its canary was skipped, so pods will get this version untested"
-        output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
-    if progress.skipped:
-        output.say(f"did not try it: {canaries.describe_workloads(progress.skipped)}")
+    _print_untried(progress)
     if progress.outdated:
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _table_rows(progress):

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import json
 
 import pytest
 
+from node.model.answers import CanaryWorkload, FieldSize, History, Version
+from node.model.field_changes import UNREAD, Reading, unread_field
+from statefulset.client.canaries import describe_skipped
+from statefulset.client.kept_values import kept_values
 from statefulset.client.near_misses import near_miss
 
 from ....fakes.safe_command import shell
@@ -42,6 +47,44 @@ def test_near_miss_is_named_even_if_the_write_then_fails(safe, keyed, command, e
     keyed(env)
     done = safe(command, NAME, "--field", "APIKEY", "--if-version", "9", stdin=b"new")
     assert done.code != 0 and "the field APIKEY of payments/db; did you mean API_KEY?" in done.error.splitlines()[0]
+
+
+def test_only_the_unread_field_of_a_write_is_named(safe, keyed):
+    keyed("db:API_KEY")
+    keyed("db:USER")
+    assert patch(safe, "API_KEY=new USER=bob") == []
+    unread = "warning: no running pod reads the field NOTE of payments/db: pods read API_KEY, USER"
+    assert patch(safe, "API_KEY=new NOTE=next") == [unread]
+    put = functools.partial(safe, "put", NAME, "--from-env-file", "-")
+    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=next\n")) == []
+    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=longer\n")) == [unread]
+
+
+def test_history_keeps_the_key_after_a_change_of_an_unread_field(safe, keyed):
+    patch(safe, "NOTE=next")
+    keyed("db:API_KEY", version=3)
+    advice = safe("history", NAME, "--pods").text.splitlines()[-1]
+    assert advice.startswith("an older value is still needed: pods still use the value that API_KEY had")
+
+
+def test_without_a_comparison_a_field_of_the_same_size_may_be_in_use():
+    def version(number, **sizes):
+        return Version(version=number, created_ms=1, fields=tuple(FieldSize(name=k, size=v) for k, v in sizes.items()))
+
+    def kept(**sizes):
+        versions = (version(2, **sizes), version(1, API_KEY=3, USER=3))
+        return kept_values(History(name=NAME, deleted=False, versions=versions), [Reading()])
+
+    assert kept(API_KEY=4, USER=4) is None
+    assert kept(API_KEY=3, USER=4).describe_use() == "pods may still use the value that API_KEY had before version 2"
+    assert kept(API_KEY=3, USER=3, APIKEY=3).mistake.endswith("did you mean API_KEY?")
+
+
+def test_status_lists_unread_fields_apart_from_workloads():
+    field = CanaryWorkload(workload=unread_field(NAME, "APIKEY"), reason=UNREAD)
+    assert describe_skipped([field]) == ["untried fields, which no pod is known to read: APIKEY"]
+    paused = CanaryWorkload(workload="payments/Deployment/web", reason="paused")
+    assert describe_skipped([paused, field])[0] == f"did not try it: {paused.description}"
 
 
 def test_new_field_is_untried_in_a_pod_that_gets_all(safe, keyed):
