@@ -5,7 +5,7 @@ release then tries the other nodes first. A pod that keeps returning has reached
 because a store without a quorum must still let pods start. An applier is not: it would put old values into effect for
 all pods.
 
-A new pod also waits, for the same time at most, while the leader may be about to admit it to a canary.
+A new pod also waits while the leader may be about to admit it to a canary.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ the pod first reaches this node, it starts within 20 s."""
 CONFIRM_TIMEOUT_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
 MAX_REFUSED_PODS: Final = 20_000
+MAX_ADMISSION_SECONDS: Final = 30.0
+"""How long a pod waits for a canary. A busy or new leader needs seconds, and a pod that it misses costs an eviction."""
 _ADMISSION_POLLS: Final = 20
 _ADMISSION_POLL_SECONDS: Final = 0.1
 """All polls together must be shorter than the time that a sidecar waits for its WELCOME."""
@@ -92,17 +94,19 @@ class FirstSet:
             if not self._awaits_first_pod(workload.namespace, workload.serviceaccount, workload.pod, workload.pod_uid):
                 return
             await asyncio.sleep(_ADMISSION_POLL_SECONDS)
-        if not self._has_waited(self._unadmitted, (workload.namespace, workload.pod_uid)):
+        if not self._has_waited(self._unadmitted, (workload.namespace, workload.pod_uid), MAX_ADMISSION_SECONDS):
             raise Retry(
                 "a canary is choosing the pod that tries a new version first",
-                hint=f"if that takes longer than {MAX_WAIT_SECONDS:g} s, this pod starts with the previous version",
+                hint=f"if that takes longer than {MAX_ADMISSION_SECONDS:g} s, this pod starts with the previous version",
                 after=RETRY_SECONDS,
             )
 
-    def _has_waited(self, refused: dict[tuple[str, str], Attempts], pod: tuple[str, str]) -> bool:
+    def _has_waited(
+        self, refused: dict[tuple[str, str], Attempts], pod: tuple[str, str], seconds: float = MAX_WAIT_SECONDS
+    ) -> bool:
         """Record an attempt in `refused`, and return whether the pod has waited long enough to be served after all.
 
-        That is the case if its next attempt would come MAX_WAIT_SECONDS or more after its first. The next attempt is
+        That is the case if its next attempt would come `seconds` or more after its first. The next attempt is
         estimated from the last interval, because a sidecar takes up to 6 s to give up on each node that hangs.
         """
         now = self._clock.now()
@@ -111,7 +115,7 @@ class FirstSet:
         if len(refused) > MAX_REFUSED_PODS:
             del refused[next(iter(refused))]
         next_attempt = now + (now - attempts.latest)
-        return next_attempt - attempts.first >= MAX_WAIT_SECONDS
+        return next_attempt - attempts.first >= seconds
 
     async def _is_up_to_date(self) -> bool:
         """Return the result of a check that begins after this call. Pods that start together share one request."""

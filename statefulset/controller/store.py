@@ -17,7 +17,7 @@ from node.model.answers import Canary, LoginRisks, Secret, Sidecar
 from node.model.answers_cluster import Status
 from node.model.requests import Declared, Nothing
 from node.model.routes import Route
-from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations
+from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations, whole_restarts
 from statefulset.client.connection import Connection
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Body, Client, Data, Query
@@ -143,7 +143,7 @@ class Store:
         """Describe how a wrong value of a secret could pass a canary, without naming other namespaces' workloads."""
         consumers = evidence.ask_consumers(self._client, name)
         rollout, namespace = self.rollout(name), name.partition("/")[0]
-        gaps = evidence.describe_gaps(rollout, consumers, namespace)
+        gaps = [*evidence.describe_gaps(rollout, consumers, namespace), *whole_restarts.describe(consumers, namespace)]
         return canaries.describe_skipped(rollout.skipped, namespace) + gaps
 
     def sidecars(self) -> Sidecars:

@@ -105,21 +105,28 @@ def _summarize(progress: Rollout) -> str:
 
 def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
-    if progress.unused and not (progress.canary and progress.canary.restarting):
+    if progress.unused and not (progress.canary and progress.canary.is_replacing_pods):
         return f"{subject}: no pod uses this secret; check its grants"
     pods, canary = progress.counted, progress.canary
     total = output.counted(len(pods), "pod")
     failed = sum(1 for pod in pods if pod.notification_failed)
     failures = f"; notification failed in {output.counted(failed, 'pod')}" if failed else ""
-    if canary is not None and canary.restarting:
+    if canary is not None and canary.is_replacing_pods:
         started = sum(1 for pod in pods if pod.started_on_trial)
-        whom = "the remaining workloads" if canary.restart_stage == "all" else f"the pods of {canary.restarting}"
-        return f"{subject}, restarting {whom}: {started} of {total} started with it{failures}"
+        return f"{subject}, {_describe_restarts(canary)}: {started} of {total} started with it{failures}"
     if progress.tried and canary is not None:
         return f"{subject}, {_describe_wave(canary, pods)}{failures}"
     verb = "has" if len(pods) == 1 else "have"
     summary = f"{subject}: {progress.current} of {total} {verb} it{failures}"
     return "; ".join([summary, *_describe_uncounted(progress)])
+
+
+def _describe_restarts(canary: Canary) -> str:
+    if canary.restart_stage == "all":
+        return "restarting the remaining workloads"
+    if canary.restarting:
+        return f"restarting the pods of {canary.restarting}"
+    return f"trying it in one pod of {canaries.describe_first_pods(canary)}"
 
 
 def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
@@ -263,7 +270,8 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _table_rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
-    if progress.canary is not None and progress.canary.restarting:
+    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
+    if progress.canary is not None and progress.canary.is_replacing_pods and is_pending:
         output.note(canaries.pending_hint(progress.name, progress.canary))
     if any(workload.reason == "cut_off" for workload in progress.waiting):
         output.note(

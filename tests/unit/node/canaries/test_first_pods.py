@@ -12,7 +12,7 @@ import pytest
 
 from node.api import views
 from node.delivery import policy
-from node.delivery.first_set import MAX_WAIT_SECONDS
+from node.delivery.first_set import MAX_ADMISSION_SECONDS
 from node.model.levels import Level
 from node.model.workloads import RESTARTED_AT
 from node.store import commands as c
@@ -99,7 +99,7 @@ class Workload:
             if not was_scheduled:
                 self.pods[pod] = self.shop.now
             waits = policy.awaits_first_pod(self.shop.record, "shop", "default", pod.name, pod.uid)
-            if was_scheduled and not (waits and age <= MAX_WAIT_SECONDS):
+            if was_scheduled and not (waits and age <= MAX_ADMISSION_SECONDS):
                 pod.start()
         elif pod in self.with_value and pod in self.ready and self.fails_after is not None and age >= self.fails_after:
             pod.set_ready(False)
@@ -253,7 +253,7 @@ def test_replacement_that_missed_its_admission_is_followed_by_another() -> None:
     shop, web = started()
     shop.until(lambda: len(web.created) == 4)
     shop.api_is_up = False
-    shop.run(8)
+    shop.run(14)
     shop.api_is_up = True
     assert web.created[-1].versions == [1]
     shop.until(lambda: web.with_value)

@@ -118,7 +118,7 @@ async def test_applier_never_starts_from_a_node_that_is_not_up_to_date():
     assert await node.serves()
 
 
-@pytest.mark.parametrize(("decided_after", "seconds"), [(0, 0), (3, 3), (99, 11)])
+@pytest.mark.parametrize(("decided_after", "seconds"), [(0, 0), (3, 3), (99, 29)])
 async def test_new_pod_waits_until_a_canary_has_chosen_but_not_for_long(monkeypatch, decided_after, seconds):
     monkeypatch.setattr("node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
     node = Node()

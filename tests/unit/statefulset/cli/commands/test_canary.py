@@ -91,6 +91,24 @@ def test_pod_that_started_on_trial_is_shown_with_the_version_that_it_uses(safe, 
     assert "no time limit while its new pods are Pending" in status.error and "get pods -n payments" in status.error
 
 
+def test_status_names_the_workload_whose_first_pod_tries_the_value(safe, tried):
+    from node.store import commands
+    from node.store.canary import FirstPod
+    from node.store.command_bytes import encode
+
+    store, name = tried.node.store, "payments/db"
+    first = FirstPod("payments/Deployment/api", "payments/api", 1, uid="new")
+    admit = commands.Admit(
+        rid=b"b" * 16, t=1, actor="node safe-0", name=name, index=store.get(name).index, wave=1, first_pods=(first,)
+    )
+    tried.node.raft.index += 1
+    store.apply(tried.node.raft.index, encode(admit, store.level))
+    restarts = {"pinned": frozenset("*"), "tries_at_startup": True, "index": 99, "at_ms": 1}
+    tried.node.sidecars.add("api-new", {name: 2}, report=Report(told=99, started={}), **restarts)
+    summary = "payments/db version 2, trying it in one pod of Deployment payments/api: 1 of 2 pods started with it"
+    assert safe("rollout", "status", name).text.splitlines()[0] == summary
+
+
 def test_undone_canary_is_reported(safe, tried):
     result = safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
     assert result.code == 0 and result.text.startswith("payments/db is at version 3")
