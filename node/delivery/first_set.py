@@ -97,7 +97,7 @@ class FirstSet:
         if not self._has_waited(self._unadmitted, (workload.namespace, workload.pod_uid), MAX_ADMISSION_SECONDS):
             raise Retry(
                 "a canary is choosing the pod that tries a new version first",
-                hint=f"if that takes longer than {MAX_ADMISSION_SECONDS:g} s, this pod starts with the previous version",
+                hint=f"after {MAX_ADMISSION_SECONDS:g} s, this pod starts with the previous version",
                 after=RETRY_SECONDS,
             )
 
