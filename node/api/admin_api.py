@@ -317,13 +317,16 @@ class AdminApi:
         return Editor(self.services.encryptor, self.services.decryptor, self.services.clock, origin, name, grants)
 
     async def edit(self, call: Call[Any, Any], build_command: CommandBuilder, if_version: int | None = None) -> Written:
-        """Commit the command that `build_command` derives from one secret, retrying on conflict.
+        """Commit the command that `build_command` derives from one secret, if any, retrying on conflict.
 
         Raises Rejected or Retry.
         """
         result = await self.retry_on_conflict(call, build_command, if_version)
         if result is None:
             raise Retry(f"{call.name} keeps being modified by other requests", hint="try again in a moment", after=1.0)
+        if result is UNCHANGED_RESULT:
+            record = self.get_record(call.name)
+            return _to_written({"ok": True, "name": record.name, "version": record.version, "index": record.index})
         # Only the result of a batch has the key "changed".
         return _to_written(_single_result(result) if "changed" in result else result)
 

@@ -20,10 +20,10 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.api import audit, auth, blank_fields, content_checks, context
+from node.api import audit, auth, blank_fields, content_checks, context, repeats
 from node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
 from node.api.logins import password_fields
-from node.api.values import GENERATE_COST, check_passwords, check_stored, check_write, decrypt_version
+from node.api.values import GENERATE_COST, check_passwords, check_stored, check_write, comparer, decrypt_version
 from node.certificates import checks, pem
 from node.editor import Edited, Editor
 from node.errors import Rejected, Retry
@@ -274,13 +274,20 @@ def build_batch(
     store = api.services.store
     declared_and_stored = [(secret, store.get(secret.name)) for secret in declared]
     changes = [
-        content_checks.mark_defects(change, findings[secret.name], secret.fields)
+        content_checks.mark_defects(_keeping_way_back(api, record, change), findings[secret.name], secret.fields)
         for secret, record in declared_and_stored
         for change in _commands_for(api, secret, record, origin, compare=readable is None or secret.name in readable)
     ]
     # The batch is a conflict unless each secret was last changed at this log index. 0 means that it does not exist.
     expect = tuple((secret.name, 0 if record is None else record.index) for secret, record in declared_and_stored)
     return commands.Batch(**origin, expect=expect, changes=tuple(changes)) if changes else None
+
+
+def _keeping_way_back(api: AdminApi, record: Record | None, change: commands.Part) -> commands.Part:
+    """Only a value whose canary was undone is written again by a repeated apply."""
+    if isinstance(change, commands.Put) and change.canary:
+        return repeats.keeping_way_back(record, change, comparer(api, change.name))
+    return change
 
 
 def _commands_for(

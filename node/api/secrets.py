@@ -17,13 +17,24 @@ from typing import Final, NamedTuple
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from node.api import auth, blank_fields, content_checks, context, login_risks, misgenerated, privacy, values, views
+from node.api import (
+    auth,
+    blank_fields,
+    content_checks,
+    context,
+    login_risks,
+    misgenerated,
+    privacy,
+    repeats,
+    values,
+    views,
+)
 from node.api.admin_api import AdminApi, Call
 from node.certificates import checks
 from node.editor import Edited
 from node.errors import Rejected, Retry
 from node.generated import fields as generated
-from node.model import patterns, requests, routes
+from node.model import patterns, requests, routes, way_back
 from node.model.answers import Delivered, Expiry, History, Page, Secret
 from node.model.answers_changes import Granted, Written
 from node.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
@@ -77,16 +88,25 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     )
     command = content_checks.mark_defects(command, findings, body.fields)
     requests.check_grants(body.grants)
-    # Drop the plaintext, so that it does not stay in memory while the cluster commits.
-    del body
-    call.forget_body()
-    if command.canary and api.services.store.level < Level.MARKS:
-        answer = await _commit_legacy_canary(api, command)
-    else:
-        answer = await api.commit(command)
+    del body  # see `_commit_put`
+    answer = await _commit_put(api, call, command)
     if is_retry:  # the fields were compared with those that the first attempt stored
         findings = await values.check_stored(api, name, answer.version, attributes)
     return content_checks.with_warnings(answer, findings)
+
+
+async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command: commands.Put) -> Written:
+    """Commit a put that does not depend on what is stored, unless its canary repeats a stored value."""
+    guard = values.RepeatGuard(api, command.name)
+    if guard.needs_edit(command):
+        answer = await api.edit(call, lambda origin: guard.adjust(replace(command, **origin)), command.if_version)
+        return guard.report(answer)
+    # Drop the plaintext, so that it does not stay in memory while the cluster commits.
+    call.forget_body()
+    command = guard.keeping_way_back(command)
+    if command.canary and api.services.store.level < Level.MARKS:
+        return await _commit_legacy_canary(api, command)
+    return await api.commit(command)
 
 
 def _attributes_to_write(body: requests.Put) -> Attributes:
@@ -125,14 +145,15 @@ async def _put_with_overlap(
         """Return the put's contents whatever is stored, because a put replaces all fields."""
         return new_contents
 
-    def build_command(origin: Origin) -> commands.Command:
+    def build_command(origin: Origin) -> commands.Command | None:
         """Build the put from the secret as it is stored now. `api.edit` calls this again after a conflict."""
         action = Action.PUT_CANARY if body.canary else Action.PUT
         record = api.services.store.get(name)
         command = api.editor(origin, name, body.grants).command(record, action, replace_contents, body.if_version)
-        return content_checks.mark_defects(command, findings, body.fields)
+        return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
 
-    return await api.edit(call, build_command, body.if_version)
+    guard = values.RepeatGuard(api, name)
+    return guard.report(await api.edit(call, build_command, body.if_version))
 
 
 def _fields_with_generated(api: AdminApi, name: str, body: requests.Put) -> dict[str, bytes]:
@@ -228,12 +249,25 @@ async def history(api: AdminApi, call: Call[Nothing, HistoryQuery]) -> History:
     context.current().version = record.version
     api.limits.charge(record.weight // COMPARED_BYTES_PER_UNIT if call.query.compare else 0)
     still_current = values.fields_still_delivered(api, record) if call.query.compare else {}
+    found = _history_of(api, record)
+    versions = tuple(replace(each, still_current=still_current.get(each.version, UNSET)) for each in found.versions)
+    return replace(found, canary=(await privacy.filter_for(api.services, [record])).canary(record), versions=versions)
+
+
+def _history_of(api: AdminApi, record: Record) -> History:
+    """Return the history, with a canary that may name pods which the caller must not see."""
+    repeated = repeats.repeated_versions(record, values.comparer(api, record.name))
+    api.limits.charge(len(repeated) * len(record.sealed) // COMPARED_BYTES_PER_UNIT)
+    restored = repeats.rollbacks(record)
     versions = tuple(
-        replace(views.version(version), still_current=still_current.get(version.version, UNSET))
+        replace(
+            views.version(version),
+            repeated=version.version in repeated or UNSET,
+            restores=restored.get(version.version, UNSET),
+        )
         for version in (record.content(), *reversed(record.history))
     )
-    canary = (await privacy.filter_for(api.services, [record])).canary(record)
-    return History(name=call.name, deleted=record.deleted, canary=canary, versions=versions)
+    return History(name=record.name, deleted=record.deleted, canary=views.canary(record), versions=versions)
 
 
 async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:
@@ -319,19 +353,19 @@ async def purge(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
 
 
 async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Written:
-    """Write an earlier version's fields as a new version.
+    """Write an earlier version's fields as a new version: by default, the last ones that differ.
 
     The response names any retired generated values that become valid again.
     """
-    name, body, origin = call.name, call.body, api.origin(call)
-    if body.with_grants:
+    name, origin = call.name, api.origin(call)
+    if call.body.with_grants:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
-        await api.wait_until_current()
-        if (old := api.get_record(name).find(body.to)) is not None and old.access is not None:
-            ctx = context.current()
-            ctx.grants[name] = {"set": old.access.grants}
-            ctx.changes[name] = old.access.attributes.shown()
     await api.wait_until_current()
+    body = _resolve_rollback(api, name, call.body)
+    if body.with_grants and (old := api.get_record(name).find(body.to)) is not None and old.access is not None:
+        ctx = context.current()
+        ctx.grants[name] = {"set": old.access.grants}
+        ctx.changes[name] = old.access.attributes.shown()
     before = api.services.store.get(name)
     if before is not None and (target := _target_with_overlap(before, body)):
         # The applier must go on accepting the values in use, so this node builds the new version instead of the store.
@@ -339,10 +373,27 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
         restored = replace(before, attributes=target.attributes, rotation=Rotation(origin["t"]))
         answer = replace(answer, **effects.restored_settings(before.settled(), restored))
     else:
-        answer = await api.commit(_build_rollback(name, body, origin))
+        answer = await api.commit(_build_rollback(api, name, body, origin))
     await api.wait_until_applied(answer.index)
     record = api.services.store.get(name)
     return _with_brought_back(answer, values.revived_fields(api, record, answer.version, before) if record else ())
+
+
+class _Rollback(NamedTuple):
+    """A request for a rollback, once its version is known."""
+
+    to: int
+    if_version: int | None
+    with_grants: bool
+
+
+def _resolve_rollback(api: AdminApi, name: str, body: requests.Rollback) -> _Rollback:
+    """Choose the version if the request names none, and guard against a write that comes first. Raises Rejected."""
+    if body.to is not None:
+        return _Rollback(body.to, body.if_version, body.with_grants)
+    record = api.get_record(name, include_deleted=True)
+    chosen = way_back.default_version(_history_of(api, record), with_grants=body.with_grants)
+    return _Rollback(chosen.version, body.if_version or record.version, body.with_grants)
 
 
 def _with_brought_back(answer: Written, fields: Iterable[str]) -> Written:
@@ -353,8 +404,14 @@ def _with_brought_back(answer: Written, fields: Iterable[str]) -> Written:
     return replace(answer, brought_back=brought_back)
 
 
-def _build_rollback(name: str, body: requests.Rollback, origin: Origin) -> commands.Rollback:
-    return commands.Rollback(**origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants)
+def _build_rollback(api: AdminApi, name: str, body: _Rollback, origin: Origin) -> commands.Rollback:
+    """Build a rollback that keeps its target in the history, or the last different value if the target has the same."""
+    record, is_same, keeps = api.services.store.get(name), values.comparer(api, name), body.to
+    if record is not None and (target := record.find(body.to)) and is_same(target, record.settled()):
+        keeps = repeats.way_back(record, is_same)
+    return commands.Rollback(
+        **origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants, keeps=keeps
+    )
 
 
 class _Target(NamedTuple):
@@ -365,7 +422,7 @@ class _Target(NamedTuple):
     grants: tuple[str, ...] | None = None
 
 
-def _target_with_overlap(record: Record, body: requests.Rollback) -> _Target | None:
+def _target_with_overlap(record: Record, body: _Rollback) -> _Target | None:
     """Return what a rollback brings back, if it is possible and leaves the secret with an applier and overlap."""
     old = record.find(body.to)
     if old is None or record.deleted:
@@ -379,11 +436,11 @@ def _target_with_overlap(record: Record, body: requests.Rollback) -> _Target | N
     return target if target.attributes.applier and target.attributes.overlap else None
 
 
-def _build_rollback_with_overlap(api: AdminApi, name: str, body: requests.Rollback, origin: Origin) -> commands.Command:
+def _build_rollback_with_overlap(api: AdminApi, name: str, body: _Rollback, origin: Origin) -> commands.Command:
     """Build a rollback after which the applier still accepts the values that applications use."""
     record = api.get_record(name, include_deleted=True)
     if (target := _target_with_overlap(record, body)) is None:
-        return _build_rollback(name, body, origin)
+        return _build_rollback(api, name, body, origin)
     old, attributes, restored_grants = target
     context.current().changes.setdefault(name, {})["to"] = body.to
     edited = Edited(values.decrypt_version(api, name, old), attributes, Rotation(origin["t"]))

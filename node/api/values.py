@@ -18,7 +18,7 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.api import auth, blank_fields, content_checks, context
+from node.api import auth, blank_fields, content_checks, context, repeats
 from node.api.admin_api import AdminApi, Call
 from node.api.logins import Logins, password_fields
 from node.certificates import checks
@@ -45,6 +45,60 @@ GENERATE_COST: Final = 10
 def decrypt_version(api: AdminApi, name: str, content: Version | Record) -> dict[str, bytes]:
     """Return the plaintext fields of one version of the secret `name`."""
     return api.services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
+
+
+def comparer(api: AdminApi, name: str) -> repeats.IsSame:
+    """Return a function that tells whether two versions have the same fields. One that cannot be decrypted differs."""
+    digests: dict[bytes, dict[str, bytes]] = {}
+
+    def digests_of(content: repeats.Content) -> dict[str, bytes]:
+        if content.write_id not in digests:
+            fields = api.services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
+            digests[content.write_id] = {field: _digest(value) for field, value in fields.items()}
+        return digests[content.write_id]
+
+    def is_same(one: repeats.Content, other: repeats.Content) -> bool:
+        try:
+            return dict(one.fields) == dict(other.fields) and digests_of(one) == digests_of(other)
+        except NotAuthentic:
+            return False
+
+    return is_same
+
+
+class RepeatGuard:
+    """Adjusts the commands of one put or patch for a value that it repeats (repeats.py)."""
+
+    def __init__(self, api: AdminApi, name: str) -> None:
+        self._store, self._name, self._is_same = api.services.store, name, comparer(api, name)
+        self._has_dropped_canary = False
+
+    def needs_edit(self, put: commands.Put) -> bool:
+        """Return whether `adjust` depends on the secret staying as it is, so that the put must go through `edit`."""
+        arguments = self._store.get(self._name), put, self._is_same
+        return repeats.is_on_trial(*arguments) or repeats.without_needless_canary(*arguments) is not None
+
+    def adjust(self, command: commands.Command) -> commands.Command | None:
+        """Return the command to propose, or None for none. The local copy must be current if it asks for a canary."""
+        self._has_dropped_canary = False
+        put, *others = commands.parts_of(command)
+        if others or not isinstance(put, commands.Put):
+            return command
+        record = self._store.get(self._name)
+        if repeats.is_on_trial(record, put, self._is_same):
+            context.current().changes[self._name] = {"fields_set": []}
+            return None
+        put = self.keeping_way_back(put)
+        if plain := repeats.without_needless_canary(record, put, self._is_same):
+            put, self._has_dropped_canary = plain, True
+        return replace(command, changes=(put,)) if isinstance(command, commands.Batch) else put
+
+    def keeping_way_back(self, put: commands.Put) -> commands.Put:
+        return repeats.keeping_way_back(self._store.get(self._name), put, self._is_same)
+
+    def report(self, answer: Written) -> Written:
+        """Add to the response whether the last command has dropped its canary."""
+        return replace(answer, nothing_to_try=True) if self._has_dropped_canary else answer
 
 
 def logins_of(api: AdminApi, record: Record) -> Logins:
@@ -138,19 +192,19 @@ async def require_right_for_applier(api: AdminApi, name: str, change: Attributes
 async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
     """Change or remove single fields or attributes of a secret, or promote its canary."""
     await require_right_for_applier(api, call.name, call.body)
-    name, body = call.name, call.body
+    name, body, guard = call.name, call.body, RepeatGuard(api, call.name)
     findings: list[checks.Finding] | None = None
 
-    async def build_command(origin: Origin) -> commands.Command:
+    async def build_command(origin: Origin) -> commands.Command | None:
         """Build the patch from the local copy, and keep the findings of its certificate checks for the response."""
         nonlocal findings
         command, fields = _build_patch(api, name, body, origin)
         attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
         findings = await check_write(api, name, fields, attributes, origin["t"]) if fields else []
         findings += check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
-        return content_checks.mark_defects(command, findings, body.fields)
+        return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
 
-    answer = await api.edit(call, build_command, body.if_version)
+    answer = guard.report(await api.edit(call, build_command, body.if_version))
     if findings is None:  # a retry, for which the store already had a result
         findings = await check_stored(api, name, answer.version, body) if body.fields else []
     return content_checks.with_warnings(answer, findings)

@@ -18,6 +18,7 @@ import itertools
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from node.clock import Clock
@@ -246,6 +247,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         notify_kind=receipt.known_notify_kind,
         verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
+        lacks_secret=bool(receipt.tries_at_startup and receipt.report and receipt.report.missing) or UNSET,
     )
 
 

@@ -235,6 +235,11 @@ class Version(Answer, frozen=True, kw_only=True):
     still_current: (
         Annotated[tuple[str, ...], doc("With compare=true: its fields whose values are still delivered.")] | UnsetType
     ) = UNSET
+    repeated: (
+        Annotated[bool, doc("The value outside a canary has been the same since, so a rollback skips it by default.")]
+        | UnsetType
+    ) = UNSET
+    restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
 
 
 class History(Answer, frozen=True, kw_only=True):
@@ -434,6 +439,7 @@ class Standing(Pod, frozen=True, kw_only=True):
         bool, doc("It is the applier, or reads its secrets at startup and does not use this one.")
     ] = False
     login_ended: Annotated[bool, doc("The secret does not accept the values of `in_use` any more.")] | UnsetType = UNSET
+    lacks_secret: Annotated[bool, doc("A new pod like this one would wait for a missing secret.")] | UnsetType = UNSET
 
     @property
     def notification_failed(self) -> bool:

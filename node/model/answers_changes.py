@@ -130,6 +130,7 @@ class Written(Change, frozen=True, kw_only=True, omit_defaults=True):
     ] = ()
     warnings: tuple[ContentWarning, ...] = ()
     undone: Undone | UnsetType = UNSET
+    nothing_to_try: Annotated[bool, doc("The canary was left out, because the value is the same as before.")] = False
 
 
 class Granted(Change, frozen=True, kw_only=True):

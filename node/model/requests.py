@@ -265,12 +265,12 @@ class Rollback(Request, frozen=True, kw_only=True):
     """The older version to bring back."""
 
     to: Annotated[
-        Positive,
+        Positive | None,
         about(
-            "A version from the history.",
+            "A version from the history. Default: the last one with another value that all pods have had.",
             hint="the older version to restore; the history lists the available ones",
         ),
-    ]
+    ] = None
     if_version: IfVersion = None
     with_grants: Annotated[
         bool,

@@ -35,10 +35,11 @@ MAX_EARLY_WRAPPED_BYTES: Final = 64
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
 _OPTIONAL_COLUMNS: Final = (
     *("purpose", "removes_applier", "defect"),
-    *("if_index", "fallback", "withdraws", "released", "without_overlap"),
+    *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps"),
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
-canary. Without `defect`, the leader undoes it. Without the others, an applier works as in 0.4.0."""
+canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without the
+others, an applier works as in 0.4.0."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 

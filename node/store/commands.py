@@ -148,6 +148,8 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """Applications had this version when its backup was taken, or have all its values, so it does not wait."""
     without_overlap: Annotated[tuple[str, ...], Meta(max_length=MAX_NAMED_FIELDS), since(Level.EVIDENCE)] = ()
     """The first few fields whose value in use is replaced, and has no slot because the store does not generate it."""
+    keeps: Annotated[Count, since(Level.FIRST_PODS)] = 0
+    """The last version with another value, which leaves the history only after all others; 0 for none."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
@@ -207,6 +209,8 @@ class Rollback(_Guarded, frozen=True, kw_only=True, tag="rollback"):
     """The number of the older version."""
     with_grants: Annotated[bool, since(Level.MARKS)] = False
     """Also bring back the grants and attributes that the version had when a restore replaced it."""
+    keeps: Annotated[Count, since(Level.FIRST_PODS)] = 0
+    """A version that must stay in the history, or 0. With `to` there, the history shows that this was a rollback."""
 
 
 class Admit(_Named, frozen=True, kw_only=True, tag="admit"):

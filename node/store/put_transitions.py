@@ -20,7 +20,7 @@ from node.store import commands as c
 from node.store import rotation_transitions as rotations
 from node.store.canary import Canary
 from node.store.outcomes import refusal
-from node.store.records import SUPERSEDED, UNTRIED, Limits, Record, Version, history_after, trim_history
+from node.store.records import SUPERSEDED, UNTRIED, Limits, Record, Version, history_after, make_room, trim_history
 from node.store.rotation import Rotation, fit_rotation
 from node.store.state import View
 
@@ -93,7 +93,10 @@ def _grants(old: Record | None, command: c.Put, limits: Limits) -> tuple[str, ..
 def _history(old: Record, command: c.Put, canary: Canary | None, limits: Limits, level: int) -> tuple[Version, ...]:
     """Return the history after the put. The settled version of its canary stays, even beyond the limit."""
     history = history_after(old, level, restore=command.restore)
-    return trim_history(history, limits, 0 if canary is None else canary.before)
+    settled = 0 if canary is None else canary.before
+    if command.keeps:  # the undo of a canary adds one more version
+        history = make_room(history, limits.history - (canary is not None), command.keeps, settled)
+    return trim_history(history, limits, settled)
 
 
 def _mark(command: c.Put, canary: Canary | None, level: int) -> Mark:

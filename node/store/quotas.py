@@ -82,12 +82,14 @@ def is_correction(old: Record | None, new: Record) -> bool:
     return new.content().weight <= old.released().content().weight and new.grants == old.grants
 
 
-def prune_history(quotas: Quotas, before: Usage, after: Usage, old: Record | None, new: Record, *, put: bool) -> Record:
+def prune_history(
+    quotas: Quotas, before: Usage, after: Usage, old: Record | None, new: Record, *, put: bool, spared: int = 0
+) -> Record:
     """Drop the oldest versions of `new` until its namespace is within its byte limit, or until none can be dropped.
 
     `before` and `after` are the namespace's usage around the change. Only a change that writes a version prunes, and
     versions that pods still get stay. In a namespace that is already above its limit, only a `put` of a value that is
-    no larger prunes, or a correction. Returns `new` itself if nothing is dropped.
+    no larger prunes, or a correction. The version `spared` goes last. Returns `new` itself if nothing is dropped.
     """
     limit = limit_of(quotas, namespace_of(new.name), "bytes")
     if limit is None or old is None or new.version == old.version:
@@ -96,13 +98,13 @@ def prune_history(quotas: Quotas, before: Usage, after: Usage, old: Record | Non
     if before.bytes > limit and not (is_no_larger or is_correction(old, new)):
         return new
     # A namespace that is already above its limit only has to return to its previous size.
-    surplus, needed, kept = after.bytes - max(limit, before.bytes), new.needed_versions, []
-    for version in new.history:
+    surplus, needed, dropped = after.bytes - max(limit, before.bytes), new.needed_versions, set()
+    for version in sorted(new.history, key=lambda version: version.version == spared):
         if surplus > 0 and version.version not in needed:
             surplus -= version.weight
-        else:
-            kept.append(version)
-    return new if len(kept) == len(new.history) else replace(new, history=tuple(kept))
+            dropped.add(version.version)
+    kept = tuple(version for version in new.history if version.version not in dropped)
+    return replace(new, history=kept) if dropped else new
 
 
 def prunable_bytes(old: Record | None, new: Record) -> int:

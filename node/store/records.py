@@ -426,6 +426,15 @@ def history_after(
     )
 
 
+def make_room(history: tuple[Version, ...], length: int, spared: int, pinned_version: int = 0) -> tuple[Version, ...]:
+    """Shorten the history to `length` at the cost of other versions, if trimming it would drop the version `spared`."""
+    surplus = max(len(history) - length, 0)
+    if all(old.version != spared for old in history[:surplus]):
+        return history
+    dropped = [old.version for old in history[:-1] if old.version not in (spared, pinned_version)][:surplus]
+    return tuple(old for old in history if old.version not in dropped)
+
+
 def trim_history(history: tuple[Version, ...], limits: Limits, pinned_version: int = 0) -> tuple[Version, ...]:
     """Drop the oldest versions that exceed the history limit, except the version numbered `pinned_version`."""
     surplus = len(history) - limits.history

@@ -33,7 +33,17 @@ from node.store import rotation_transitions as rotations
 from node.store.key_transitions import add_key, check_not_retired, replace_key, reseal
 from node.store.outcomes import Outcome, encode_refusal, encode_success, refusal
 from node.store.put_transitions import check_grant_count, record_after_put
-from node.store.records import MAX_REVOKED, SUPERSEDED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
+from node.store.records import (
+    MAX_REVOKED,
+    SUPERSEDED,
+    UNDONE,
+    UNTRIED,
+    Limits,
+    Record,
+    history_after,
+    make_room,
+    trim_history,
+)
 from node.store.rotation import fit_rotation
 from node.store.state import Draft, State, View
 
@@ -124,9 +134,7 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     if state.quotas and not canaries.is_undo(old, record):
         namespace, unpruned = quotas.namespace_of(record.name), record
         used = state.used(namespace)
-        record = quotas.prune_history(
-            state.quotas, used, used.after(old, unpruned), old, unpruned, put=isinstance(command, c.Put)
-        )
+        record = _pruned(state, used, used.after(old, unpruned), unpruned, (command,))
         if not _needs_no_room(old, record, (command,)):
             quotas.check(state.quotas, namespace, used, used.after(old, record))
         if record is not unpruned:
@@ -137,6 +145,15 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     return Outcome(
         encode_success(record.name, defects.written_version(record, command), index, **notes), records=(record,)
     )
+
+
+def _pruned(
+    state: View, before: quotas.Usage, after: quotas.Usage, record: Record, parts: Iterable[c.Single]
+) -> Record:
+    """Return the record without the older versions that exceed its quota. `parts` are the commands that changed it."""
+    puts = [part for part in parts if isinstance(part, c.Put) and part.name == record.name]
+    old, spared = state.get(record.name), puts[-1].keeps if puts else 0
+    return quotas.prune_history(state.quotas, before, after, old, record, put=bool(puts), spared=spared)
 
 
 def _held_for_applier(state: View, old: Record | None, record: Record, command: c.Single) -> Record:
@@ -200,7 +217,7 @@ def _decide_batch(state: View, batch: c.Batch, index: int, limits: Limits) -> Ou
     draft = _apply_to_draft(state, batch, index, limits)
     put_names = {change.name for change in batch.changes if isinstance(change, c.Put)}
     # A restore is `exempt` from the namespaces' limits.
-    pruned = _enforce_batch_quotas(state, draft, batch, put_names) if state.quotas and not batch.exempt else []
+    pruned = _enforce_batch_quotas(state, draft, batch) if state.quotas and not batch.exempt else []
     records = tuple(draft.changed.values())
     changed = _list_changes(state, batch, records)
     untried = [record.name for record in records if record.mark == UNTRIED and record.name in put_names]
@@ -255,18 +272,16 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
     return draft
 
 
-def _enforce_batch_quotas(state: View, draft: Draft, batch: c.Batch, put_names: set[str]) -> list[str]:
+def _enforce_batch_quotas(state: View, draft: Draft, batch: c.Batch) -> list[str]:
     """Prune older versions in `draft` to meet the quotas, and return the names of the pruned secrets. Raises Rejected.
 
     Quotas are checked against the net effect of the batch, so that a batch that frees space always succeeds.
     """
     pruned = []
     for record in tuple(draft.changed.values()):
-        namespace, old = quotas.namespace_of(record.name), state.get(record.name)
-        before, after = state.used(namespace), draft.used(namespace)
-        if (
-            smaller := quotas.prune_history(state.quotas, before, after, old, record, put=record.name in put_names)
-        ) is not record:
+        namespace = quotas.namespace_of(record.name)
+        smaller = _pruned(state, state.used(namespace), draft.used(namespace), record, batch.changes)
+        if smaller is not record:
             draft.put(smaller)
             pruned.append(record.name)
     if not all(_needs_no_room(state.get(name), record, batch.changes) for name, record in draft.changed.items()):
@@ -446,7 +461,8 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
         kept = ", ".join(str(version.version) for version in record.history) or "none"
         message = f"{record.name} has no version {command.to} any more"
         raise refusal("not_found", message, f"older versions that are kept: {kept}")
-    reverted = record.reverted_to(old, command.t, index, trim_history(history_after(record, level), limits))
+    history = make_room(history_after(record, level), limits.history, command.keeps)
+    reverted = record.reverted_to(old, command.t, index, trim_history(history, limits))
     if command.with_grants:
         # `access` has the grants and attributes that were saved when a restore replaced this version.
         if old.access is None:

@@ -19,6 +19,7 @@ from statefulset.client.merge import Rollout, full_name
 _Workload = tuple[str, str, str]
 """Namespace, kind and name."""
 _UNLISTED: Final = "Kubernetes does not list it as a pod that uses the secret"
+_CANNOT_START: Final = "a new pod would wait for a secret that is missing; `safe doctor` names it"
 
 
 class PendingRestarts:
@@ -36,10 +37,11 @@ class PendingRestarts:
         """Return the rollout with the pods that it waits for, and with those that nothing will restart."""
         listed = evidence.by_pod(consumers)
         restarting, not_restarted = set(), {}
-        for name in map(full_name, _asking(rollout)):
-            consumer = listed.get(name)
-            # An incomplete list does not show that a pod stays.
-            if why := (_why_kept(consumer) if consumer else "" if consumers.error else _UNLISTED):
+        unlisted = "" if consumers.error else _UNLISTED  # an incomplete list does not show that a pod stays
+        for pod in _asking(rollout):
+            consumer = listed.get(name := full_name(pod))
+            why = _why_kept(consumer) if consumer else unlisted
+            if why := why or (_CANNOT_START if pod.lacks_secret else ""):
                 not_restarted[name] = why
                 continue
             restarting.add(name)

@@ -5,6 +5,8 @@ doubles each time.
 
 A canary, a rotation step and a change that waits for its applier are *paced*: the next one starts only when the pods
 have the previous one. Each paced version may skip the pause once, and so may a rotation without overlap.
+
+So may a rollback. Nothing paces those, so only a few in a row do.
 """
 
 from __future__ import annotations
@@ -18,6 +20,8 @@ MAX_PAUSE_SECONDS: Final = 600.0
 """The pause stops doubling at this length."""
 RESET_AFTER_SECONDS: Final = 1800.0
 """After this long without a restart, a workload's pause is reset."""
+MAX_ROLLBACKS: Final = 3
+"""How many rollbacks may skip a workload's pause within RESET_AFTER_SECONDS."""
 
 SecretVersion = tuple[str, int]
 
@@ -38,6 +42,8 @@ class Pauses:
         self._last: dict[str, tuple[float, float]] = {}  # workload -> time of its last restart, and its pause
         # The last paced restart of each workload.
         self._paced: dict[str, _PacedRestart] = {}
+        # The rollbacks that may skip a pause: when each was first seen, its workload, and its versions.
+        self._rollbacks: list[tuple[float, str, Set[SecretVersion]]] = []
 
     def is_over(self, workload: str, now: float) -> bool:
         """Return whether the workload's pause has elapsed, and the minimum pause after a paced restart too."""
@@ -49,6 +55,17 @@ class Pauses:
         """Return whether one of these paced versions has not restarted the workload yet."""
         last = self._paced.get(workload)
         return bool(paced if last is None else paced - last.versions)
+
+    def admit_rollbacks(self, workload: str, now: float, versions: Set[SecretVersion]) -> set[SecretVersion]:
+        """Return those of the versions from rollbacks that count as paced. Several that arrive together are one."""
+        self._rollbacks = [entry for entry in self._rollbacks if now - entry[0] < RESET_AFTER_SECONDS]
+        admitted = [earlier for _, name, earlier in self._rollbacks if name == workload]
+        new = set(versions).difference(*admitted)
+        if new and len(admitted) >= MAX_ROLLBACKS:
+            return set(versions) - new
+        if new:
+            self._rollbacks.append((now, workload, new))
+        return set(versions)
 
     def skip(self, workload: str, now: float, paced: Set[SecretVersion]) -> None:
         """Record a restart for paced versions, which does not lengthen the pause."""

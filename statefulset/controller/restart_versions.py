@@ -108,6 +108,16 @@ class Versions:
         started = (receipt.started or {}).items()
         return {(name, receipt.placed.get(name, 0)) for name, version in started if version < self._rotated_at(name)}
 
+    def rolled_back_in(self, receipts: Iterable[Sidecar]) -> set[tuple[str, int]]:
+        """Return the rollbacks that pods have in their files, and that their applications have not started with."""
+        return {
+            (name, entry.version)
+            for receipt in receipts
+            for name, started in (receipt.started or {}).items()
+            for entry in self._history(name)
+            if entry.restores and started < entry.version <= receipt.placed.get(name, 0)
+        }
+
     def rejected_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets and versions that a pod's application started with, and that never passed their canary."""
         started = (receipt.started or {}).items()

@@ -260,8 +260,20 @@ class Restarts:
         if not restart_plan.is_under_way(document["spec"], pods):
             versions = {version for pod in pods for version in self._versions.ended_in(receipts[pod["name"]])}
             self._restart(namespace, workload, document, pods, versions, "because its login has ended", urgent=True)
-        elif workload[0] == "StatefulSet" and rolling_update.is_observed(document):
-            for pod in pods:  # its update waits for an unready pod
+        else:
+            self._unblock_update(namespace, receipts, workload, document, pods)
+
+    def _unblock_update(
+        self,
+        namespace: Namespace,
+        receipts: Receipts,
+        workload: Workload,
+        document: Mapping[str, Any],
+        pods: list[Metadata],
+    ) -> None:
+        """Delete the unready ones among a StatefulSet's outdated `pods`, because its update would wait for them."""
+        if workload[0] == "StatefulSet" and rolling_update.is_observed(document):
+            for pod in pods:
                 self._delete(namespace, workload, pod, receipts[pod["name"]].serviceaccount)
 
     def _restart_for_change(
@@ -276,20 +288,25 @@ class Restarts:
         changed = {(name, receipt.placed.get(name, 0)) for receipt in asking for name in receipt.started or ()}
         paced = {(name, version) for name, version in changed if self._versions.is_paced(name, version, account)}
         paced = paced.union(*map(self._versions.rotated_in, asking))
-        path = namespace.path(workload)
-        if not self._pauses.is_over(path, self._clock()) and not self._pauses.may_skip(path, paced):
+        path, now = namespace.path(workload), self._clock()
+        rollbacks = self._pauses.admit_rollbacks(path, now, self._versions.rolled_back_in(asking))
+        paced |= rollbacks
+        if not (rollbacks or self._pauses.is_over(path, now) or self._pauses.may_skip(path, paced)):
             return
         if (document := self._read(namespace, workload, outdated.pods)) is None:
             return
         pods = self._replaceable(namespace, workload, document, outdated.pods)
         # An earlier restart is already replacing these pods.
         if restart_plan.is_under_way(document["spec"], pods):
+            self._unblock_update(namespace, receipts, workload, document, pods if rollbacks else [])
             return
         # A version is *settled* if a new pod of this service account would get it.
         if all(
             self._versions.is_settled(name, version, account) for name, version in (outdated.versions or {}).items()
         ):
-            self._restart(namespace, workload, document, pods, paced, "because its secrets have changed", changed)
+            # The value that a rollback replaces may be what keeps the last rolling update from completing.
+            cause, is_urgent = "because its secrets have changed", self._pauses.may_skip(path, rollbacks)
+            self._restart(namespace, workload, document, pods, paced, cause, changed, urgent=is_urgent)
 
     def _recover(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: list[Metadata], rejected: Set[str]

@@ -337,7 +337,9 @@ class Ledger:
         if kind == "rotate" or (line.event == "admin.secret.apply" and line.fields and line.fields_set is not None):
             kind = "patch"  # an apply keeps the values of generated fields
         # Without a write time, skip a line that set no values, or a restore that left the secret as it was.
-        if line.written_ms is None and kind not in ("purge", "undo") and line.event != "admin.secret.put":
+        # A put sets none only if it repeats the version on trial.
+        is_new_put = line.event == "admin.secret.put" and line.fields_set != ()
+        if line.written_ms is None and kind not in ("purge", "undo") and not is_new_put:
             if line.fields_set == () or line.restore not in ("", "restored", "replaced"):
                 return
             kind = "unclear"  # an older release, which does not say whether this made a version, nor from what

@@ -43,7 +43,21 @@ def command_stories() -> dict[str, CommandRecorder]:
     log.apply(commands.Put, **put_fields("db", canary=True))
     admit(first_pods=(vacancy._replace(outcome="waived"), vacancy._replace(outcome="dropped")))
     log.apply(commands.Undo, name="demo/db")
-    return {"first pods": log}
+    return {"first pods": log, "the way back": way_back_story()}
+
+
+def way_back_story() -> CommandRecorder:
+    """Keep version 1 beyond the history's limit, until a put does not ask for that."""
+    log = CommandRecorder()
+    for _ in range(13):
+        log.apply(commands.Put, **put_fields("db", keeps=1))
+    log.apply(commands.Put, **put_fields("db", keeps=1, canary=True))
+    log.apply(commands.Undo, name="demo/db")
+    log.apply(commands.Rollback, name="demo/db", to=1, keeps=1)
+    log.apply(commands.Rollback, name="demo/db", to=2)  # rejected, with the versions that are kept
+    log.apply(commands.Put, **put_fields("db"))
+    log.apply(commands.Rollback, name="demo/db", to=1)  # rejected
+    return log
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:

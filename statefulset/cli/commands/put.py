@@ -131,7 +131,9 @@ def _note_canary(client: Client, name: str, answer: Written, history: History | 
 
     Nodes before 0.3.0 do not report `untried`, so that is also inferred from the version and the history.
     """
-    if answer.untried or answer.version == 1 or (history is not None and history.canary is None):
+    if answer.nothing_to_try:
+        output.note(f"note: no canary: the value of {name} is the same as before, so there is nothing to try")
+    elif answer.untried or answer.version == 1 or (history is not None and history.canary is None):
         answers.note_canary_skipped(name)
     else:
         from statefulset.cli import canary_notes  # slow to import, and only a canary needs it

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from node.model import queries, requests, routes
+from node.errors import Rejected
+from node.model import queries, requests, routes, way_back
 from node.model.answers import History, Version
 from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 MAX_NAMES_SHOWN = 5
 """The number of pods or reasons that are named for a version. --json has all of them."""
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
-CANARY_ONLY_MARKS: Final = ("undone", "superseded")
+CANARY_ONLY_MARKS: Final = way_back.CANARY_ONLY_MARKS
 """Marks of versions that never passed their canary."""
 
 
@@ -204,7 +205,7 @@ def _describe_state(position: int, version: Version, secret_history: History) ->
 @parsing.command()
 @options.secret_argument
 @click.option(
-    "--to", type=click.IntRange(min=1), metavar="N", help="The version to restore. Default: the previous one."
+    "--to", type=click.IntRange(min=1), metavar="N", help="The version to restore. Default: the last that differs."
 )
 @click.option("--with-grants", is_flag=True, help="Undo a restore: also the grants and window that it replaced.")
 @options.if_version_option
@@ -217,8 +218,11 @@ def rollback(
     A canary or a rotation in progress is cancelled. If the version had other generated fields, its rotation settings
     come back with it.
 
-    `safe history` lists the versions. The default is the one before the current, so a second rollback undoes the first.
-    A version that failed its canary, or was deleted, comes back only with --to.
+    `safe history` lists the versions. The default is the last one with another value, however often the current value
+    was written, so a second rollback undoes the first. During a canary and after its undo, it is the version before the
+    canary. A version that failed its canary, or was deleted, comes back only with --to.
+
+    Workloads with `notify: restart` are restarted without back-off. `safe rollout status NAME --wait` waits for that.
 
     \b
     To undo `safe backup restore --replace` for one secret:
@@ -253,6 +257,10 @@ def rollback(
     restored_parts = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, with the {restored_parts} of version {to}")
     _note_rotation(answer)
+    if not with_grants and _restores_same_value(secret_history, to):
+        output.note(
+            f"warning: the value is unchanged, because version {to} has the same one; see `safe history {name}`"
+        )
     if undoes_one_step and not answer.brought_back:
         output.note(
             "note: a change with overlap creates up to three versions, so the current value may be unchanged; to go "
@@ -326,26 +334,15 @@ def _has_overlap(secret_history: History) -> bool:
 
 
 def _default_rollback_version(secret_history: History, with_grants: bool) -> int:
-    """Choose the default version for a rollback: the newest older one that all pods have had. Raises ClientError.
+    """Choose the default version for a rollback. Raises ClientError."""
+    try:
+        return way_back.default_version(secret_history, with_grants=with_grants).version
+    except Rejected as error:
+        raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
 
-    Nodes older than 0.3.0 do not mark the versions that were only canaries, so if the history has a canary, the version
-    before it is chosen. `with_grants` affects only the hint of an error.
-    """
-    name, older, canary = secret_history.name, secret_history.versions[1:], secret_history.canary
-    settled = [version for version in older if version.mark not in CANARY_ONLY_MARKS]
-    if canary:
-        settled = [version for version in settled if version.version == canary.before]
-    if not older:
-        hint = "there is nothing to go back to; put a new value"
-        raise ClientError(f"no older version of {name} is kept", code="not_found", exit_code=REFUSED, hint=hint)
-    if not settled:
-        message = f"the older versions of {name} that are kept were only delivered as canaries"
-        hint = f"put a new value, or choose one from `safe history {name}` with --to"
-        raise ClientError(message, code="not_found", exit_code=REFUSED, hint=hint)
-    previous = settled[0]
-    if previous.mark == "deleted" and not secret_history.deleted:
-        message = f"{name} was deleted at version {previous.version}, so that value is restored only with --to"
-        hint = f"safe rollback {name} --to {previous.version}"
-        hint += " --with-grants" if with_grants or previous.before_restore else ""
-        raise ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
-    return previous.version
+
+def _restores_same_value(secret_history: History | None, target: int) -> bool:
+    """Return whether the store has reported that a rollback to `target` leaves every pod with the value that it has."""
+    if secret_history is None or _has_running_canary(secret_history):
+        return False
+    return any(version.version == target and version.repeated for version in secret_history.versions)

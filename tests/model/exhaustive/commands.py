@@ -93,6 +93,25 @@ async def put(world, intent, settings=None, canary=False, keep_window=False, sta
     return Done(intent.but(granted=True), action, answer)
 
 
+@command("put the newest password again")
+@command("put --canary the newest password again", canary=True)
+async def put_again(world, intent, canary=False):
+    record = world.record
+    if record is None or record.deleted or intent.newest is None:
+        raise NotApplicable
+    fields = {"password": intent.newest.written["password"]}
+    if fields["password"].startswith(TRUNCATED):
+        raise NotApplicable
+    answer = await send(world, routes.PUT_SECRET, requests.Put(fields=fields, grants=(GRANT,), canary=canary))
+    intent, expected = intent.but(granted=True), Expected(fields, ALWAYS)
+    if answer["version"] == record.version:  # its canary goes on
+        return Done(intent, None, answer)
+    is_tried = canary and not answer.get("nothing_to_try")
+    intent = intent.on_trial(expected, answer.get("untried", False)) if is_tried else intent.for_all_pods(expected)
+    action = Action.PUT_CANARY if is_tried and not skips_canary(intent, answer) else Action.PUT
+    return Done(intent, action, answer, names_old_values=not canary)
+
+
 @command("apply", settings=OVERLAP)
 @command("apply without overlap", settings=SCHEDULE)
 @command("apply with canary", settings=OVERLAP | TRIED, canary=True)

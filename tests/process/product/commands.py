@@ -105,8 +105,10 @@ class Commands:
             return changes
         for name in model.rotated(self.state, changes):
             whole, found = changes[name], self.world.get(f"secrets/{name}/history")["versions"]
-            left = {one["version"] for one in found} - {whole.trial and whole.trial.before}
-            changes = changes | {name: model.pruned(whole, range(min(left), whole.current.number))}
+            left, way_back = {one["version"] for one in found}, model.way_back(whole)
+            spared = left & {way_back and way_back.number}
+            oldest = min(left - spared - {whole.trial and whole.trial.before})
+            changes = changes | {name: model.pruned(whole, {*spared, *range(oldest, whole.current.number)})}
             self.seen["pruned"] += changes[name] != whole
         return changes
 
@@ -150,8 +152,12 @@ class Commands:
 
     # -- steps ------------------------------------------------------------------------------------------------------
 
-    def put(self, name, grants=None, window=model.ALWAYS, canary=False, **content):
+    def put(self, name, grants=None, window=model.ALWAYS, canary=False, same=False, **content):
+        """`same`: it repeats the newest value, as a CI job does."""
         fields, window, there = self.fields(name, **content), self.window(window), self.state.get(name)
+        if same and there and not there.deleted and there.released is None:
+            fields = there.current.fields
+            self.seen["repeated put"] += 1
         grants = grants and frozenset(grants) | (there.grants if there else frozenset())  # --for must name them all
         words = ["put", name, "--from-json", "-", *self.window_options(window)]
         words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary
@@ -209,7 +215,10 @@ class Commands:
         to = None if back is None else max(1, there.current.number - back) if there else 1
         words = ["rollback", name, *["--to", to] * bool(to), *["--with-grants"] * bool(with_grants)]
         self.change(
-            name, words, lambda one: model.rollback(one, to or model.previous(one), with_grants), named=bool(to)
+            name,
+            words,
+            lambda one: model.rollback(one, to or model.previous(one, with_grants), with_grants),
+            named=bool(to),
         )
 
     def delete(self, name):

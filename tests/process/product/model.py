@@ -124,8 +124,15 @@ def existing(secret, deleted_too=False):
     return secret
 
 
-def _next_version(secret, fields, kept=None, **changes):
-    """`secret` with a new current version, and without its canary."""
+def way_back(secret):
+    """Return the last version before the settled one that all pods had with another value, or None."""
+    settled = secret.find(secret.trial.before) if secret.trial else secret.current
+    earlier = [one for one in secret.versions if one.number < settled.number and one.past != "tried"]
+    return next((one for one in reversed(earlier) if one.fields != settled.fields or one.past == "deleted"), None)
+
+
+def _next_version(secret, fields, kept=None, spared=None, **changes):
+    """`secret` with a new current version, and without its canary. Other versions leave the history before `spared`."""
     settled = secret.trial.before if secret.trial else secret.current.number
     older = []
     for one in secret.versions:
@@ -133,6 +140,10 @@ def _next_version(secret, fields, kept=None, **changes):
         older.append(
             replace(one, past="tried" if tried else "deleted" if secret.deleted and one.number == settled else one.past)
         )
+    surplus = max(0, len(older) - limits.HISTORY + bool(changes.get("canary")))  # with room for the canary's undo
+    if spared in [one.number for one in older[:surplus]]:
+        dropped = [one for one in older[:-1] if one.number not in (spared, kept)][:surplus]
+        older = [one for one in older if one not in dropped]
     older = [one for one in older[: -limits.HISTORY] if one.number == kept] + older[-limits.HISTORY :]
     versions = (*older, Version(secret.current.number + 1, fields))
     return replace(secret, **{"versions": versions, "canary": None, "deleted": False, **changes})
@@ -146,7 +157,14 @@ def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False
         raise Refused("too_large")
     if secret is None:
         return Secret((Version(first, fields),), grants or frozenset(), window, undecided=grants is None, born=born)
-    trial = None
+    trial, settled = None, secret.settled()
+    is_settled = bool(settled) and settled[0] == fields
+    spared = way_back(secret) if not secret.deleted and (canary or is_settled) else None
+    is_newest = (fields, window) == (secret.current.fields, secret.window) and grants in (None, secret.grants)
+    if canary and secret.trial and not secret.deleted and is_newest:
+        return secret
+    if canary and is_settled and not (secret.trial and joins) and is_open(settled[1], now) and is_open(window, now):
+        canary = False
     if canary and secret.trial and not secret.deleted and not joins:
         starts_later = window[0] is not None and window[0] > now
         if secret.trial.wave == 3 or (starts_later and (secret.trial.pods or secret.trial.wave > 1)):
@@ -155,7 +173,9 @@ def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False
         trial = Canary(secret.trial.before, secret.trial.window) if secret.deleted else secret.trial
     elif canary and (secret.canary or not secret.deleted):
         trial = Canary(secret.current.number, secret.window)
-    secret = _next_version(secret, fields, trial and trial.before, window=window, canary=trial)
+    secret = _next_version(
+        secret, fields, trial and trial.before, spared and spared.number, window=window, canary=trial
+    )
     return secret if grants is None else replace(secret, grants=grants, undecided=False)
 
 
@@ -176,7 +196,7 @@ def patch(secret, changes, window, canary=False, now=0):
     fields = tuple(sorted((field, value) for field, value in (fields | changes).items() if value is not None))
     if not fields:
         raise Refused("invalid")
-    return put(secret, fields, window=window, canary=canary or bool(secret.trial), joins=True)
+    return put(secret, fields, window=window, canary=canary or bool(secret.trial), joins=bool(secret.trial), now=now)
 
 
 def apply(secret, fields, grants, window, canary, **new):
@@ -208,16 +228,17 @@ def promote(secret, now):
     return replace(secret, canary=None)
 
 
-def previous(secret):
+def previous(secret, with_grants=False):
     """Return the version that a rollback restores by default."""
     older = [one for one in existing(secret, deleted_too=True).versions[:-1] if one.past != "tried"]
     if secret.canary:
         older = [one for one in older if one.number == secret.canary.before]
     if not older:
         raise Refused("not_found")
-    if older[-1].past == "deleted" and not secret.deleted:
+    chosen = older[-1] if secret.canary or with_grants else way_back(secret) or older[-1]
+    if chosen.past == "deleted" and not secret.deleted:
         raise Refused("conflict")
-    return older[-1].number
+    return chosen.number
 
 
 def rollback(secret, to, with_grants):
@@ -229,11 +250,15 @@ def rollback(secret, to, with_grants):
         raise Refused("conflict")
     if old is None:
         raise Refused("not_found")
+    spared = to
+    if (secret.find(secret.trial.before) if secret.trial else secret.current).fields == old.fields:
+        spared = (way_back(secret) or old).number
     if not with_grants:
-        return _next_version(secret, old.fields, window=secret.trial.window if secret.trial else secret.window)
+        window = secret.trial.window if secret.trial else secret.window
+        return _next_version(secret, old.fields, spared=spared, window=window)
     if old.saved is None:
         raise Refused("conflict")
-    return _next_version(secret, old.fields, grants=old.saved[0], window=old.saved[1], undecided=False)
+    return _next_version(secret, old.fields, spared=spared, grants=old.saved[0], window=old.saved[1], undecided=False)
 
 
 def delete(secret):

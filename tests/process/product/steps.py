@@ -62,6 +62,10 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
         more = {"same": maybe(0.4, True), "canary": maybe(0.3, True), "grants": maybe(0.5, maybe(0.9, grants(), ()))}
         return content() | more | {"window": window(0.15, KEEP)}
 
+    def put():
+        options = content() | {"grants": maybe(0.5, grants()), "window": window(0.15, maybe(0.3, KEEP))}
+        return options | {"same": number % 3 == 0}
+
     def patch():
         options = content() | {"remove": maybe(0.2, chance.choice("xy")), "window": window(0.1, KEEP)}
         return options | {"canary": number % 2 == 0}
@@ -75,7 +79,7 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
 
     hours = chance.choice(HOURS)
     makers = {
-        "put": lambda: content() | {"grants": maybe(0.5, grants()), "window": window(0.15, maybe(0.3, KEEP))},
+        "put": put,
         "patch": patch,
         "window": lambda: {"window": chance.choice(((hours, KEEP), (KEEP, hours), (None, None)))},
         "apply": lambda: {"own": declared(), "others": {name: declared() for name in chance.sample(NAMES, hours % 3)}},

@@ -24,7 +24,7 @@ def cluster(safe, kubernetes):  # noqa: F811
     return kubernetes
 
 
-def add_outdated(cluster, namespace="payments", in_use=2, **pod):
+def add_outdated(cluster, namespace="payments", in_use=2, missing=(), **pod):
     """Add a pod that has version 3 in its files, and whose application started with another."""
     cluster.add(notify="restart", namespace=namespace, **pod)
     cluster.node.sidecars.all.clear()
@@ -32,7 +32,7 @@ def add_outdated(cluster, namespace="payments", in_use=2, **pod):
         cluster.lists["pods"][-1]["metadata"]["name"],
         {NAME: 3},
         namespace=namespace,
-        report=Report(told=1, started={NAME: in_use}),
+        report=Report(told=1, started={NAME: in_use}, missing=missing),
         notify_kind="restart",
         tries_at_startup=True,
         pinned=frozenset("*"),
@@ -76,6 +76,12 @@ def test_pod_that_nothing_restarts_is_named_and_not_waited_for(safe, cluster, ki
     done = safe("rollout", "status", NAME, "--wait")
     (row,) = [line for line in done.text.splitlines() if line.startswith("payments/web-0")]
     assert done.code == 0 and "its restart is not waited for" in row and why in row
+
+
+def test_pod_whose_replacement_could_not_start_is_named_and_not_waited_for(safe, cluster):
+    add_outdated(cluster, missing=("payments/key",))
+    done = safe("rollout", "status", NAME)
+    assert done.code == 0 and "a new pod would wait for a secret that is missing" in done.text
 
 
 def test_secret_that_another_namespace_has_added_is_not_waited_for(safe, cluster):

@@ -1,0 +1,104 @@
+"""Keeps a write that repeats a value, as a CI job does at every run, from doing harm. Pure.
+
+The store cannot compare encrypted values, so the node that proposes a write does it. This module sees no value either:
+`is_same` tells it whether two versions have the same fields.
+
+The *settled* version is the one that pods outside a canary have. The *way back* is the last different value before it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from msgspec.structs import replace
+
+from node.model.attributes import Attributes
+from node.store import commands
+from node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
+
+Content = Version | Record | commands.Put
+IsSame = Callable[[Content, Content], bool]
+
+
+def repeated_versions(record: Record, is_same: IsSame) -> set[int]:
+    """Return the versions since the way back that a rollback skips, because they have the settled value."""
+    if record.is_held and record.released().attributes.start_ms != record.settled().attributes.start_ms:
+        return set()  # the rollback is for a version that is scheduled
+    return {old.version for old, repeats in _versions_to_way_back(record, is_same) if repeats}
+
+
+def _versions_to_way_back(record: Record, is_same: IsSame) -> Iterator[tuple[Version, bool]]:
+    """Yield the earlier versions that all pods had, newest first, and whether each has the settled value."""
+    settled = record.settled()
+    for old in reversed(record.history):
+        if old.version < settled.version and old.mark not in (SUPERSEDED, UNDONE):
+            repeats = old.mark != DELETED and old.recipe in (None, settled.recipe) and is_same(old, settled)
+            yield old, repeats
+            if not repeats:
+                return
+
+
+def rollbacks(record: Record) -> dict[int, int]:
+    """Return the older version that each rollback has copied, by the rollback's version.
+
+    A copy has the write ID of its original. One that follows an undone version is the undo of a canary.
+    """
+    found: dict[int, int] = {}
+    latest: dict[bytes, int] = {}
+    for position, version in enumerate((*record.history, record.content())):
+        if version.write_id in latest and record.history[position - 1].mark != UNDONE:
+            found[version.version] = latest[version.write_id]
+        latest[version.write_id] = version.version
+    return found
+
+
+def keeping_way_back(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put:
+    """Make a put spare the way back if the settled value stays, or returns when the put's canary is undone."""
+    if record is None or record.deleted or not record.history or not (put.canary or is_same(put, record.settled())):
+        return put
+    return replace(put, keeps=way_back(record, is_same))
+
+
+def way_back(record: Record, is_same: IsSame) -> int:
+    """Return the number of the last version with another value than the settled one, or 0."""
+    return next((old.version for old, repeats in _versions_to_way_back(record, is_same) if not repeats), 0)
+
+
+def is_on_trial(record: Record | None, put: commands.Put, is_same: IsSame) -> bool:
+    """Return whether the running canary is already trying what a put asks to try, so that nothing has to be written."""
+    if record is None or record.trying is None or not _asks_for_canary(record, put):
+        return False
+    return _has_settings_of(record, put) and is_same(put, record)
+
+
+def without_needless_canary(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put | None:
+    """Return the put without its canary if that would try the settled value, and otherwise None.
+
+    The result is a conflict if the secret changes first, so that no value can skip its canary.
+    """
+    if record is None or not (_asks_for_canary(record, put) and _can_replace_settled(record, put)):
+        return None
+    plain = replace(put, canary=False, if_version=record.version, if_index=record.index)
+    return plain if is_same(put, record.settled()) else None
+
+
+def _asks_for_canary(record: Record, put: commands.Put) -> bool:
+    return put.canary and not (record.deleted or put.defect) and put.if_version in (None, record.version)
+
+
+def _has_settings_of(record: Record, put: commands.Put) -> bool:
+    return put.grants in (None, record.grants) and _attributes_after(record, put) == record.attributes
+
+
+def _attributes_after(record: Record, put: commands.Put) -> Attributes:
+    after = put.attributes.over(record.attributes)
+    return after if after.applier or put.removes_applier else replace(after, applier=record.attributes.applier)
+
+
+def _can_replace_settled(record: Record, put: commands.Put) -> bool:
+    """Return whether pods would notice nothing if the put went to all of them, given that its fields are the same."""
+    settled = record.settled()
+    if record.trying is not None and (put.purpose or record.attributes.applier):  # it was built on the canary
+        return False
+    steps = {rotation.step if rotation else "" for rotation in (put.rotation, settled.rotation)}
+    return len(steps) == 1 and settled.is_valid(put.t) and _attributes_after(settled, put).is_within_window(put.t)

@@ -1,0 +1,37 @@
+"""Chooses the version that a rollback restores if none is named. The store and `safe` share this rule. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from node.errors import Rejected
+from node.model.answers import History, Version
+
+CANARY_ONLY_MARKS: Final = ("undone", "superseded")
+"""Marks of versions that never passed their canary."""
+
+
+def default_version(history: History, *, with_grants: bool) -> Version:
+    """Return the newest older version that all pods have had, and that has another value. Raises Rejected.
+
+    While a canary runs or after its undo, that is the version before it. If no version differs, it is the previous one.
+    So it is `with_grants`, because a restore may have replaced only the grants.
+    """
+    name, older, canary = history.name, history.versions[1:], history.canary
+    settled = [version for version in older if version.mark not in CANARY_ONLY_MARKS]
+    if canary:
+        settled = [version for version in settled if version.version == canary.before]
+    if not older:
+        hint = "there is nothing to go back to; put a new value"
+        raise Rejected(f"no older version of {name} is kept", code="not_found", hint=hint)
+    if not settled:
+        message = f"the older versions of {name} that are kept were only delivered as canaries"
+        hint = f"put a new value, or choose one from `safe history {name}` with --to"
+        raise Rejected(message, code="not_found", hint=hint)
+    chosen = next((version for version in settled if with_grants or not version.repeated), settled[0])
+    if chosen.mark == "deleted" and not history.deleted:
+        message = f"{name} was deleted at version {chosen.version}, so that value is restored only with --to"
+        hint = f"safe rollback {name} --to {chosen.version}"
+        hint += " --with-grants" if with_grants or chosen.before_restore else ""
+        raise Rejected(message, code="conflict", hint=hint)
+    return chosen

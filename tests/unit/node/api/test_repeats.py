@@ -1,0 +1,133 @@
+"""A job that writes the same value at every run costs no earlier value, and starts no needless canary."""
+
+from __future__ import annotations
+
+import base64
+
+import pytest
+
+from node.api import repeats
+from node.model.levels import Level
+from node.store import commands
+
+NAME = "payments/db"
+PATH = f"/v1/secrets/{NAME}"
+FAR_MS = 4_000_000_000_000
+
+
+async def ok(api, method, path, body=None):
+    answer = await api.call(method, path, body)
+    assert answer.status < 300, answer.json
+    return answer.json
+
+
+async def write(api, value, how="PUT", **more):
+    body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
+    if how == "apply":
+        return (await ok(api, "POST", "/v1/apply", {"secrets": [{"name": NAME, **body}]}))["secrets"][0]
+    return await ok(api, how, PATH, body)
+
+
+async def roll_back(api, **body):
+    await ok(api, "POST", f"{PATH}/rollback", body)
+    return api.node.value(NAME)["value"]
+
+
+@pytest.mark.parametrize(
+    ("how", "more"),
+    [
+        *((how, {"canary": canary}) for how in ("PUT", "PATCH", "apply") for canary in (False, True)),
+        ("PUT", {"grants": ["payments/api"], "canary": True}),
+        ("PUT", {"expires_ms": FAR_MS}),
+        ("PUT", {"applier": "payments/applier"}),
+    ],
+)
+async def test_last_different_value_outlasts_any_number_of_runs(api, how, more):
+    await write(api, b"right")
+    await write(api, b"wrong")
+    for _ in range(13):
+        await write(api, b"wrong", how, **more)
+        record = api.node.store.get(NAME)
+        assert record.canary is None and len(record.history) <= 10 + len(record.needed_versions)
+    assert await roll_back(api) == b"right"
+
+
+async def test_repeat_still_makes_a_version_and_honors_if_version(api):
+    await write(api, b"same")
+    assert (await write(api, b"same", if_version=1))["version"] == 2
+    answer = await write(api, b"same", if_version=2, canary=True)
+    assert answer["version"] == 3 and answer["nothing_to_try"] and "untried" not in answer
+    assert (await api.put(NAME, b"same", if_version=2, canary=True)).code == "conflict"
+
+
+@pytest.mark.parametrize("how", ["PUT", "PATCH", "apply"])
+async def test_undone_value_is_tried_at_every_run_and_costs_no_earlier_one(api, how):
+    await write(api, b"first")
+    await write(api, b"right")
+    for _ in range(8):
+        await write(api, b"wrong", how, canary=True)
+        assert api.node.store.get(NAME).trying is not None
+        await ok(api, "POST", f"{PATH}/undo", {})
+    assert await roll_back(api) == b"right", "a script's rollback after a failed canary must not go further back"
+    assert await roll_back(api, to=1) == b"first"
+
+
+@pytest.mark.parametrize(("how", "canary"), [("PUT", True), ("PATCH", True), ("PATCH", False)])
+async def test_repeat_of_the_value_on_trial_leaves_its_canary_as_it_is(api, how, canary):
+    await write(api, b"right")
+    await write(api, b"tried", canary=True)
+    before = api.node.store.get(NAME)
+    assert (await write(api, b"tried", how, canary=canary))["version"] == 2
+    assert api.node.store.get(NAME) is before
+
+
+async def test_value_on_trial_with_another_window_is_tried_again(api):
+    await write(api, b"right")
+    await write(api, b"tried", canary=True)
+    await write(api, b"tried", canary=True, expires_ms=FAR_MS)
+    record = api.node.store.get(NAME)
+    assert (record.trying.before, record.attributes.expires_ms, record.settled().attributes.end_ms or 0) == (
+        1,
+        FAR_MS,
+        0,
+    )
+
+
+async def test_same_value_with_a_later_start_keeps_its_canary_so_that_pods_keep_the_secret(api):
+    await write(api, b"same")
+    await write(api, b"same", canary=True, not_before_ms=FAR_MS)
+    assert api.node.store.get(NAME).trying is not None
+
+
+async def test_put_without_its_canary_is_refused_once_the_value_has_changed(api):
+    await write(api, b"one")
+    record = api.node.store.get(NAME)
+    stored = {key: getattr(record, key) for key in ("name", "fields", "generation", "write_id", "sealed")}
+    put = commands.Put(rid=bytes(commands.RID_SIZE), t=1, actor="ci", canary=True, **stored)
+    plain = repeats.without_needless_canary(record, put, lambda one, other: one.sealed == other.sealed)
+    await write(api, b"two")
+    assert not plain.canary and b"conflict" in api.node.store.rehearsal().answer(plain)
+
+
+async def test_quota_drops_the_repeats_first(api):
+    await write(api, b"r" * 1000)
+    await write(api, b"w" * 1000)
+    await ok(api, "PATCH", "/v1/quotas", {"namespace": "payments", "bytes": 4000})
+    for _ in range(5):
+        answer = await write(api, b"w" * 1000)
+    assert answer["pruned"] and await roll_back(api) == b"r" * 1000
+
+
+async def test_rollback_does_not_pass_over_a_deletion(api):
+    await write(api, b"first")
+    await write(api, b"same")
+    await ok(api, "DELETE", PATH)
+    await write(api, b"same")
+    assert (await api.call("POST", f"{PATH}/rollback", {})).code == "conflict"
+
+
+@pytest.mark.level(Level.EVIDENCE)
+async def test_store_of_the_previous_level_skips_repeats_too(api):
+    for value in (b"right", b"wrong", b"wrong", b"wrong"):
+        await write(api, value)
+    assert await roll_back(api) == b"right"
