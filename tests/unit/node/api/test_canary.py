@@ -36,7 +36,7 @@ async def canary(api: Any) -> Any:
 async def test_running_canary_is_shown(tried: Any) -> None:
     since = tried.node.store.get("payments/db").canary.since_ms
     shown = {"version": 2, "before": 1, "wave": 1, "waves": 3, "since_ms": since, "state": "running", "why": ""}
-    shown |= {"pod": "", "absent": False, "restarting": "", "restart_stage": ""}
+    shown |= {"pod": "", "absent": False, "restarting": "", "restart_stage": "", "first_pods": [], "last": []}
     assert await canary(tried) == shown
     assert (await tried.call("GET", "/v1/secrets")).json["secrets"][0]["canary"] == shown
     assert (await tried.call("GET", f"{PATH}/rollout")).json["canary"] == shown
@@ -142,7 +142,7 @@ async def test_apply_starts_a_canary_per_secret(tried: Any) -> None:
 @pytest.mark.level(Level.FIRST)
 async def test_store_at_an_older_level_says_when_canaries_work(api: Any) -> None:
     await api.put("payments/db")
-    refused = await api.put("payments/db", canary=True)
+    refused = await api.put("payments/db", b"two", canary=True)
     assert (refused.status, refused.code) == (503, "unavailable") and "safe status" in refused.json["hint"]
 
 
@@ -175,8 +175,8 @@ async def test_list_can_select_only_canaries(tried: Any) -> None:
         page = (await tried.call("GET", f"/v1/secrets?canary=true{more}")).json
         return [(each["name"], each["canary"]["pod"]) for each in page["secrets"]]
 
-    for name in ("payments/plain", "pay/key", "pay/key"):
-        await tried.put(name, b"one", canary=True)
+    for name, value in (("payments/plain", b"one"), ("pay/key", b"one"), ("pay/key", b"two")):
+        await tried.put(name, value, canary=True)
     await admit(tried, 1, pod="payments/first")
     assert await listed() == [("pay/key", ""), ("payments/db", "payments/first")]
     assert await listed("&namespace=pay") == await listed("&limit=1") == [("pay/key", "")]

@@ -64,7 +64,9 @@ async def test_responses_have_the_documented_keys(api):
     untried = await api.put("a/new", canary=True)
     conditional = {"applier", "deleted", "pruned", "in_progress", "brought_back", "warnings", "undone"}
     conditional |= {"rotation_ended", "rotation_restored", "rotation_due_ms"}
-    assert set((await api.put("a/b")).json) | set(untried.json) | conditional == set(schemas["Written"]["properties"])
+    repeated = await api.put("a/new", canary=True)
+    written = {*(await api.put("a/b")).json, *untried.json, *repeated.json}
+    assert written | conditional == set(schemas["Written"]["properties"])
     for word in ("history", "value"):
         answer = await api.call("GET", f"/v1/secrets/a/b/{word}")
         assert set(answer.json) == set(schemas[word.capitalize()]["properties"]) - {"waits_for_applier"}
@@ -104,7 +106,7 @@ async def test_responses_have_the_documented_keys(api):
     api.node.sidecars.add("p", {"a/b": 1})
     rollout = (await api.call("GET", "/v1/secrets/a/b/rollout")).json
     assert set(rollout) == set(schemas["Rollout"]["properties"]) - {"applying"}
-    assert set(rollout["pods"][0]) == set(schemas["Standing"]["properties"]) - {"login_ended"}
+    assert set(rollout["pods"][0]) == set(schemas["Standing"]["properties"]) - {"login_ended", "lacks_secret"}
     explained = (await api.call("GET", "/v1/explain/a/x?secret=a/b")).json
     assert set(explained) == set(schemas["Explained"]["properties"])
     assert set(explained["verdicts"][0]) == set(schemas["Verdict"]["properties"])

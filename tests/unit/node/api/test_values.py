@@ -224,7 +224,7 @@ async def test_history_lists_versions_and_rollback_restores_one(api):
         ({"to": 4}, "conflict"),
         ({"to": 9}, "not_found"),
         ({"to": 0}, "invalid"),
-        ({}, "invalid"),
+        ({"to": "1"}, "invalid"),
         ({"to": 1, "more": 1}, "invalid"),
     ):
         assert (await api.call("POST", f"{PATH}/rollback", body)).code == code
