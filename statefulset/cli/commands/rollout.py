@@ -22,7 +22,8 @@ import click
 from click.core import ParameterSource
 
 from node.model import requests, routes
-from node.model.answers import HIDDEN, Canary, Standing
+from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, Standing
+from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.cli import answers, cluster_notes, effects, options, parsing, spellings
@@ -133,6 +134,8 @@ def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
     """Describe the present wave of a canary. It ends early once all pods are in it, so few pods have fewer waves."""
     pods = [pod for pod in pods if not pod.outside_canary]
     running = [pod for pod in pods if not pod.pinned]
+    if not running and any(pod.tries_at_startup for pod in pods):
+        return "in a canary: only a new pod can try it"
     if not running:
         return "in a canary: no running pod can take it, and no workload has been restarted"
     members = [pod for pod in pods if _is_live_canary(pod)]
@@ -171,13 +174,13 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
+    detail = "" if "until it restarts" in why and pod.detail == NOTIFY_DETAIL + RESTART_DUE else pod.detail
     return (
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,
         (pod.node or "-") if pod.connected or not pod.node else f"left {output.when(pod.since_ms)}",
         "-" if pod.version is None else str(pod.version),
-        (f"{why}: {pod.detail}" if why and pod.detail else why or pod.detail)
-        + ("" if pod.counts else " (not waited for)"),
+        ": ".join(filter(None, (why, detail))) + ("" if pod.counts else " (not waited for)"),
     )
 
 

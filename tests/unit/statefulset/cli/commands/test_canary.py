@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire.messages import Report
 
 
@@ -272,3 +273,26 @@ def test_removal_that_waits_is_not_reported_as_done(safe, removal, wait):
     assert result.code == 0
     assert ("pods keep token until" in result.error and "safe delete payments/db" in result.error) == bool(wait)
     assert not wait or "was removed" not in result.error
+
+
+@pytest.fixture
+def startup_canary(safe, server):
+    """Version 2 of payments/db is in a canary, and its only pod can try a version only by being replaced."""
+    safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
+    safe("put", "payments/db", "--canary", stdin=b"two")
+    startup = {"pinned": frozenset("*"), "tries_at_startup": True, "report": Report(told=1, started={})}
+    server.node.sidecars.add("api-0", {"payments/db": 1}, **startup)
+    return server
+
+
+def test_status_says_that_a_new_pod_is_needed_before_a_workload_is_chosen(safe, startup_canary):
+    first_line = safe("rollout", "status", "payments/db").text.splitlines()[0]
+    assert first_line == "payments/db version 2, in a canary: only a new pod can try it"
+
+
+def test_row_of_an_undone_first_pod_mentions_its_restart_once(safe, startup_canary):
+    safe("rollout", "undo", "payments/db")
+    report = Report(notify=RESTART_DUE, started={"payments/db": 2})
+    startup_canary.node.sidecars.add("api-1", {"payments/db": 3}, pinned=frozenset("*"), report=report)
+    (row,) = (line for line in safe("rollout", "status", "payments/db").text.splitlines() if "/api-1 " in line)
+    assert "uses version 2 until it restarts" in row and RESTART_DUE not in row
