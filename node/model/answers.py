@@ -117,6 +117,7 @@ WORKLOAD_STATES: Final = {
     "stalled": "has not replaced its pods",
     "paused": "is paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",
+    "unread": "is not known to be read by any pod",
     "cut_off": "has a running pod that is not connected",
 }
 """Why a canary waits for a workload, or has skipped it."""
@@ -125,7 +126,7 @@ WORKLOAD_STATES: Final = {
 class CanaryWorkload(Answer, frozen=True, kw_only=True):
     """A workload that a canary waits for, or has skipped."""
 
-    workload: Annotated[str, doc("namespace/Kind/name")]
+    workload: Annotated[str, doc("namespace/Kind/name; for the reason unread, namespace/field/NAME.")]
     reason: Annotated[str, one_of(*WORKLOAD_STATES)]
     seconds: Annotated[int, doc("How much longer it is observed; 0 if it is not.")] = 0
 

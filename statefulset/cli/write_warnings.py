@@ -39,13 +39,13 @@ _SIMILAR_SECRETS: Final = 1000
 """How many names of a namespace are searched for a near miss."""
 
 
-def read_for_put(client: Client, name: str, *, canary: bool) -> Secret | None:
+def read_for_put(client: Client, name: str, *, canary: bool, if_version: int | None = None) -> Secret | None:
     """Return the secret that a put replaces, or None if unknown. With a canary, a new name is probably mistyped."""
     query = queries.GetQuery(consistency=options.consistency(not canary))
     try:
         return _in_time(lambda: client.get(routes.GET_SECRET, name, query).data, None)
     except ClientError as error:
-        if canary and error.code == "not_found":
+        if canary and if_version != 0 and error.code == "not_found":
             _warn_of_new_secret(client, name)
     return None
 

@@ -87,6 +87,12 @@ def _require_plain_field(name: str, fields: Sequence[str]) -> None:
         raise usage(f"{name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
 
 
+def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
+    """Raise ClientError if a patch names no field, although the secret has no field `value`."""
+    if stored is not None and not any(sources[option] for option in NAMING_OPTIONS):
+        _require_plain_field(stored.name, [field.name for field in stored.fields])
+
+
 def _history_after_put(client: Client, name: str, version: int) -> History | None:
     """Return the history after a put of this version; None if there is a newer one, or it cannot be read."""
     try:
@@ -248,7 +254,7 @@ def put(
     client = click.get_current_context().with_resource(options.client(timeout))
     if grants:
         _require_grants_kept(client, name, grants)
-    stored = write_warnings.read_for_put(client, name, canary=canary and if_version != 0)
+    stored = write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
     values = _read_values(client, stored, sources, in_store=attributes.rotates(change), canary=canary, is_patch=False)
     body = requests.Put(
         fields=values.data,
@@ -329,8 +335,7 @@ def patch(
         stored = _read_if_visible(client, name)
     values = None
     if takes_values:
-        if stored is not None and not any(sources[option] for option in NAMING_OPTIONS):
-            _require_plain_field(name, [field.name for field in stored.fields])
+        _require_field_name(stored, sources)
         values = _read_values(client, stored, sources, in_store=in_store, canary=canary, is_patch=True)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
