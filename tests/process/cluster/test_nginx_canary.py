@@ -40,7 +40,7 @@ pytestmark = [
 
 PAGE = ROOT / "docs" / "applications.md"
 MARKER = "<!-- typed by tests/process/cluster/test_nginx_canary.py -->"
-POD_TEMPLATE, SERVER_BLOCK = blocks("applications.md", "A wrong password in nginx")
+POD_TEMPLATE, SERVER_BLOCK, _ = blocks("applications.md", "A wrong password in nginx")
 PODS = ("web-1", "web-2", "web-3", "web-4")
 PASSWORD, TYPO = b"correct-horse", b"correct-house"
 OK, UNAUTHORIZED, NO_RESPONSE = 200, 401, 0
