@@ -18,7 +18,7 @@ import itertools
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from node.clock import Clock
@@ -247,8 +247,13 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         notify_kind=receipt.known_notify_kind,
         verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
-        lacks_secret=bool(receipt.tries_at_startup and receipt.report and receipt.report.missing) or UNSET,
+        lacks_secret=_lacks_secret(receipt),
     )
+
+
+def _lacks_secret(receipt: Receipt) -> bool | UnsetType:
+    """Return True if a restart would replace the pod with one that cannot start, because a secret is missing."""
+    return bool(receipt.tries_at_startup and receipt.report and receipt.report.missing) or UNSET
 
 
 def _failing_step(report: m.Report | None, is_judged: bool) -> str:
