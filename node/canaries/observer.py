@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final
 
 from node.canaries.health import Listing
 from node.canaries.podless import PodlessWorkloads
 from node.canaries.replicas import ReplicaReader, Replicas
-from node.canaries.workloads import WorkloadLists, compare
+from node.canaries.workloads import WorkloadLists, Workloads, compare
 from node.clock import Clock
 from node.delivery import policy
 from node.rotations.census import Census, Pod
@@ -117,13 +117,7 @@ class PodObserver:
                 namespaces |= {group.partition("/")[0] for group in podless}
                 for namespace in sorted(namespaces - may_restart.keys()):
                     may_restart[namespace] = await self._api.may_restart(self._namespace, CONTROL_ACCOUNT, namespace)
-                may_start = (pod for pod in pods if pod.restarts or pod.created_ms > record.written_ms)
-                owned = [pod for pod in may_start if pod.workload]
-                documents = await self._workloads.documents(owned)
-                restarted = {pod.group for pod in owned if pod.restarts} | podless.keys()
-                if record.trying is not None and record.trying.restart_stage != "all":
-                    watch.replicas |= await self._replicas.of(restarted, documents, watch.may_evict)
-            workloads = compare(owned, documents)
+                workloads = await self._read_workloads(watch, record, pods, podless.keys())
             watch.listing = Listing(
                 pods,
                 began,
@@ -145,3 +139,12 @@ class PodObserver:
         busy_seconds = self._census.turns.listing_seconds - listing_seconds_before
         pause = max(PAUSE_FACTOR * busy_seconds, (now - watch.changed_at - QUIET_SECONDS) / 10)
         watch.due = began + PAUSE_SECONDS + min(MAX_PAUSE_SECONDS, pause)
+
+    async def _read_workloads(self, watch: _Watch, record: Record, pods: list[Pod], podless: Set[str]) -> Workloads:
+        """Read the workloads whose pods may start with the version, and update `watch.replicas` while it is needed."""
+        owned = [pod for pod in pods if pod.workload and (pod.restarts or pod.created_ms > record.written_ms)]
+        documents = await self._workloads.documents(owned)
+        if record.trying is not None and record.trying.restart_stage != "all":
+            restarted = {pod.group for pod in owned if pod.restarts}.union(podless)
+            watch.replicas |= await self._replicas.of(restarted, documents, watch.may_evict)
+        return compare(owned, documents)

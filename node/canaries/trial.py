@@ -103,7 +103,7 @@ class Trial:
             self._follow_restarts(record, reports, pods, replicas, now)
         if pods.is_pending and self._unhealthy.workloads:
             return None  # a new leader cannot tell yet whose failures count
-        step = self._decide_waves(record, by_node, now)
+        step = self._decide_waves(record, by_node, pods, now)
         if isinstance(step, Rollback):
             return step
         if self._health.failure:
@@ -138,10 +138,15 @@ class Trial:
         return self._with_findings(record, pods, self._cut_off.hold(self._decide_startup(record, pods, now, together)))
 
     def _decide_waves(
-        self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float
+        self, record: Record, by_node: Mapping[str, CanaryReport | None], pods: Listing, now: float
     ) -> Admission | Rollback | None:
         by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
-        step = self._progress.decide(record, by_node, now, self._health.evidence(now))
+        evidence = self._health.evidence(now)
+        if record.trying is not None and record.trying.wave == Wave.ONE_POD:
+            # If the first pod read no changed field, several that do would get the version together.
+            others = {pod.full_name for pod in pods.pods if not self._readers.includes(pod)}
+            evidence = evidence._replace(not_ready=evidence.not_ready | others)
+        step = self._progress.decide(record, by_node, now, evidence)
         return None if self._cut_off.holds_waves(record, list(filter(None, by_node.values()))) else step
 
     def waiting(self, record: Record) -> list[CanaryWorkload]:

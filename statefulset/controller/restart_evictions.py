@@ -7,7 +7,7 @@ changed, and the API server enforces the disruption budgets.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from node.model.answers import Canary, FirstPod
@@ -22,10 +22,9 @@ _NO_BUDGET: Final = "this pod cannot be evicted now, as when its disruption budg
 _REFUSED: Final = "the eviction of this pod was refused; check the ClusterRole raftsafe-restart and admission policies"
 
 
-def orders(canaries: Mapping[str, Canary]) -> Iterator[tuple[str, FirstPod]]:
-    """Yield the secret and the entry of each workload in which a canary waits for an eviction."""
-    for secret, canary in canaries.items():
-        yield from ((secret, first) for first in canary.first_pods if first.evict_uid)
+def orders(canary: Canary) -> list[FirstPod]:
+    """Return the workloads in which a canary waits for an eviction."""
+    return [first for first in canary.first_pods if first.evict_uid]
 
 
 def first_pod(spec: Mapping[str, Any], rejected: Iterable[Metadata], listed: Iterable[Metadata]) -> Metadata | None:

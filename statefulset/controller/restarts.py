@@ -111,8 +111,7 @@ class Restarts:
         """Handle canaries and outdated pods in each namespace that has some and in which restarts are allowed."""
         affected = {receipt.namespace for receipt in receipts if receipt.connected and _may_need_restart(receipt)}
         running = self._versions.refresh()
-        evictions = list(restart_evictions.orders(running))
-        affected.update(first.namespace for _, first in evictions)
+        affected.update(first.namespace for canary in running.values() for first in restart_evictions.orders(canary))
         if any(canary.is_replacing_pods for canary in running.values()):
             self._active_until = self._clock() + ACTIVE_SECONDS
         canaries = {name: canary for name, canary in running.items() if canary.restarting}
@@ -128,17 +127,26 @@ class Restarts:
         self._obstacles.refresh()
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
-            for secret, first in evictions:
-                if first.namespace == namespace.name and not self._versions.is_held(secret):
-                    self._make_room(namespace, connected, first, secret, running[secret])
-            for secret, canary in canaries.items():
-                # A version is held, and cannot be tried, until it has been applied to the secret's external system.
-                if (accounts := admitted[secret].get(namespace.name)) and not self._versions.is_held(secret):
-                    candidates = list(self._candidates(namespace, accounts, connected, secret, canary))
-                    self._try_version(namespace, candidates, secret, canary)
+            for secret, canary in running.items():
+                self._follow_canary(namespace, admitted.get(secret, {}), connected, secret, canary)
             self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected)
 
     # -- a canary --------------------------------------------------------------------------------------------------
+
+    def _follow_canary(
+        self, namespace: Namespace, admitted: Mapping[str, Set[str]], receipts: Receipts, secret: str, canary: Canary
+    ) -> None:
+        """Evict and restart what a canary waits for in one namespace. `admitted` has service accounts by namespace."""
+        evictions = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
+        accounts = admitted.get(namespace.name)
+        # A version is held, and cannot be tried, until it has been applied to the secret's external system.
+        if not (evictions or accounts) or self._versions.is_held(secret):
+            return
+        for first in evictions:
+            self._make_room(namespace, receipts, first, secret, canary)
+        if accounts:
+            candidates = list(self._candidates(namespace, accounts, receipts, secret, canary))
+            self._try_version(namespace, candidates, secret, canary)
 
     def _make_room(
         self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary

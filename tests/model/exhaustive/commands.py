@@ -9,13 +9,14 @@ from msgspec import to_builtins
 
 from node.canaries.driver import audited_command
 from node.canaries.progress import Admission
+from node.canaries.startup import WorkloadStep
 from node.committer import AuditEvent
 from node.errors import Rejected, Retry
 from node.generated.steps import next_step
 from node.model import requests, routes
 from node.rotations import applier
 from node.store import commands
-from node.store.canary import OVER
+from node.store.canary import OVER, FirstPod
 from node.store.rules import Action, Phase, state_of
 from statefulset.cli.commands.versions import _default_rollback_version
 from statefulset.client.errors import ClientError
@@ -352,6 +353,15 @@ async def admit_account(world, intent):
     """The store lets new pods of the application start with the version on trial."""
     record = world.record
     step = Admission(record.trying.wave, account=f"shop/{APPLICATION}", restart_stage="first")
+    await world.commit(*audited_command(step, record, world.origin(), world.store.level))
+    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
+
+
+async def admit_first_pod(world, intent):
+    """The store lets one new pod of the application start with the version on trial."""
+    record = world.record
+    first = FirstPod("shop/Deployment/web", f"shop/{APPLICATION}", 1, uid="first", steps=1)
+    step = WorkloadStep(Admission(record.trying.wave), (first,))
     await world.commit(*audited_command(step, record, world.origin(), world.store.level))
     return Done(intent, Action.NEXT_WAVE, world.audit[-1])
 

@@ -121,9 +121,9 @@ def service_account_is_admitted_for_one_version(step: Step) -> None:
     before, after = (view.record and view.record.trying for view in (step.before, step.after))
     if (record := step.after.record) and record.skipped:
         require(record.version == step.before.record.version, "a version inherits the skipped workloads of another")
-    if after and (after.accounts or after.restart_stage or after.tried):
+    if after and (after.has_restarts or after.restart_stage or after.tried):
         require(before and before.version == after.version, "new pods start with a version that nobody admitted")
-    elif before and before.accounts and after and step.report.get("canary") == "cancelled":
+    elif before and before.has_restarts and after and step.report.get("canary") == "cancelled":
         is_replaced = after.before > before.version or step.before.record.deleted
         require(is_replaced, "pods that started with a discarded version keep it in their files")
 

@@ -24,6 +24,7 @@ SETUP = {
     "put --not-before": functools.partial(commands.put, settings=OVERLAP, starts_in=FAR_MS),
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
     "admit a service account": commands.admit_account,
+    "admit a first pod": commands.admit_first_pod,
     "admit all service accounts": commands.admit_all_accounts,
 }
 """Commands that only lead to a starting state."""
@@ -40,6 +41,8 @@ STATES = {
     "canary in wave 1": [*_CANARY, WAVE],
     "canary in wave 2": [*_CANARY, WAVE, WAVE],
     "canary in wave 3": [*_CANARY, WAVE, WAVE, WAVE],
+    "canary in a first pod": [*_CANARY, "admit a first pod"],
+    "rotation step in a first pod": [*_PROMOTING, "admit a first pod"],
     "canary at startup": [*_CANARY, "admit a service account"],
     "canary at startup, after its waves": [*_CANARY, WAVE, WAVE, "admit a service account"],
     "canary at startup, in all workloads": [*_CANARY, "admit a service account", "admit all service accounts"],

@@ -101,3 +101,13 @@ def test_promotion_is_untried_after_a_wave_that_read_nothing_new() -> None:
     cluster.until(lambda: cluster.record.canary.wave > 1)
     origin: Any = {"rid": cluster.token(16), "actor": "me", "t": 1}
     assert promotion(cluster.record, origin, None, cluster.store.level).untried
+
+
+@pytest.mark.parametrize("reader", range(4))
+def test_first_wave_has_a_pod_that_reads_the_changed_field(reader: int) -> None:
+    cluster = Keyed()
+    for number in range(4):
+        cluster.reader(f"app{number}-0", "API_KEY" if number == reader else "USER")
+    cluster.write(API_KEY="new", USER="app")
+    cluster.until(lambda: cluster.record.trying.pods)
+    assert cluster.record.trying.first == f"shop/app{reader}-0"
