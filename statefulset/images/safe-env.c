@@ -8,10 +8,10 @@
  * variable of the same name is replaced.
  *
  * The second form is for raftsafe.io/replace-secrets, and finishes what the kubelet would have done with the Secrets;
- * statefulset/injector/replacement/environment.py explains the positions, markers and placeholders. The file
- * DIRECTORY/variables/values has `POSITION NAME=value` and a NUL for each variable of a secret, and `POSITION NAME` and
- * a NUL where the pod's spec overrides one, ordered by position. --start is for the container's command, and saves a
- * copy. --exec is for its probes and hooks, and reads that copy.
+ * statefulset/injector/replacement/environment.py explains the positions, markers and placeholders, and
+ * shadows.py beside it the shadows. The file DIRECTORY/variables/values has `POSITION NAME=value` and a NUL for each
+ * variable of a secret, and `POSITION NAME` and a NUL where the pod's spec overrides one, ordered by position. --start
+ * is for the container's command, and saves a copy. --exec is for its probes and hooks, and reads that copy.
  *
  * It is in memory for a moment only: the command takes its place, process number included. Built as a static program,
  * since images of applications may hold nothing else.
@@ -28,6 +28,7 @@
 #include <unistd.h>
 
 #define MARKER "RAFTSAFE_KEEP_"
+#define SHADOW MARKER "0_"
 #define PLACEHOLDER_START "<raftsafe:"
 #define PLACEHOLDER_END ":raftsafe>"
 
@@ -51,6 +52,8 @@ struct name {
     const char *text; /* ends with = or a NUL */
     struct definition *records, *markers;
     char **slot; /* in `environment`, or NULL */
+    int is_listed; /* as a shadow, by the webhook */
+    char *shadow;
 };
 
 static void *names;        /* a tree, for tsearch(3) */
@@ -226,35 +229,103 @@ static char *look_up(const char *text, long limit)
     return record->variable;
 }
 
-/* Replaces each placeholder with a secret's value, or else with its fallback, which may hold further placeholders. */
-static char *expand(char *text)
+/* Replaces each placeholder with a secret's value, or else with its fallback, which may hold further placeholders.
+ * The variable's value or the argument starts at `text`. Only delimiters that differ from the shadow count, or all if
+ * that is NULL.
+ */
+static void expand_into(struct text *result, char *text, const char *shadow)
 {
-    if (!strstr(text, PLACEHOLDER_START))
-        return text;
-    struct text result = {0};
+    const char *start = text;
     int depth = 0, replaced_depth = 0; /* the latter is 0 unless a fallback is being skipped */
     long position;
-    append(&result, "", 0);
     while (*text) {
-        char *name = split_position(after(text, PLACEHOLDER_START), &position);
+        int is_ours = !shadow || shadow[text - start] != *text;
+        char *name = is_ours ? split_position(after(text, PLACEHOLDER_START), &position) : NULL;
         if (name && strchr(name, '=')) {
             char *variable = replaced_depth ? NULL : look_up(name, position);
             depth++;
             if (variable) {
                 char *value = strchr(variable, '=') + 1;
-                append(&result, value, strlen(value));
+                append(result, value, strlen(value));
                 replaced_depth = depth;
             }
             text = strchr(name, '=') + 1;
-        } else if (depth && after(text, PLACEHOLDER_END)) {
+        } else if (is_ours && depth && after(text, PLACEHOLDER_END)) {
             if (depth-- == replaced_depth)
                 replaced_depth = 0;
             text = after(text, PLACEHOLDER_END);
         } else {
-            append(&result, text++, replaced_depth ? 0 : 1);
+            append(result, text++, replaced_depth ? 0 : 1);
         }
     }
+}
+
+/* Files the shadows that the webhook has listed under their names. Returns how many arguments have one. */
+static size_t index_shadows(char *list)
+{
+    size_t arguments = 0;
+    char *name;
+    for (char *end; (end = strchr(list, '=')); list = end + 1) {
+        name_of(list)->is_listed = 1;
+        arguments += after(list, "ARG_") != NULL;
+    }
+    for (char **each = environ; *each; each++)
+        if ((name = after(*each, SHADOW)) && strchr(name, '=') && name_of(name)->is_listed)
+            name_of(name)->shadow = strchr(name, '=') + 1;
+    return arguments;
+}
+
+/* Inserted text has the same length in both. A shadow does not fit only if another webhook has edited the container
+ * after the last review. All placeholders of that text are then expanded, so that the application still works.
+ */
+static int fits(const char *shadow, const char *text)
+{
+    return shadow && strlen(shadow) == strlen(text);
+}
+
+static char *expand_variable(char *variable, int has_shadows)
+{
+    char *value = strchr(variable, '=');
+    if (!value++ || !strstr(value, PLACEHOLDER_START))
+        return variable;
+    const char *shadow = name_of(join("ENV_", variable))->shadow;
+    if (has_shadows && !shadow)
+        return variable;
+    struct text result = {0};
+    append(&result, variable, value - variable);
+    expand_into(&result, value, fits(shadow, value) ? shadow : NULL);
     return result.bytes;
+}
+
+/* Returns the shadow of the argument that this many others follow, or NULL. */
+static const char *argument_shadow(size_t following)
+{
+    char digits[24] = {0}, *first = digits + sizeof digits - 1;
+    do
+        *--first = '0' + following % 10;
+    while (following /= 10);
+    return name_of(join("ARG_", first))->shadow;
+}
+
+static void expand_arguments(char **command, int has_shadows, size_t listed)
+{
+    size_t count = 0, fitting = 0;
+    while (command[count])
+        count++;
+    for (size_t i = 0; listed && i < count; i++)
+        fitting += fits(argument_shadow(count - 1 - i), command[i]);
+    has_shadows = has_shadows && fitting == listed;
+    for (size_t i = 0; i < count; i++) {
+        if (!strstr(command[i], PLACEHOLDER_START))
+            continue;
+        const char *shadow = has_shadows ? argument_shadow(count - 1 - i) : NULL;
+        if (has_shadows && !shadow)
+            continue;
+        struct text result = {0};
+        append(&result, "", 0);
+        expand_into(&result, command[i], shadow);
+        command[i] = result.bytes;
+    }
 }
 
 /* Returns a time that identifies this run of the container: the runtime creates the link /dev/fd for each.
@@ -297,13 +368,16 @@ static void replace_secrets(const char *directory, int is_start, char **command)
         save(saved, records);
 
     index_definitions(current, records);
-    for (char **argument = command; *argument; argument++)
-        *argument = expand(*argument);
+    char *list = getenv(SHADOW "SHADOWS");
+    int has_shadows = list != NULL;
+    size_t listed = has_shadows ? index_shadows(list) : 0;
+    if (is_start) /* the webhook writes no placeholder into a probe or a hook */
+        expand_arguments(command, has_shadows, listed);
 
     reserve_environment(records);
     for (char **each = environ; *each; each++)
         if (!after(*each, MARKER))
-            set_variable(expand(*each));
+            set_variable(expand_variable(*each, has_shadows));
     FOR_EACH_RECORD(record, records) {
         long position;
         char *variable = look_up(split_position(record, &position), LONG_MAX);

@@ -9,7 +9,7 @@ arrive at the kubelet's result, although the webhook knows the keys of no Secret
   launcher sees which markers the kubelet has set, and removes them.
 - A `$(NAME)` that may refer to a secret becomes the *placeholder* `<raftsafe:POSITION:NAME=$(NAME):raftsafe>`. The
   kubelet expands the inner reference from all other sources. The launcher replaces the placeholder with the secret's
-  value at that position, or else with that result.
+  value at that position, or else with that result. Its *shadow* tells it from other text (shadows.py).
 
 The kubelet's rules are in makeEnvironmentVariables (pkg/kubelet/kubelet_pods.go).
 """
@@ -26,6 +26,7 @@ from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import LAUNCHER_DIRECTORY, PROBE_LAUNCHER, REPLACED_VOLUME, START_LAUNCHER, Container
 from statefulset.injector.replacement import stand_ins
+from statefulset.injector.replacement.shadows import Shadows
 
 FIRST_ENV_POSITION: Final = 100_000
 """The position of the first entry of `env`. Those of `envFrom` start at 0, and no object is large enough for more."""
@@ -45,12 +46,15 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
     """
     sources: list[VariableSource] = []
     env_from = _rewrite_env_from(container.get("envFrom") or (), replaced, sources)
-    env = _rewrite_env(container.get("env") or (), replaced, sources)
+    shadows = Shadows()
+    env = _rewrite_env(container.get("env") or (), replaced, sources, shadows)
     rewritten = pods.deep_copy(container)
     if not sources:
         return rewritten, ()
     command = commands.command_of(container, options)
     assert command is not None
+    words = (*command, *(container.get("args") or ()))
+    env += shadows.finish(words, COMMAND_POSITION, lambda name: _may_be_secret(name, sources))
     _set_list(rewritten, "envFrom", env_from)
     _set_list(rewritten, "env", env)
     rewritten["command"] = [*START_LAUNCHER, *(_with_placeholders(word, sources, COMMAND_POSITION) for word in command)]
@@ -86,7 +90,7 @@ def _rewrite_env_from(
 
 
 def _rewrite_env(
-    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
+    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource], shadows: Shadows
 ) -> list[Document]:
     """Return the rewritten entries, followed by their markers, and add to `sources` what the launcher must know."""
     kept: list[Document] = []
@@ -97,11 +101,15 @@ def _rewrite_env(
         if secret := replaced.get(reference.get("name", "")):
             if not reference.get("key"):
                 raise PodDenied(f"the variable {name[:100]} has a secretKeyRef without a key")
-            is_optional, anchor = bool(reference.get("optional")), stand_ins.anchor(labels, len(kept))
+            is_optional, anchor = (
+                bool(reference.get("optional")),
+                stand_ins.anchor(labels, position - FIRST_ENV_POSITION),
+            )
             sources.append(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
             kept.append(stand_ins.stand_in(sources[-1]))
             continue
         value = entry.get("value")
+        kept += shadows.of_variable(entry, position, lambda other: _may_be_secret(other, sources))
         kept.append({**entry, "value": _with_placeholders(value, sources, position)} if value else entry)
         if not _may_be_secret(name, sources):
             continue

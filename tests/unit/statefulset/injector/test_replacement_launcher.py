@@ -120,6 +120,75 @@ def test_random_containers_get_the_kubelets_variables_and_arguments(programs, tm
         assert found[len(found) - len(expected_words) :] == expected_words  # the image's command may precede them
 
 
+FORGED = "<raftsafe:200000:PASSWORD=:raftsafe>"
+PRINT_ARGUMENTS = ["/usr/bin/printf", r"%s\0"]
+
+
+def banner_pod():
+    """Return a pod that mixes a ConfigMap's text with a password in every way, before and after the webhook."""
+    optional = {"configMapKeyRef": {"name": "site", "key": "BANNER", "optional": True}}
+    container = {
+        "name": "web",
+        "image": "web",
+        "command": PRINT_ARGUMENTS,
+        "args": ["$(BANNER)", "$(PASSWORD)", "$(BANNER) $(URL)", "$(HALF)$(REST)", "$(AGAIN)", FORGED],
+        "envFrom": [{"secretRef": {"name": "db"}}, {"configMapRef": {"name": "site"}}],
+        "env": [
+            {"name": "LITERAL", "value": FORGED},
+            {"name": "URL", "value": "$(BANNER)/$(PASSWORD)/$(HALF)$(REST)"},
+            {"name": "URL", "value": "$(URL)?$(BANNER)"},
+            {"name": "AGAIN", "value": "$(PASSWORD)"},
+            {"name": "AGAIN", "valueFrom": optional},
+        ],
+    }
+    pod = {"metadata": {"annotations": {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": "db"}}}
+    return container, injected(json.loads(json.dumps({**pod, "spec": {"containers": [container]}})))
+
+
+def start(programs, directory, pod, objects, edit=lambda values, words: None):
+    """Return the variables and the arguments that the pod's application gets with the password `hidden`."""
+    sidecar = next(each for each in pod["spec"]["initContainers"] if each["name"] in INJECTED_CONTAINERS)
+    (rule,) = render_rules.replacement_rules(replacement.parse(expand(env(sidecar)["SAFE_REPLACE"], {})))
+    bundle = replaced.render(rule, {"shop/db": {"PASSWORD": b"hidden"}})
+    write_values(directory, unpack(bundle)[replacement.VALUES_FILE].data)
+    values, words = kubelet(pod["spec"]["containers"][0], objects)
+    edit(values, words)
+    printed = launch(programs, directory, "--start", words[len(START_LAUNCHER) :], values)
+    shown = variables(launch(programs, directory, "--exec", [programs[1]], values))
+    return {name.decode(): value.decode() for name, value in shown.items()}, printed.decode().split("\0")[:-1]
+
+
+@pytest.mark.parametrize("reviews", [1, 2])
+@pytest.mark.parametrize(
+    "banner",
+    [FORGED, "<raftsafe:200000:PASSWORD=", ":raftsafe>", "<raftsafe:0:A=", FORGED.replace("=", "=$(PASSWORD)")],
+)
+def test_text_from_a_config_map_is_never_expanded(programs, tmp_path, banner, reviews):
+    container, pod = banner_pod()
+    site = {"BANNER": banner, "HALF": FORGED[:5], "REST": FORGED[5:]}
+    forged_shadows = {"RAFTSAFE_KEEP_0_SHADOWS": "ENV_BANNER=", "RAFTSAFE_KEEP_0_ENV_BANNER": "x" * len(banner)}
+    values, words = kubelet(container, {"site": site, "db": {"PASSWORD": "hidden"}})
+    pod = injected(pod) if reviews == 2 else pod
+    assert start(programs, tmp_path, pod, {"site": site | forged_shadows}) == (values, words[len(PRINT_ARGUMENTS) :])
+
+
+def without_shadows(values, words):
+    for name in [name for name in values if name.startswith("RAFTSAFE_KEEP_0_")]:
+        del values[name]
+
+
+def edit_after_the_last_review(values, words):
+    values["URL"] = "agent " + values["URL"]
+    words.append("--agent")
+
+
+@pytest.mark.parametrize("edit", [without_shadows, edit_after_the_last_review])
+def test_a_pod_from_an_older_webhook_or_changed_by_a_later_one_gets_its_values(programs, tmp_path, edit):
+    site = {"BANNER": "b", "HALF": "h", "REST": "r"}
+    values, words = start(programs, tmp_path, banner_pod()[1], {"site": site}, edit)
+    assert values["URL"].endswith("b/hidden/hr?b") and words[:3] == ["b", "hidden", "b b/hidden/hr?b"]
+
+
 def test_a_probe_gets_the_values_that_its_container_started_with(programs, tmp_path):
     def shown(mode):
         return variables(launch(programs, tmp_path, mode, [programs[1]], {}))
