@@ -14,6 +14,7 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from node.model import kube_paths
 from node.ticks import next_tick
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -30,8 +31,8 @@ class ScaleToZero:
 
     def __init__(self, api: KubeApi, namespace: str) -> None:
         self._api = api
-        self._owner_path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{STATEFULSET}"
-        self._pods_path = f"/api/v1/namespaces/{namespace}/pods"
+        self._owner_path = kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET)
+        self._pods_path = kube_paths.PODS.within(namespace)
 
     async def run(self) -> None:
         while True:
@@ -65,7 +66,7 @@ class ScaleToZero:
     async def _list_pods(self, owner: Any) -> dict[str, str]:
         """Return the UID of each of the StatefulSet's pods that is not terminating, by name."""
         labels = owner["spec"]["selector"].get("matchLabels", {})
-        query = urlencode({"labelSelector": ",".join(f"{key}={value}" for key, value in labels.items())})
+        query = urlencode({"labelSelector": kube_paths.labels(labels)})
         listed = [pod["metadata"] for pod in (await self._get(f"{self._pods_path}?{query}"))["items"]]
         return {
             pod["name"]: pod["uid"]
@@ -81,7 +82,9 @@ class ScaleToZero:
         return json.loads(body)
 
     async def _delete(self, name: str, uid: str) -> None:
-        status, _, _ = await self._api.request("DELETE", f"{self._pods_path}/{name}", {"preconditions": {"uid": uid}})
+        status, _, _ = await self._api.request(
+            "DELETE", kube_paths.below(self._pods_path, name), {"preconditions": {"uid": uid}}
+        )
         if status >= HTTPStatus.MULTIPLE_CHOICES and status not in GONE_STATUSES:
             hint = "; apply the manifests of this release" if status == HTTPStatus.FORBIDDEN else ""
             raise ApiUnavailable(f"it returned {status} for {name}{hint}")

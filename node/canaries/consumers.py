@@ -20,7 +20,7 @@ from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
-from node.model import cut_off, pods
+from node.model import cut_off, kube_paths, pods
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
@@ -34,7 +34,9 @@ TIMEOUT_SECONDS: Final = 3.5
 """Shorter than the deadline of a request, so that its response can give the cause."""
 _SCHEDULED_TIME: Final = re.compile(r"-\d{8,}$")
 """What a CronJob appends to its own name, to name a Job."""
-_API_GROUPS: Final = {"CronJob": "/apis/batch/v1"} | dict.fromkeys(RESTARTABLE_KINDS, "/apis/apps/v1")
+_API_GROUPS: Final = {
+    kind: kube_paths.root(kube_paths.workloads(kind).api_version) for kind in ("CronJob", *RESTARTABLE_KINDS)
+}
 """The kinds of workloads that can exist without a pod."""
 
 
@@ -108,9 +110,11 @@ class ConsumerFinder:
         created: dict[str, int] = {}
         try:
             for namespace, name in scopes({pod.account for pod in running}):
-                selector = "" if name == "*" else f"metadata.name={name}"
+                selector = "" if name == "*" else kube_paths.by_name(name)
                 created.update(
-                    await list_objects(self._api, "/api/v1", "serviceaccounts", namespace, _creation, selector)
+                    await list_objects(
+                        self._api, kube_paths.root("v1"), "serviceaccounts", namespace, _creation, selector
+                    )
                 )
         except ApiUnavailable:  # the pods count even if their cause is not known
             created = dict.fromkeys((pod.account for pod in running), 0)

@@ -13,6 +13,7 @@ from typing import Any
 
 from node.canaries.workloads import MAX_WORKLOADS, is_gone
 from node.delivery import policy
+from node.model import kube_paths
 from node.model.evidence import RESTARTABLE_KINDS
 from node.model.pods import template_requests
 from node.model.workloads import restarted_at, wants_pods
@@ -49,7 +50,7 @@ class PodlessWorkloads:
         for namespace, _ in scopes(record.grants):
             for kind in RESTARTABLE_KINDS:
                 parse = functools.partial(self._parse_restarted, record, kind)
-                found = await list_objects(self._api, "/apis/apps/v1", f"{kind.lower()}s", namespace, parse)
+                found = await list_objects(self._api, kube_paths.root("apps/v1"), f"{kind.lower()}s", namespace, parse)
                 self._accounts.update(found)
 
     def _parse_restarted(self, record: Record, kind: str, workload: Mapping[str, Any]) -> tuple[str, str] | None:

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from node.canaries.workloads import WORKLOADS_PER_PAGE, Document
 from node.clock import Clock
-from node.model import rolling_update
+from node.model import kube_paths, rolling_update
 from node.model.evidence import NoFirstPod
 from node.model.labels import selects
 from node.rotations.census import scopes
-from node.rotations.object_list import ObjectList, Turns, path_of
+from node.rotations.object_list import ObjectList, Turns
 from node.rotations.shared_lists import SharedLists
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -83,7 +83,7 @@ class ReplicaReader:
         return found
 
     def _new_list(self, namespace: str) -> ObjectList[_Budget]:
-        path = path_of("/apis/policy/v1", "poddisruptionbudgets", namespace)
+        path = kube_paths.DISRUPTION_BUDGETS.matching(namespace)
         return ObjectList(self._api, path, _parse_budget, "", WORKLOADS_PER_PAGE)
 
 

@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from node.clock import Clock
+from node.model import kube_paths
 from node.model.evidence import RESTARTABLE_KINDS
 from node.model.workloads import RESTARTED_AT, not_replaced, restarted_at, wants_pods
 from node.rotations.census import Pod, scopes
-from node.rotations.object_list import ObjectList, Turns, path_of
+from node.rotations.object_list import ObjectList, Turns
 from node.rotations.shared_lists import SharedLists
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -25,7 +25,6 @@ MAX_WORKLOADS: Final = 128
 """Workloads that are read one by one. Any others count as replacing their pods."""
 WORKLOADS_PER_PAGE: Final = 100
 MAX_RESPONSE_BYTES: Final = 4 << 20
-_OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 
 Spec = Mapping[str, Any]
 Document = Mapping[str, Any]
@@ -103,8 +102,8 @@ class WorkloadLists:
 
     def _new_list(self, selection: _Key) -> ObjectList[tuple[_Key, Document]]:
         """Create the list of one kind. The namespace and the name may be *."""
-        path = path_of("/apis/apps/v1", f"{selection.kind.lower()}s", selection.namespace)
-        selector = "" if selection.name == "*" else f"metadata.name={selection.name}"
+        path = kube_paths.workloads(selection.kind).matching(selection.namespace)
+        selector = "" if selection.name == "*" else kube_paths.by_name(selection.name)
         return ObjectList(self._api, path, functools.partial(_parse, selection.kind), selector, WORKLOADS_PER_PAGE)
 
 
@@ -127,7 +126,7 @@ def _by_workload(pods: Iterable[Pod]) -> dict[_Key, list[Pod]]:
     found = {}
     for (namespace, workload), owned in by_owner.items():
         kind, _, name = workload.partition("/")
-        if _OBJECT_NAME.fullmatch(name):
+        if kube_paths.is_object_name(name):
             found[_Key(namespace, kind, name)] = owned
     return found
 
@@ -158,7 +157,7 @@ async def _read(api: KubeApi, namespace: str, kind: str, name: str) -> Document 
 
 async def is_gone(api: KubeApi, namespace: str, kind: str, name: str) -> bool:
     """Return whether a workload is known not to exist, or to want no pod."""
-    if not _OBJECT_NAME.fullmatch(name):
+    if not kube_paths.is_object_name(name):
         return True
     with contextlib.suppress(ApiUnavailable, msgspec.DecodeError):
         status, _, body = await api.request("GET", _path(namespace, kind, name), most=MAX_RESPONSE_BYTES)
@@ -169,7 +168,7 @@ async def is_gone(api: KubeApi, namespace: str, kind: str, name: str) -> bool:
 
 
 def _path(namespace: str, kind: str, name: str) -> str:
-    return f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}"
+    return kube_paths.workloads(kind).one(namespace, name)
 
 
 class _Workload(msgspec.Struct):

@@ -18,6 +18,7 @@ from node.crypto.encrypted_identity import EncryptedIdentity
 from node.crypto.rings import ROOT, SERVER_CA, Rings
 from node.crypto.rootkey import RootKey
 from node.errors import Fatal
+from node.model import kube_paths
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 NAME: Final = "raftsafe-identity"
@@ -43,11 +44,11 @@ class IdentityObjects:
     """The identity's Secret and ConfigMap in one namespace. Every method may raise ApiUnavailable."""
 
     def __init__(self, api: KubeApi, namespace: str) -> None:
-        self._api, self._path = api, f"/api/v1/namespaces/{namespace}"
+        self._api, self._path = api, kube_paths.NAMESPACES.named(namespace)
 
     async def get(self, plural: Plural) -> Document | None:
         """Return the Secret or the ConfigMap, or None if it does not exist."""
-        status, _, body = await self._api.request("GET", f"{self._path}/{plural}/{NAME}")
+        status, _, body = await self._api.request("GET", kube_paths.below(self._path, plural, NAME))
         if status == 404:
             return None
         if status != 200:
@@ -68,7 +69,7 @@ class IdentityObjects:
             if key != LAST_APPLIED_ANNOTATION
         }
         changed = {**present, "metadata": {**present["metadata"], "annotations": annotations}, "data": data}
-        return (await self._api.request("PUT", f"{self._path}/{plural}/{NAME}", changed))[0]
+        return (await self._api.request("PUT", kube_paths.below(self._path, plural, NAME), changed))[0]
 
     async def save_copy(self, name: str, data: Data) -> int:
         """Create another Secret with this data, and return the HTTP status."""
@@ -78,7 +79,9 @@ class IdentityObjects:
 
     async def _create(self, plural: Plural, name: str, data: Data, labels: Mapping[str, str]) -> int:
         metadata = {"name": name, "labels": labels, "annotations": {"raftsafe.io/about": "Written by a running node."}}
-        return (await self._api.request("POST", f"{self._path}/{plural}", {"metadata": metadata, "data": data}))[0]
+        return (
+            await self._api.request("POST", kube_paths.below(self._path, plural), {"metadata": metadata, "data": data})
+        )[0]
 
 
 def data_of(document: Document | None) -> Data:

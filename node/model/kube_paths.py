@@ -98,6 +98,11 @@ def by_name(name: str) -> str:
     return fields({"metadata.name": name if _part(name) != NO_NAME else NO_NAME})
 
 
+def by_account(name: str) -> str:
+    """Return the field selector for the pods of a service account."""
+    return fields({"spec.serviceAccountName": name})
+
+
 def labels(equal: Mapping[str, str]) -> str:
     """Return the label selector for objects that have all these labels."""
     if all(_LABEL_KEY.fullmatch(key) and _LABEL_VALUE.fullmatch(value) for key, value in equal.items()):

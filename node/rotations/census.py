@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from node.clock import Clock
 from node.delivery import policy
-from node.model import field_reads, pods
+from node.model import field_reads, kube_paths, pods
 from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
 from node.model.workloads import restarted_at
@@ -169,8 +169,8 @@ class Census:
 
     def _new_list(self, scope: Scope) -> ObjectList[Pod]:
         namespace, account = scope
-        selector = ",".join(self._phases + ([] if account == "*" else [f"spec.serviceAccountName={account}"]))
-        return ObjectList(self._api, path_of("/api/v1", "pods", namespace), self._parse_pod, selector, PODS_PER_PAGE)
+        selector = ",".join(self._phases + ([] if account == "*" else [kube_paths.by_account(account)]))
+        return ObjectList(self._api, kube_paths.PODS.matching(namespace), self._parse_pod, selector, PODS_PER_PAGE)
 
     def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
         """Convert a Pod object of the API server. Return None if it has no sidecar of this store."""

@@ -19,6 +19,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from node.clock import Clock
+from node.model import kube_paths
 from node.tokens import list_watch, metadata
 from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
 from node.tokens.list_watch import Query, error_for
@@ -188,8 +189,8 @@ class ObjectList(Generic[Item]):
     def _empty_list_url(self) -> str:
         """The cheapest consistent read: the API server looks up one name that no object can have."""
         group = self._path.rpartition("/")[0].partition("/namespaces/")[0]
-        query = urlencode({"limit": 1, "fieldSelector": "metadata.name=-"})
-        return f"{group}/namespaces/default/{self._plural}?{query}"
+        query = urlencode({"limit": 1, "fieldSelector": kube_paths.by_name(kube_paths.NO_NAME)})
+        return f"{path_of(group, self._plural, 'default')}?{query}"
 
     @property
     def _plural(self) -> str:
@@ -207,7 +208,7 @@ class ObjectList(Generic[Item]):
 
 def path_of(group: str, plural: str, namespace: str) -> str:
     """Return the path of a list, in all namespaces for *."""
-    return f"{group}/{plural}" if namespace == "*" else f"{group}/namespaces/{namespace}/{plural}"
+    return kube_paths.below(group, *(() if namespace == "*" else ("namespaces", namespace)), plural)
 
 
 def _raise_if_overloaded(status: int) -> None:

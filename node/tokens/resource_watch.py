@@ -18,6 +18,7 @@ from typing import Final, NoReturn, TypeVar
 from urllib.parse import urlencode
 
 from node.clock import Clock
+from node.model import kube_paths
 from node.tokens import list_watch, metadata
 from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled
 from node.tokens.list_watch import Query, error_for
@@ -202,7 +203,7 @@ class ResourceWatch:
 
     async def _get(self, verb: str, query: Query, media_type: str, receive: Callable[[bytes], None]) -> None:
         """Send a request for the resource, and pass the body to `receive`. `verb` names it in errors."""
-        path = f"/api/v1/{self._resource}?{urlencode(query)}"
+        path = f"{kube_paths.Resource('v1', self._resource).everywhere()}?{urlencode(query)}"
         status = await self._api.stream(path, media_type, receive, REQUEST_TIMEOUT_SECONDS)
         if status == 403:
             raise ApiUnavailable(f"this node may not {verb} {self._resource}; apply the manifests of this release")

@@ -16,13 +16,14 @@ from typing import Annotated, Any, Final, Generic, NamedTuple, TypeVar
 import msgspec
 from msgspec import Struct
 
+from node.model import kube_paths
 from node.model.routes import CLUSTERS
 
 _T = TypeVar("_T")
 
-TOKEN_REVIEWS_PATH: Final = "/apis/authentication.k8s.io/v1/tokenreviews"  # noqa: S105 - a URL path
-ACCESS_REVIEWS_PATH: Final = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
-SIGNING_REQUESTS_PATH: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+TOKEN_REVIEWS_PATH: Final = kube_paths.TOKEN_REVIEWS.everywhere()
+ACCESS_REVIEWS_PATH: Final = kube_paths.access_reviews("SubjectAccessReview").everywhere()
+SIGNING_REQUESTS_PATH: Final = kube_paths.SIGNING_REQUESTS.everywhere()
 
 REQUEST_PREFIX: Final = "raftsafe-csr."
 """The prefix of a token that a signing request vouches for. A client certificate never reaches a node, because TLS ends
@@ -228,7 +229,7 @@ def parse_token_review(body: bytes) -> TokenReview | None:
 
 def signing_request_path(token: str) -> str:
     """Return the path of the CertificateSigningRequest that is named after a token's hash."""
-    return f"{SIGNING_REQUESTS_PATH}/raftsafe-{hashlib.sha256(token.encode()).hexdigest()}"
+    return kube_paths.SIGNING_REQUESTS.named(f"raftsafe-{hashlib.sha256(token.encode()).hexdigest()}")
 
 
 def parse_requester(body: bytes, now: float) -> User | None:

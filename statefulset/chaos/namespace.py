@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from node.model import kube_paths
 from statefulset.chaos import resources
 from statefulset.chaos.logs import json_lines
 from statefulset.chaos.resources import LABEL, NAMESPACES, Document, Workspace
@@ -69,7 +70,7 @@ class RunNamespace:
 
     def start(self, pod: Document) -> Document:
         """Create a pod, and return it as the API server stored it. Raise ClientError."""
-        return self._create(f"{self.workspace.path}/pods", pod)
+        return self._create(kube_paths.PODS.within(self.workspace.namespace), pod)
 
     def _create(self, folder: str, document: Document) -> Document:
         """Create an object at the API path `folder`, with retries. Raise ClientError if it fails or another run's
@@ -81,7 +82,7 @@ class RunNamespace:
 
         def attempt() -> str:
             """Create the object, or fetch it if the name is taken. Return "", which tells until() to stop."""
-            answers.append(self._api.create(folder, document) or self._api.get(f"{folder}/{name}"))
+            answers.append(self._api.create(folder, document) or self._api.get(kube_paths.below(folder, name)))
             return ""
 
         hint = "`safe doctor` checks the webhook and the rest of the installation"
@@ -105,13 +106,16 @@ class RunNamespace:
 
     def pods(self) -> dict[str, Document]:
         """Return the run's pods by name. Raise UnavailableError or ForbiddenError."""
-        pods = self._api.items(f"{self.workspace.path}/pods", labelSelector=f"{LABEL}={self.workspace.mark}")
+        pods = self._api.items(
+            kube_paths.PODS.within(self.workspace.namespace),
+            labelSelector=kube_paths.labels({LABEL: self.workspace.mark}),
+        )
         return {pod["metadata"]["name"]: pod for pod in pods}
 
     def text(self, name: str) -> str:
         """Return a pod's log, or "" if it has none. Raise UnavailableError or ForbiddenError."""
         query = {"container": resources.CONTAINER, "limitBytes": str(MAX_LOG_BYTES)}
-        return self._api.text(f"{self.workspace.path}/pods/{name}/log", **query)
+        return self._api.text(kube_paths.PODS.one(self.workspace.namespace, name, "log"), **query)
 
     def lines(self, name: str) -> list[dict[str, Any]]:
         return json_lines(self.text(name))
@@ -133,7 +137,9 @@ class RunNamespace:
         def delete_remaining() -> str:
             pods = self.pods()
             for name, pod in pods.items():
-                self._api.delete(f"{self.workspace.path}/pods/{name}", GRACE_PERIOD_SECONDS, pod_status.uid(pod))
+                self._api.delete(
+                    kube_paths.PODS.one(self.workspace.namespace, name), GRACE_PERIOD_SECONDS, pod_status.uid(pod)
+                )
             return ", ".join(pods)
 
         return self._until_gone(delete_remaining)
@@ -142,7 +148,7 @@ class RunNamespace:
         """Delete the namespace if this run created it. Return a description of what remains, or ""."""
         if not self._begun:
             return ""
-        path = f"{NAMESPACES}/{self.workspace.namespace}"
+        path = self.workspace.path
 
         def delete_if_ours() -> str:
             namespace = self._api.get(path)

@@ -9,11 +9,12 @@ import dataclasses
 from collections.abc import Iterator
 from typing import Any, Final, Literal
 
+from node.model import kube_paths
 from statefulset.chaos.resources import RULES
 from statefulset.installation import IDENTITY, STATEFULSET, WEBHOOK
 
 Where = Literal["store", "run", "cluster"]
-REVIEWS: Final = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+REVIEWS: Final = kube_paths.access_reviews("SelfSubjectAccessReview").everywhere()
 
 
 @dataclasses.dataclass(frozen=True)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from node.model import routes
+from node.model import kube_paths, routes
 from statefulset import DOCS, output
 from statefulset.chaos import assignments, permissions, resources, target
 from statefulset.chaos.logs import ReaderLog, WriterLog, has_gap, reader_logs, writer_log
@@ -62,9 +62,8 @@ def find(user: KubeconfigUser, namespace: str) -> StoreTarget:
     api, where = user.api, f"namespace {namespace} of context {user.context}"
     hint = f"a cluster admin has this permission: see {DOCS}/commands.md"
     with tunnel.as_client_errors(f"the store in {where} cannot be inspected", hint):
-        statefulset = api.get(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{STATEFULSET}")
-        hooks = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
-        webhook = api.get(f"{hooks}/{WEBHOOK}")
+        statefulset = api.get(kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET))
+        webhook = api.get(kube_paths.MUTATING_WEBHOOKS.named(WEBHOOK))
     try:
         return target.read_target(namespace, statefulset, webhook)
     except TargetError as error:
@@ -104,7 +103,7 @@ class ClusterRun:
         self._as_writer = ClusterOptions(user.context, store.namespace, f"{workspace.namespace}/{WRITER}", True)
         """The options for connecting to the store as the writer's service account."""
         self._namespace = RunNamespace(user.api, workspace)
-        self._pods = f"{resources.NAMESPACES}/{store.namespace}/pods"
+        self._pods = kube_paths.PODS.within(store.namespace)
         """The API path of the store's pods."""
         self._nodes_seen: dict[str, tuple[str, int]] = {}
         """The UID and restart count of each store pod, when it was last listed."""
@@ -146,7 +145,7 @@ class ClusterRun:
         self._require("the store is not fully available", self._not_ready, STORE_READY_TIMEOUT_SECONDS)
         if missing := until(self._watch_nodes, API_TIMEOUT_SECONDS):
             raise _failed(missing)
-        published = self._api.get(f"{resources.NAMESPACES}/{self._store.namespace}/configmaps/{IDENTITY}")
+        published = self._api.get(kube_paths.CONFIG_MAPS.one(self._store.namespace, IDENTITY))
         authority = ((published or {}).get("data") or {}).get("ca.crt")
         if not authority:
             raise _failed(f"the store has not published its certificate ({IDENTITY})")
@@ -286,7 +285,7 @@ class ClusterRun:
 
     def _delete(self, name: str, grace: int | None, uid: str) -> str:
         """Delete a store pod. Return "" for until()."""
-        self._api.delete(f"{self._pods}/{name}", grace, uid)
+        self._api.delete(kube_paths.below(self._pods, name), grace, uid)
         return ""
 
     # -- results -----------------------------------------------------------------------------------------------------
@@ -330,7 +329,7 @@ class ClusterRun:
         if pod is None or pod_status.ended(pod):
             return ""  # nothing more will come
         if not pod["metadata"].get("deletionTimestamp"):
-            self._api.delete(f"{self._workspace.path}/pods/{WRITER}", None, pod_status.uid(pod))
+            self._api.delete(kube_paths.PODS.one(self._workspace.namespace, WRITER), None, pod_status.uid(pod))
         return "it is still writing"
 
     def _late_readers(self) -> str:

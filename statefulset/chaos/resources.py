@@ -12,6 +12,7 @@ import dataclasses
 import json
 from typing import Any, Final
 
+from node.model import kube_paths
 from statefulset.chaos import assignments
 from statefulset.chaos.target import StoreTarget
 from statefulset.installation import ADMIN_AUDIENCE, NODE_LABELS, pod_admin_url
@@ -43,7 +44,7 @@ DNS_CONFIG: Final = {"options": [{"name": "timeout", "value": "1"}, {"name": "at
 a cluster without external DNS, which would use up a write's timeout. safe-control has the same options.
 """
 
-NAMESPACES: Final = "/api/v1/namespaces"
+NAMESPACES: Final = kube_paths.NAMESPACES.everywhere()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,7 +61,7 @@ class Workspace:
 
     @property
     def path(self) -> str:
-        return f"{NAMESPACES}/{self.namespace}"
+        return kube_paths.NAMESPACES.named(self.namespace)
 
     @property
     def secrets(self) -> list[str]:
@@ -102,18 +103,21 @@ def other_objects(workspace: Workspace, authority: str) -> list[tuple[str, Docum
         }
 
     rbac = "rbac.authorization.k8s.io"
-    folder = f"/apis/{rbac}/v1/namespaces/{workspace.namespace}"
+    folder = kube_paths.below(kube_paths.root(f"{rbac}/v1"), "namespaces", workspace.namespace)
     reference = {"apiGroup": rbac, "kind": "Role", "name": WRITER}
     subject = {"kind": "ServiceAccount", "name": WRITER, "namespace": workspace.namespace}
     binding = document("RoleBinding", WRITER, f"{rbac}/v1", roleRef=reference, subjects=[subject])
     return [
         *(
-            (f"{workspace.path}/serviceaccounts", document("ServiceAccount", name, automountServiceAccountToken=False))
+            (
+                kube_paths.SERVICE_ACCOUNTS.within(workspace.namespace),
+                document("ServiceAccount", name, automountServiceAccountToken=False),
+            )
             for name in (WRITER, *workspace.readers)
         ),
-        (f"{workspace.path}/configmaps", document("ConfigMap", BUNDLE, data={"ca.crt": authority})),
-        (f"{folder}/roles", document("Role", WRITER, f"{rbac}/v1", rules=list(RULES))),
-        (f"{folder}/rolebindings", binding),
+        (kube_paths.CONFIG_MAPS.within(workspace.namespace), document("ConfigMap", BUNDLE, data={"ca.crt": authority})),
+        (kube_paths.below(folder, "roles"), document("Role", WRITER, f"{rbac}/v1", rules=list(RULES))),
+        (kube_paths.below(folder, "rolebindings"), binding),
     ]
 
 

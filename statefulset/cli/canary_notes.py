@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from node.model import kube_paths
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumers
 from sidecar.wire import reasons
@@ -131,7 +132,7 @@ def _read_pods(session: Session, namespace: str, account: str) -> Iterator[tuple
     @functools.cache
     def read(plural: str, name: str) -> dict[str, Any] | None:
         with contextlib.suppress(ForbiddenError):
-            return session.get(f"/apis/apps/v1/namespaces/{namespace}/{plural}/{name}")
+            return session.get(kube_paths.Resource("apps/v1", plural).one(namespace, name))
         return None
 
     def workload_of(pod: dict[str, Any]) -> Workload | None:
@@ -144,8 +145,8 @@ def _read_pods(session: Session, namespace: str, account: str) -> Iterator[tuple
         parent = owner(replica_set["metadata"])
         return parent if parent[0] else (kind, name)  # the parent's kind is "" if the ReplicaSet has no controller
 
-    selector = f"spec.serviceAccountName={account}"
-    for pod in session.items(f"/api/v1/namespaces/{namespace}/pods", fieldSelector=selector):
+    selector = kube_paths.by_account(account)
+    for pod in session.items(kube_paths.PODS.within(namespace), fieldSelector=selector):
         if workload := workload_of(pod):
             kind, name = workload
             document = read(WORKLOADS[kind], name) if kind in WORKLOADS else None
@@ -170,9 +171,9 @@ def _lacks_permission(session: Session, store_namespace: str, namespace: str) ->
         },
     }
     with contextlib.suppress(ForbiddenError, UnavailableError):
-        path = f"/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"
+        path = kube_paths.access_reviews("LocalSubjectAccessReview").within(namespace)
         return ((session.create(path, review) or {}).get("status") or {}).get("allowed") is False
     with contextlib.suppress(ForbiddenError, UnavailableError):
-        selector = f"reason={reasons.event(reasons.RESTARTS_OFF)}"
-        return any(session.items(f"/api/v1/namespaces/{namespace}/events", fieldSelector=selector))
+        selector = kube_paths.fields({"reason": reasons.event(reasons.RESTARTS_OFF)})
+        return any(session.items(kube_paths.EVENTS.within(namespace), fieldSelector=selector))
     return False

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from node.model import routes
+from node.model import kube_paths, routes
 from statefulset import output
 from statefulset.client.errors import ClientError
 from statefulset.client.together import BackgroundCall
@@ -84,7 +84,7 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
         from node.model import pods as specs  # slow to import
 
         namespace, _, account = workload.partition("/")
-        pods = _injected_pods(tunnel, namespace, fieldSelector=f"spec.serviceAccountName={account}")
+        pods = _injected_pods(tunnel, namespace, fieldSelector=kube_paths.by_account(account))
         sidecars = [request for pod in pods for request in specs.requests(pod, tunnel.namespace)]
         if sidecars and (names := [name for name in granted if not specs.mode_for(sidecars, name)]):
             yield f"note: no pod of {workload} requests {output.few(names, 5)}; see their raftsafe.io/secrets"
@@ -117,17 +117,19 @@ def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[s
     """Yield the name and the SafeSecret of each of these secrets that has one which the user may read."""
     session = tunnel.user.session
     for namespace in sorted({name.partition("/")[0] for name in names}):
-        path = f"/apis/raftsafe.io/v1alpha1/namespaces/{namespace}/safesecrets"
+        path = kube_paths.SAFE_SECRETS.within(namespace)
         wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
         with contextlib.suppress(ForbiddenError):
-            for resource in session.items(path) if len(wanted) > 1 else [session.get(f"{path}/{wanted[0]}")]:
+            for resource in (
+                session.items(path) if len(wanted) > 1 else [session.get(kube_paths.below(path, wanted[0]))]
+            ):
                 if resource and (name := f"{namespace}/{resource['metadata']['name']}") in names:
                     yield name, resource
 
 
 def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dict[str, Any]]:
     """Yield the injected pods of a namespace, or of all for `*`, if the user may list them."""
-    path = "/api/v1/pods" if namespace == "*" else f"/api/v1/namespaces/{namespace}/pods"
+    path = kube_paths.PODS.matching(namespace)
     with contextlib.suppress(ForbiddenError):
         yield from tunnel.user.session.items(path, labelSelector="raftsafe.io/injected", **query)
 

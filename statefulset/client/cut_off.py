@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from node.model import cut_off
+from node.model import cut_off, kube_paths
 from node.model import pods as specs
 from node.model.evidence import JOB_KINDS
 from statefulset.kube import pod_status
@@ -68,7 +68,7 @@ class Causes:
 
     def of(self, pod: RunningPod) -> str:
         """Return a key of `node.model.cut_off.CAUSES`. Raises UnavailableError."""
-        path = f"/api/v1/namespaces/{pod.namespace}/serviceaccounts/{pod.serviceaccount}"
+        path = kube_paths.SERVICE_ACCOUNTS.one(pod.namespace, pod.serviceaccount)
         if path not in self._created_ms:
             self._created_ms[path] = self._read_creation(path)
         return cut_off.cause(pod.created_ms, self._created_ms[path], pod.is_sidecar_down, self._now_ms)

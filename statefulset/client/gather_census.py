@@ -13,6 +13,7 @@ import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from node.model import kube_paths
 from node.model.answers import HIDDEN
 from statefulset.client import census
 from statefulset.client.census import Census, Consumers, Name, Pod, Receipt
@@ -97,7 +98,7 @@ class PodLookup:
     def _is_not_ready(self, machine: str) -> bool:
         """Return whether the Node object says that it is NotReady; False if it cannot be read."""
         with contextlib.suppress(ForbiddenError, UnavailableError):
-            nodes = self._items("/api/v1/nodes", fieldSelector=f"metadata.name={machine}")
+            nodes = self._items(kube_paths.NODES.everywhere(), fieldSelector=kube_paths.by_name(machine))
             return any(pod_status.not_ready_since(node) is not None for node in nodes)
         return False
 
@@ -114,7 +115,7 @@ class PodLookup:
         with contextlib.suppress(ForbiddenError, UnavailableError):
             existing = {
                 pod.name: pod
-                for pod in self._list_pods(namespace, f"metadata.name={names[0]}" if len(names) == 1 else "")
+                for pod in self._list_pods(namespace, kube_paths.by_name(names[0]) if len(names) == 1 else "")
             }
             return {(namespace, name): existing.get(name) for name in names}
         return {}
@@ -122,7 +123,7 @@ class PodLookup:
     def _list_pods(self, namespace: str, field_selector: str = "") -> Iterator[Pod]:
         """Yield the pods of a namespace that match a field selector and have not terminated."""
         query = {"fieldSelector": field_selector} if field_selector else {}
-        pods = self._items(f"/api/v1/namespaces/{namespace}/pods", **query)
+        pods = self._items(kube_paths.PODS.within(namespace), **query)
         return (Pod.of(pod) for pod in pods if not pod_status.ended(pod))
 
     def _list_consumers(self, secret: str, grants: Sequence[str], changed_ms: int) -> Consumers:
@@ -142,8 +143,10 @@ class PodLookup:
         The mode is "run" for a pod with a sidecar, and "init" for one with only an init container.
         """
         namespace, _, account = grant.partition("/")
-        path = "/api/v1/pods" if namespace == "*" else f"/api/v1/namespaces/{namespace}/pods"
-        fields = "status.phase=Running" + ("" if account == "*" else f",spec.serviceAccountName={account}")
+        path = kube_paths.PODS.matching(namespace)
+        fields = kube_paths.fields(
+            {"status.phase": "Running"} | ({} if account == "*" else {"spec.serviceAccountName": account})
+        )
         modes = (
             (pod, census.requested_mode(pod, secret, self._store)) for pod in self._items(path, fieldSelector=fields)
         )

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from node.model import queries, routes
+from node.model import kube_paths, queries, routes
 from node.model.answers import HIDDEN, History, Sidecar
 from statefulset.client import crashes, hung_pods
 from statefulset.client.crashes import Failure, Use
@@ -71,7 +71,7 @@ def _in_namespace(
     items: Items, namespace: str, uses: Uses, history_of: Callable[[str], History | None], with_canary: Collection[str]
 ) -> Iterator[Failure | HungPods]:
     now_ms = time.time_ns() // 1_000_000
-    listed = items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
+    listed = items(kube_paths.PODS.within(namespace), labelSelector=INJECTED)
     observed = [pod_health.observe(pod, now_ms) for pod in listed]
     workloads = crashes.crashing_workloads(observed)
     messages = _event_messages(items, namespace) if workloads else {}
@@ -89,7 +89,9 @@ def _in_namespace(
 def _event_messages(items: Items, namespace: str) -> dict[str, str]:
     """Return what safe-control has recorded about crashes, by the pod's UID."""
     with contextlib.suppress(ForbiddenError):
-        events = items(f"/api/v1/namespaces/{namespace}/events", fieldSelector=f"reason={crashes.EVENT_REASON}")
+        events = items(
+            kube_paths.EVENTS.within(namespace), fieldSelector=kube_paths.fields({"reason": crashes.EVENT_REASON})
+        )
         return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}
     return {}
 

@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from node.model import kube_paths
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
 from statefulset.installation import ADMIN_AUDIENCE, ADMIN_PORT, IDENTITY, NAMESPACE, NODE_SELECTOR
@@ -142,8 +143,8 @@ def connect(path: str, cluster: ClusterOptions) -> Connection:
     user = open_kubeconfig(path, cluster)
     where = f"namespace {cluster.namespace} of context {user.context}"
     with as_client_errors(f"the store in {where} cannot be found", _PERMISSIONS_HINT):
-        published = user.session.get(f"/api/v1/namespaces/{cluster.namespace}/configmaps/{IDENTITY}")
-        pods = list(user.session.items(f"/api/v1/namespaces/{cluster.namespace}/pods", labelSelector=NODE_SELECTOR))
+        published = user.session.get(kube_paths.CONFIG_MAPS.one(cluster.namespace, IDENTITY))
+        pods = list(user.session.items(kube_paths.PODS.within(cluster.namespace), labelSelector=NODE_SELECTOR))
     authority = ((published or {}).get("data") or {}).get("ca.crt")
     if not authority or not pods:
         missing = "it has no pods" if authority else f"it has not published its certificate ({IDENTITY})"

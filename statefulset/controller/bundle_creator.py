@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from node.model import kube_paths
 from sidecar.wire import names
 from statefulset.controller import bundle
 from statefulset.kube.api import Api
@@ -46,9 +47,11 @@ class BundleCreator:
             await asyncio.wait([check], timeout=_WAIT_SECONDS)
 
     def _create_if_missing(self, namespace: str) -> None:
-        path = f"/api/v1/namespaces/{namespace}/configmaps"
+        path = kube_paths.CONFIG_MAPS.within(namespace)
         try:
-            if self._api.get(f"{path}/{bundle.BUNDLE}") is None and self._api.create(path, bundle.bundle(self._ca())):
+            if self._api.get(kube_paths.below(path, bundle.BUNDLE)) is None and self._api.create(
+                path, bundle.bundle(self._ca())
+            ):
                 _log.info("CA bundle published to %s", namespace)
         except (UnavailableError, ForbiddenError) as error:
             _log.warning("cannot publish the CA bundle to %s, so a new pod may wait for it: %s", namespace, error)

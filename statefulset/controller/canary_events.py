@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Container
 from typing import Any, Final
 
-from node.model import queries, routes
+from node.model import kube_paths, queries, routes
 from node.model.answers import Canary
 from node.model.basic import WHY_NOT_KEPT
 from statefulset.client.canaries import describe_canary, describe_untried
@@ -130,7 +130,7 @@ class CanaryEvents:
                 secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
                 if secret.untried:
                     self._api.create(
-                        f"/api/v1/namespaces/{name.partition('/')[0]}/events",
+                        kube_paths.EVENTS.within(name.partition("/")[0]),
                         untried_event(name, secret.version, "", utc_now()),
                     )
             except ClientError as error:
@@ -151,14 +151,13 @@ class CanaryEvents:
     def _write(self, secret: str, canary: Canary) -> None:
         """Create the Event for the canary's current step. A refusal is only logged."""
         namespace, name = _subject(secret, canary)
-        namespace_path = f"/api/v1/namespaces/{namespace}"
         try:
             uid = ""
             if canary.pod:
                 pods = self._api.items(
-                    f"{namespace_path}/pods", accept=NAMES_ONLY, fieldSelector=f"metadata.name={name}"
+                    kube_paths.PODS.within(namespace), accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(name)
                 )
                 uid = next((pod["metadata"]["uid"] for pod in pods), "")
-            self._api.create(f"{namespace_path}/events", event(secret, canary, uid, utc_now()))
+            self._api.create(kube_paths.EVENTS.within(namespace), event(secret, canary, uid, utc_now()))
         except ForbiddenError as error:  # as in a terminating namespace
             log.warning("%s: cannot record the Event for its canary: %s", secret, error)

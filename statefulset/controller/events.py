@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final
 
-from node.model import queries, routes
+from node.model import kube_paths, queries, routes
 from node.model.answers import Secret, Sidecar, Verdict
 from statefulset.client import notify_checks
 from statefulset.client.errors import UNAVAILABLE, ClientError
@@ -32,7 +32,7 @@ from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
 
-PODS: Final = "/api/v1/pods"
+PODS: Final = kube_paths.PODS.everywhere()
 ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!="
 """Selects pods that are scheduled and have not terminated. This includes Pending pods that wait for their sidecar."""
 _POD: Final = ("v1", "Pod")
@@ -133,7 +133,7 @@ class PodEvents:
             failing.setdefault(receipt.namespace, []).append(receipt)
         for namespace in sorted(failing):
             if namespace in self._served:
-                pods = self._api.items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
+                pods = self._api.items(kube_paths.PODS.within(namespace), labelSelector=INJECTED)
                 yield from trouble.cannot_notify(pods, failing[namespace], time.time_ns() // 1_000_000)
 
     def _generated(self, receipts: Sequence[Sidecar]) -> list[Secret]:
@@ -170,15 +170,11 @@ class PodEvents:
 
     def _write(self, problem: Trouble, count: int, kind: tuple[str, str]) -> int:
         """Create or update the Event, and return its count. `count` is that of this replica's last write, or 0."""
-        path, name, now = (
-            f"/api/v1/namespaces/{problem.namespace}/events",
-            event_schedule.event_name(problem),
-            utc_now(),
-        )
+        path, name, now = kube_paths.EVENTS.within(problem.namespace), event_schedule.event_name(problem), utc_now()
         body = event_schedule.event(problem, now, *kind)
         repeated = {"message": body["message"], "lastTimestamp": now}
         # The patch returns None if the Event has expired, and the Event is then created again.
-        if count and self._api.patch(f"{path}/{name}", {**repeated, "count": count + 1}) is not None:
+        if count and self._api.patch(kube_paths.below(path, name), {**repeated, "count": count + 1}) is not None:
             return count + 1
         if self._api.create(path, body) is not None:
             log.warning(
@@ -186,7 +182,7 @@ class PodEvents:
             )
             return 1
         # Another replica created it first. The patch's response has the count; a get would need another permission.
-        existing = self._api.patch(f"{path}/{name}", repeated)
+        existing = self._api.patch(kube_paths.below(path, name), repeated)
         return int((existing or {}).get("count") or 0)
 
 

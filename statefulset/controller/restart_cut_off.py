@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Final
 
-from node.model import cut_off, queries, rolling_update, routes
+from node.model import cut_off, kube_paths, queries, rolling_update, routes
 from node.model import pods as specs
 from node.model.answers import Sidecar
 from node.model.workloads import not_replaced
@@ -107,7 +107,7 @@ class CutOffRestarts:
         known, found = self._absences, {}
         due: list[tuple[float, str, str]] = []
         query = {"labelSelector": INJECTED, "fieldSelector": "status.phase=Running"}
-        for pod in (each["metadata"] for each in self._api.items("/api/v1/pods", NAMES_ONLY, **query)):
+        for pod in (each["metadata"] for each in self._api.items(kube_paths.PODS.everywhere(), NAMES_ONLY, **query)):
             receipt, uid = receipts.get((pod["namespace"], pod["name"])), pod["uid"]
             asks = wants_restart(pod.get("annotations")) and pod["namespace"] in self._served
             if not asks or pod.get("deletionTimestamp") or (receipt and receipt.connected):
@@ -184,8 +184,8 @@ class CutOffRestarts:
         causes: Causes,
     ) -> str | None:
         """Return why the pod is not replaced, or "" if it is due. None means that it has not been cut off for long."""
-        selector = f"metadata.name={pod['name']}"
-        listed = list(self._api.items(f"/api/v1/namespaces/{namespace.name}/pods", fieldSelector=selector))
+        selector = kube_paths.by_name(pod["name"])
+        listed = list(self._api.items(kube_paths.PODS.within(namespace.name), fieldSelector=selector))
         if not listed or pod_status.uid(listed[0]) != pod["uid"] or not (running := RunningPod.of(listed[0], "")):
             return None
         absence, cause = self._absences[pod["uid"]], causes.of(running)

@@ -21,6 +21,7 @@ from typing import Final
 import uvloop
 
 from node import unhandled
+from node.model import kube_paths
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
 from statefulset.controller.bundle_creator import BundleCreator
@@ -155,7 +156,7 @@ def _read_store_ca(api: Api, settings: Settings) -> str:
     If the ConfigMap cannot be read or has no CA, use its mounted copy, which may be two minutes old. The result is
     never empty, because it replaces the CA bundle of every namespace.
     """
-    path = f"/api/v1/namespaces/{settings.namespace}/configmaps/{IDENTITY}"
+    path = kube_paths.CONFIG_MAPS.one(settings.namespace, IDENTITY)
     with contextlib.suppress(UnavailableError, ForbiddenError):
         config_map = api.get(path) or {}
         if certificate := (config_map.get("data") or {}).get("ca.crt"):

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from node.errors import LEVEL_TOO_LOW
-from node.model import requests, routes
+from node.model import kube_paths, requests, routes
 from node.model.answers import Secret, Version
 from node.model.answers_changes import BROUGHT_BACK, JSON_INVALID, ContentWarning
 from node.model.levels import Level
@@ -31,10 +31,7 @@ from statefulset.controller.canary_events import untried_event
 from statefulset.controller.reconcile import (
     API_VERSION,
     FINALIZER,
-    GROUP,
     KIND,
-    PLURAL,
-    VERSION,
     Action,
     AddFinalizer,
     Apply,
@@ -53,7 +50,7 @@ from statefulset.kube.objects import write_event
 
 log = logging.getLogger("safe-control")
 
-SAFE_SECRETS_PATH: Final = f"/apis/{GROUP}/{VERSION}/{PLURAL}"
+SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
 MARKS_LEVEL: Final = Level.MARKS  # the name in earlier releases
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
@@ -75,7 +72,7 @@ RETAIN_HINT: Final = (
 def path_of(name: str) -> str:
     """Return the API path of the SafeSecret `namespace/name`."""
     namespace, _, short_name = name.partition("/")
-    return f"/apis/{GROUP}/{VERSION}/namespaces/{namespace}/{PLURAL}/{short_name}"
+    return kube_paths.SAFE_SECRETS.one(namespace, short_name)
 
 
 class SecretReconciler:

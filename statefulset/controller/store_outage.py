@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Sequence
 
+from node.model import kube_paths
 from statefulset.installation import NODE_SELECTOR, delivery_address
 from statefulset.kube import pod_status, pod_summary
 from statefulset.kube.api import Api, Document
@@ -12,7 +13,7 @@ from statefulset.kube.api import Api, Document
 
 def find_cause(api: Api, namespace: str) -> str:
     """Return the cause, or "" if none is evident. Raises UnavailableError or ForbiddenError."""
-    listed = api.items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=NODE_SELECTOR)
+    listed = api.items(kube_paths.PODS.within(namespace), labelSelector=NODE_SELECTOR)
     if cause := _why_no_member_serves(list(map(pod_summary.for_status, listed))):
         return cause
     host, _, port = delivery_address(namespace).rpartition(":")

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from node.model import requests, routes
+from node.model import kube_paths, requests, routes
 from node.model.answers_cluster import Status
 from statefulset import installation
 from statefulset.client.errors import ClientError
@@ -104,7 +104,7 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.LOGINS: 300.0,
 }
 """The interval of each periodic task. These check state for which there is no watch."""
-CONFIG_MAPS: Final = "/api/v1/configmaps"
+CONFIG_MAPS: Final = kube_paths.CONFIG_MAPS.everywhere()
 
 
 def target_size(replicas: int, status: Status) -> int | None:
@@ -173,7 +173,7 @@ class Tasks:
         yield SAFE_SECRETS_PATH, self._on_secret_event, {}
         yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
         # The role allows access only to ConfigMaps with this name.
-        yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": f"metadata.name={bundle.BUNDLE}"}
+        yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": kube_paths.by_name(bundle.BUNDLE)}
 
     def _on_bundle_event(self, event: str, config_map: Document) -> None:
         """Queue a check of the CA bundle, and note whether it exists."""
@@ -284,14 +284,14 @@ class Tasks:
             self._write_bundle(namespace)
         except ForbiddenError:
             query = {"accept": NAMES_ONLY, "labelSelector": INJECTED}
-            pods = self._api.items(f"/api/v1/namespaces/{namespace}/pods", **query)
+            pods = self._api.items(kube_paths.PODS.within(namespace), **query)
             if any(not pod["metadata"].get("deletionTimestamp") for pod in pods):
                 raise
 
     def _write_bundle(self, namespace: str) -> None:
         """Create the namespace's CA bundle, or update it if it has another CA."""
-        certificate, path = self._ca(), f"/api/v1/namespaces/{namespace}/configmaps"
-        existing = self._api.get(f"{path}/{bundle.BUNDLE}")
+        certificate, path = self._ca(), kube_paths.CONFIG_MAPS.within(namespace)
+        existing = self._api.get(kube_paths.below(path, bundle.BUNDLE))
         if existing is None:
             if self._read_statefulset() is None:
                 return  # the store was uninstalled, and this process ends soon
@@ -300,7 +300,7 @@ class Tasks:
                 raise UnavailableError(f"the CA bundle in {namespace} was created by someone else")
             log.info("CA bundle published to %s", namespace)
         elif bundle.is_outdated(existing, certificate):
-            self._api.patch(f"{path}/{bundle.BUNDLE}", bundle.bundle(certificate))
+            self._api.patch(kube_paths.below(path, bundle.BUNDLE), bundle.bundle(certificate))
             log.info("CA bundle renewed in %s", namespace)
 
     def _reconcile_webhooks(self) -> None:
@@ -345,7 +345,7 @@ class Tasks:
 
     def _read_statefulset(self) -> Document | None:
         """Return the store's StatefulSet, or None if it does not exist."""
-        return self._api.get(f"/apis/apps/v1/namespaces/{self._namespace}/statefulsets/{installation.STATEFULSET}")
+        return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, installation.STATEFULSET))
 
     def _delete_stuck(self, owner: Document) -> None:
         """Delete the pods and PVCs that the StatefulSet controller would never replace or remove.
@@ -359,9 +359,8 @@ class Tasks:
             self._stuck_since = {}
             self._holds.report(owner, (), self._now())
             return
-        namespace_path, query = f"/api/v1/namespaces/{self._namespace}", {"labelSelector": installation.NODE_SELECTOR}
-        pods = list(self._api.items(f"{namespace_path}/pods", **query))
-        pvcs, now_ms = self._read_pvcs(owner, namespace_path), time.time_ns() // 1_000_000
+        pods = list(self._api.items(kube_paths.PODS.within(self._namespace), labelSelector=installation.NODE_SELECTOR))
+        pvcs, now_ms = self._read_pvcs(owner), time.time_ns() // 1_000_000
         stuck = [*rollout.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
         to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
         # A PVC is not removed while a pod uses it, so that pod is deleted too.
@@ -379,7 +378,7 @@ class Tasks:
                 continue
             if path.startswith("pods/") and self._disruptions.obstacles(name):
                 continue
-            if self._api.delete(f"{namespace_path}/{path}", uid=uid):
+            if self._api.delete(kube_paths.NAMESPACES.named(self._namespace, *path.split("/")), uid=uid):
                 log.warning("deleted %s: the StatefulSet has changed, and its controller has not done so", path)
 
     def _check_pending_deletion(self, owner: Document, pods: list[Document], now_ms: int) -> list[Document]:
@@ -395,11 +394,11 @@ class Tasks:
             return []
         return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]
 
-    def _read_pvcs(self, owner: Document, namespace_path: str) -> list[Document]:
+    def _read_pvcs(self, owner: Document) -> list[Document]:
         """Return the existing PVCs of the StatefulSet's pods."""
         templates = [template["metadata"]["name"] for template in owner["spec"].get("volumeClaimTemplates") or ()]
         names = [
             f"{template}-{pod}" for template in templates for pod in installation.pod_names(owner["spec"]["replicas"])
         ]
-        pvcs = (self._api.get(f"{namespace_path}/persistentvolumeclaims/{name}") for name in names)
+        pvcs = (self._api.get(kube_paths.CLAIMS.one(self._namespace, name)) for name in names)
         return [pvc for pvc in pvcs if pvc is not None]

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from node.errors import describe_unexpected
-from node.model import routes
+from node.model import kube_paths, routes
 from node.model.answers_cluster import Status
 from statefulset.client.errors import ClientError
 from statefulset.controller.store import Store
@@ -74,7 +74,7 @@ def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> No
     suspects = set(status.voters) - {status.name, *status.connected}
     if not suspects:
         return
-    path = f"/api/v1/namespaces/{namespace}/pods"
+    path = kube_paths.PODS.within(namespace)
     # Pods are read first, so that the patch fails for one that has restarted or reconnected since.
     pods = {pod["metadata"]["name"]: pod for pod in api.items(path, labelSelector=NODE_SELECTOR)}
     ready = [name for name in sorted(suspects) if name in pods and pod_status.ready(pods[name])]
@@ -83,7 +83,9 @@ def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> No
     statuses = store.statuses([name for name in status.voters if name not in suspects]).values()
     try:
         for name in ready:
-            if is_unreachable(name, statuses) and api.patch(f"{path}/{name}/status", _not_ready(pods[name])):
+            if is_unreachable(name, statuses) and api.patch(
+                kube_paths.below(path, name, "status"), _not_ready(pods[name])
+            ):
                 log.warning("marked pod %s not ready: the other members cannot reach it", name)
     except ForbiddenError as error:
         log.warning("cannot mark an unreachable member not ready: %s; are the manifests as new as this image?", error)

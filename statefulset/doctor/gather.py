@@ -19,7 +19,7 @@ from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import urlsplit
 
-from node.model import queries, routes
+from node.model import kube_paths, queries, routes
 from node.model.answers import Canary, Secret, Sidecar
 from node.model.answers_cluster import Status
 from statefulset import VERSION, manifests
@@ -337,8 +337,8 @@ def _read_installation(
             absent.append(name)
         else:
             documents[name] = live
-    prefix = f"/api/v1/namespaces/{namespace}"
-    control = list_objects(api, f"{prefix}/pods", "pods", labelSelector=CONTROL_SELECTOR)
+    pods, secrets = kube_paths.PODS.within(namespace), kube_paths.SECRETS.within(namespace)
+    control = list_objects(api, pods, "pods", labelSelector=CONTROL_SELECTOR)
     configuration = documents.get(f"MutatingWebhookConfiguration {webhook_name(namespace)}")
     handshakes = Handshakes(user, namespace, control, configuration, forward_timeout)
     with_kms = has_kms(documents.get(f"StatefulSet {STATEFULSET}"))
@@ -346,21 +346,19 @@ def _read_installation(
         absent=_without_unused_class(absent, documents),
         unread=unread,
         documents=documents,
-        pods=list_objects(api, f"{prefix}/pods", "pods", labelSelector=NODE_SELECTOR),
+        pods=list_objects(api, pods, "pods", labelSelector=NODE_SELECTOR),
         control=control,
         warnings=gather_pods.warning_events(api, namespace),
         not_injected=gather_pods.not_injected(api, namespace),
-        claims=list_objects(api, f"{prefix}/persistentvolumeclaims", "claims", labelSelector=NODE_SELECTOR),
+        claims=list_objects(api, kube_paths.CLAIMS.within(namespace), "claims", labelSelector=NODE_SELECTOR),
         backup=_backup_objects(api, namespace),
         review=_nodes_may_review(api, namespace),
         permissions=Unknown("the service account's permissions are not checked")
         if cluster.account
         else _user_permissions(api),
-        safesecrets=list_objects(api, "/apis/raftsafe.io/v1alpha1/safesecrets", "SafeSecrets"),
-        secrets=list_objects(api, f"{prefix}/secrets", "Secrets", accept=NAMES_ONLY) if with_kms else (),
-        identity=list_objects(
-            api, f"{prefix}/secrets", "Secrets", accept=NAMES_ONLY, fieldSelector=f"metadata.name={IDENTITY}"
-        ),
+        safesecrets=list_objects(api, kube_paths.SAFE_SECRETS.everywhere(), "SafeSecrets"),
+        secrets=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY) if with_kms else (),
+        identity=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(IDENTITY)),
     )
     pending, sidecars = pending_query.result(), store.result()["sidecars"]
     installed = with_kubernetes_nodes(installed, api, namespace, sidecars)
@@ -392,8 +390,8 @@ def _without_unused_class(absent: list[str], documents: Mapping[str, Any]) -> li
 
 def _backup_objects(api: Api, namespace: str) -> list[Any]:
     """Return the PVCs and CronJobs of scheduled backups that the user may list."""
-    scope, selector = f"namespaces/{namespace}", "app.kubernetes.io/name=raftsafe,app.kubernetes.io/component=backup"
-    paths = f"/api/v1/{scope}/persistentvolumeclaims", f"/apis/batch/v1/{scope}/cronjobs"
+    selector = "app.kubernetes.io/name=raftsafe,app.kubernetes.io/component=backup"
+    paths = kube_paths.CLAIMS.within(namespace), kube_paths.CRON_JOBS.within(namespace)
     lists = (list_objects(api, path, "backups", labelSelector=selector) for path in paths)
     return [item for items in lists if not isinstance(items, Unknown) for item in items]
 
@@ -401,10 +399,9 @@ def _backup_objects(api: Api, namespace: str) -> list[Any]:
 def path_of(document: Mapping[str, Any]) -> str:
     """Return the API path of an object. All kinds that raftsafe installs have regular plurals."""
     api_version, kind, metadata = document["apiVersion"], document["kind"].lower(), document["metadata"]
-    root = "/api/v1" if api_version == "v1" else f"/apis/{api_version}"
     plural = f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}es" if kind.endswith("s") else f"{kind}s"
-    scope = f"/namespaces/{metadata['namespace']}" if metadata.get("namespace") else ""
-    return f"{root}{scope}/{plural}/{metadata['name']}"
+    resource, name = kube_paths.Resource(api_version, plural), metadata["name"]
+    return resource.one(metadata["namespace"], name) if metadata.get("namespace") else resource.named(name)
 
 
 def _nodes_may_review(api: Api, namespace: str) -> bool | Unknown:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from node.model import kube_paths
 from statefulset.client import unrequested
 from statefulset.client.cut_off import RunningPod
 from statefulset.doctor.facts import Document, Unknown
@@ -27,8 +28,8 @@ def read(api: Api, namespace: str) -> dict[str, Any]:
         "client_priorities": priorities,
         "readers": readers,
         "running_pods": running,
-        "failed_creations": _or_unknown("events", lambda: _events(api, "/api/v1", "FailedCreate")),
-        "preemptions": _or_unknown("events", lambda: _events(api, f"/api/v1/namespaces/{namespace}", "Preempted")),
+        "failed_creations": _or_unknown("events", lambda: _events(api, kube_paths.EVENTS.everywhere(), "FailedCreate")),
+        "preemptions": _or_unknown("events", lambda: _events(api, kube_paths.EVENTS.within(namespace), "Preempted")),
     }
 
 
@@ -44,7 +45,7 @@ def _or_unknown(description: str, query: Callable[[], object]) -> object:
 def _namespaces(api: Api) -> dict[str, int]:
     from statefulset.kube.api import NAMES_ONLY
 
-    listed = (item["metadata"] for item in api.items("/api/v1/namespaces", accept=NAMES_ONLY))
+    listed = (item["metadata"] for item in api.items(kube_paths.NAMESPACES.everywhere(), accept=NAMES_ONLY))
     return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
 
 
@@ -55,7 +56,7 @@ def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.
     address = delivery_address(namespace)  # a cluster may have several stores
     priorities, readers, running = {}, set(), []
     # Small pages, because whole pods are large, and another list of them is read at the same time.
-    for pod in api.items("/api/v1/pods", labelSelector=INJECTED, limit="100"):
+    for pod in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):
         if address in str(pod.get("spec")) and not pod_status.ended(pod):
             priorities[f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = pod["spec"].get("priority", 0)
             readers |= unrequested.readers([pod], namespace)
@@ -63,6 +64,6 @@ def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.
     return priorities, readers, list(filter(None, running))
 
 
-def _events(api: Api, scope: str, reason: str) -> list[Document]:
+def _events(api: Api, path: str, reason: str) -> list[Document]:
     fields = ("involvedObject", "reason", "message", "lastTimestamp", "eventTime")
-    return [pick(event, fields) for event in api.items(f"{scope}/events", fieldSelector=f"reason={reason}")]
+    return [pick(event, fields) for event in api.items(path, fieldSelector=kube_paths.fields({"reason": reason}))]

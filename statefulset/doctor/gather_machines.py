@@ -15,6 +15,7 @@ import itertools
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from node.model import kube_paths
 from node.model.answers import Sidecar
 from statefulset.client.gather_census import MAX_NODES_READ, PodLookup
 from statefulset.client.together import BackgroundCall, run_concurrently
@@ -31,7 +32,7 @@ from statefulset.kube.errors import ForbiddenError
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
 
-LEASES_PATH: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+LEASES_PATH: Final = kube_paths.LEASES.within("kube-node-lease")
 
 
 def with_kubernetes_nodes(
@@ -45,7 +46,7 @@ def with_kubernetes_nodes(
     installed = dataclasses.replace(installed, census=census)
     names = outages.relevant_nodes(installed)[:MAX_NODES_READ]
     nodes, leases = run_concurrently(
-        functools.partial(_get_by_name, api, path, names) for path in ("/api/v1/nodes", LEASES_PATH)
+        functools.partial(_get_by_name, api, path, names) for path in (kube_paths.NODES.everywhere(), LEASES_PATH)
     )
     renewed = {name: pod_status.ms((lease or {}).get("spec", {}).get("renewTime")) for name, lease in leases.items()}
     return dataclasses.replace(
@@ -62,7 +63,11 @@ def _get_by_name(api: Api, path: str, names: Sequence[str]) -> dict[str, Documen
     """Get the named objects under `path` concurrently. A missing one is None; without permission, return {}."""
     with contextlib.suppress(ForbiddenError):
         return dict(
-            zip(names, run_concurrently(functools.partial(api.get, f"{path}/{name}") for name in names), strict=True)
+            zip(
+                names,
+                run_concurrently(functools.partial(api.get, kube_paths.below(path, name)) for name in names),
+                strict=True,
+            )
         )
     return {}
 
@@ -70,7 +75,7 @@ def _get_by_name(api: Api, path: str, names: Sequence[str]) -> dict[str, Documen
 def _replacement_reports(api: Api, namespace: str) -> Mapping[str, str] | Unknown:
     """Return what safe-control reports in its ConfigMap about replacing each member."""
     try:
-        config_map = api.get(f"/api/v1/namespaces/{namespace}/configmaps/{REPLACEMENT}")
+        config_map = api.get(kube_paths.CONFIG_MAPS.one(namespace, REPLACEMENT))
     except ForbiddenError:
         return Unknown(f"you may not read the ConfigMap {REPLACEMENT}", refused=True)
     return (config_map or {}).get("data") or {}
@@ -82,7 +87,7 @@ def _free_nodes(api: Api, pods: Sequence[Any]) -> list[str] | Unknown:
         return []
     taken = set(map(pod_status.machine, pods))
     spec = next(pod["spec"] for pod in pods if pod_status.machine(pod))
-    nodes = (node for node in api.items("/api/v1/nodes") if node["metadata"]["name"] not in taken)
+    nodes = (node for node in api.items(kube_paths.NODES.everywhere()) if node["metadata"]["name"] not in taken)
     suitable = (node["metadata"]["name"] for node in nodes if not scheduling.why_not(spec, scheduling.Machine.of(node)))
     try:
         return list(itertools.islice(suitable, MAX_NAMED))

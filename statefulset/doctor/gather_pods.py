@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from node.model import queries, routes
+from node.model import kube_paths, queries, routes
 from node.model.answers import Sidecar, Verdict
 from statefulset.client import merge, notify_checks
 from statefulset.client.census import Pod
@@ -46,7 +46,7 @@ Documents = list[dict[str, Any]] | Unknown
 
 def warning_events(api: Api, namespace: str) -> Documents:
     """List the warning Events of a namespace, newest first."""
-    events = list_objects(api, f"/api/v1/namespaces/{namespace}/events", "events", fieldSelector="type=Warning")
+    events = list_objects(api, kube_paths.EVENTS.within(namespace), "events", fieldSelector="type=Warning")
     return events if isinstance(events, Unknown) else sorted(events, key=_event_time, reverse=True)
 
 
@@ -60,7 +60,7 @@ def pending_pods(api: Api, namespace: str) -> list[tuple[dict[str, Any], str]] |
     address = delivery_address(namespace)
     try:
         # A cluster may have several stores. A pod uses this one if its sidecar has this store's address.
-        pending = (pod for pod in api.items("/api/v1/pods", **query) if address in str(pod["spec"]))
+        pending = (pod for pod in api.items(kube_paths.PODS.everywhere(), **query) if address in str(pod["spec"]))
         # The first pods are looked up further, which needs their whole spec.
         ours = [*itertools.islice(pending, MAX_LOOKUPS), *map(pod_summary.for_status, pending)]
     except ForbiddenError:
@@ -103,13 +103,13 @@ def blocking_policies(
     for full_name in list(dict.fromkeys([*cut_off, *map(merge.full_name, disconnected)]))[:MAX_LOOKUPS]:
         namespace, _, name = full_name.partition("/")
         with contextlib.suppress(ForbiddenError):
-            pods.append(api.get(f"/api/v1/namespaces/{namespace}/pods/{name}"))
+            pods.append(api.get(kube_paths.PODS.one(namespace, name)))
     blocked: dict[str, str] = {}
     policies: dict[str, Documents] = {}
     for pod in filter(None, pods):
         namespace = pod["metadata"]["namespace"]
         if namespace not in policies:
-            path = f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies"
+            path = kube_paths.NETWORK_POLICIES.within(namespace)
             policies[namespace] = list_objects(api, path, "NetworkPolicies")
         candidates = policies[namespace]
         if not isinstance(candidates, Unknown) and (policy := blocking_policy(candidates, pod, store_namespace)):
@@ -127,14 +127,14 @@ def injected_pods(api: Api, sidecars: Iterable[Sidecar] | Unknown) -> dict[str, 
     pods = {}
     for namespace in sorted({receipt.namespace for receipt in failing}):
         with contextlib.suppress(ForbiddenError):
-            listed = api.items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=INJECTED)
+            listed = api.items(kube_paths.PODS.within(namespace), labelSelector=INJECTED)
             pods[namespace] = list(map(pod_summary.for_status, listed))
     return pods
 
 
 def _last_log_line(api: Api, pod: Any) -> str:
     """Return the last line of a pod's sidecar log, or else its mount failure. Return "" if there is neither."""
-    path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}/log"
+    path = kube_paths.PODS.one(pod["metadata"]["namespace"], pod["metadata"]["name"], "log")
     names = {container["name"] for container in pod["spec"].get("initContainers") or ()}
     with contextlib.suppress(ForbiddenError, UnavailableError):
         text = api.text(
@@ -153,8 +153,8 @@ def _failed_mount(api: Api, metadata: Any) -> str:
 
     A pod whose volume needs a missing ConfigMap or key has no log, so only an Event names the cause.
     """
-    selector = f"involvedObject.uid={metadata.get('uid')},reason={FAILED_MOUNT}"
-    events = api.items(f"/api/v1/namespaces/{metadata['namespace']}/events", fieldSelector=selector)
+    selector = kube_paths.fields({"involvedObject.uid": str(metadata.get("uid")), "reason": FAILED_MOUNT})
+    events = api.items(kube_paths.EVENTS.within(metadata["namespace"]), fieldSelector=selector)
     newest = max(events, key=_event_time, default=None)
     return f"{FAILED_MOUNT}: {newest.get('message', '')[:MAX_LOG_BYTES]}" if newest else ""
 
@@ -163,7 +163,7 @@ def not_injected(api: Api, namespace: str) -> list[str] | Unknown:
     """List the pods that requested a sidecar and have none, as "namespace/pod"."""
     from statefulset.kube.api import NAMES_ONLY
 
-    pods = (pod["metadata"] for pod in api.items("/api/v1/pods", accept=NAMES_ONLY))
+    pods = (pod["metadata"] for pod in api.items(kube_paths.PODS.everywhere(), accept=NAMES_ONLY))
     try:
         return sorted(f"{pod.namespace}/{pod.pod}" for pod in trouble.not_injected(pods, namespace))
     except ForbiddenError:

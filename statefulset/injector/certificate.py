@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node import tls_key
+from node.model import kube_paths
 from statefulset.kube.api import Api
 from statefulset.kube.errors import UnavailableError
 
@@ -91,12 +92,12 @@ class Certificate:
 
     def _load_or_create_ca(self) -> dict[str, str]:
         """Return the CA from the Secret. The first replica to find it missing creates it."""
-        path = f"/api/v1/namespaces/{self._namespace}/secrets"
-        secret = self._api.get(f"{path}/{SECRET}")
+        path = kube_paths.SECRETS.within(self._namespace)
+        secret = self._api.get(kube_paths.below(path, SECRET))
         if secret is None:
             authority = issue(self._names, None)["authority"]
             data = {key: base64.b64encode(authority[part].encode()).decode() for part, key in KEYS.items()}
             self._api.create(path, {"metadata": {"name": SECRET}, "type": "Opaque", "data": data})
-            secret = self._api.get(f"{path}/{SECRET}")  # another replica's, if it was first
+            secret = self._api.get(kube_paths.below(path, SECRET))  # another replica's, if it was first
         data = (secret or {}).get("data") or {}
         return {part: base64.b64decode(data.get(key, "")).decode() for part, key in KEYS.items()}

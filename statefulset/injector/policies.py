@@ -8,6 +8,7 @@ import weakref
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
+from node.model import kube_paths
 from statefulset.kube.api import Api, Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
@@ -42,7 +43,7 @@ class PolicyReader:
 
     def _read(self, namespace: str) -> tuple[Document, ...] | None:
         # Version 0 is served from the API server's cache, without a request to etcd.
-        paths = (f"/api/v1/namespaces/{namespace}/{kind}" for kind in ("limitranges", "resourcequotas"))
+        paths = kube_paths.LIMIT_RANGES.within(namespace), kube_paths.RESOURCE_QUOTAS.within(namespace)
         try:
             return tuple(policy for path in paths for policy in self._api.items(path, resourceVersion="0"))
         except (UnavailableError, ForbiddenError) as error:

@@ -18,6 +18,7 @@ from typing import Any, Final, Literal
 
 from kubernetes.watch import Watch
 
+from node.model import kube_paths
 from statefulset.kube.api_client import TIMEOUTS_SECONDS, Client, translated
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError, error_for_status
@@ -109,8 +110,8 @@ class Api:
 
     def allowed(self, kind: str, spec: Mapping[str, Any]) -> bool:
         """Submit an access review, such as a SelfSubjectAccessReview, and return whether it is allowed."""
-        group = "authorization.k8s.io/v1"
-        answer = self.create(f"/apis/{group}/{kind.lower()}s", {"apiVersion": group, "kind": kind, "spec": spec})
+        reviews = kube_paths.access_reviews(kind)
+        answer = self.create(reviews.everywhere(), {"apiVersion": reviews.api_version, "kind": kind, "spec": spec})
         return bool(((answer or {}).get("status") or {}).get("allowed"))
 
     def text(self, path: str, **query: str) -> str:

@@ -14,6 +14,7 @@ from wsproto import events
 from wsproto.connection import ConnectionState
 from wsproto.utilities import ProtocolError as WebSocketError
 
+from node.model import kube_paths
 from statefulset.kube.errors import ForbiddenError, describe_connection_error, port_forward_timeout
 from statefulset.kube.session import Session
 from statefulset.transport.http import ClosedError, Headers, ProtocolError, Response
@@ -42,7 +43,7 @@ class PodPort:
         """The channels whose first message, the port number, has been skipped."""
         self._connected = False
         """Whether the API server was reached. A timeout after that means that the kubelet did not respond."""
-        path = f"{session.endpoint.prefix}/api/v1/namespaces/{namespace}/pods/{pod}/portforward?ports={port}"
+        path = f"{session.endpoint.prefix}{kube_paths.PODS.one(namespace, pod, 'portforward')}?ports={port}"
         try:
             status = session.endpoint.exchange(self._upgrade, "GET", path, None, max_wait=0).status
         except ForbiddenError as error:

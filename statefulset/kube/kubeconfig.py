@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from node.model import kube_paths
 from statefulset.kube import signing_request
 from statefulset.kube.endpoint import Endpoint, Login, basic, bearer, warn
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -142,7 +143,7 @@ class KubeconfigUser:
         https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-request-v1/
         """
         namespace, _, name = account.partition("/")
-        path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token"
+        path = kube_paths.SERVICE_ACCOUNTS.one(namespace, name, "token")
         wanted = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",

@@ -8,13 +8,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Literal
 
+from node.model import kube_paths
 from statefulset.installation import NODE_LABELS
 from statefulset.kube.api import Api, Document
 from statefulset.kube.endpoint import ACCOUNT, in_cluster
 
 Kind = Literal["secret", "config_map"]
 
-_PLURAL: Final = {"secret": "secrets", "config_map": "configmaps"}
+_RESOURCES: Final = {"secret": kube_paths.SECRETS, "config_map": kube_paths.CONFIG_MAPS}
 LABELS: Final = {**NODE_LABELS, "app.kubernetes.io/part-of": "raftsafe"}
 
 
@@ -24,11 +25,11 @@ class Objects:
     def __init__(self, namespace: str, account: Path = ACCOUNT, environ: Mapping[str, str] = os.environ) -> None:
         """Raises ForbiddenError outside a pod."""
         self._api = Api(in_cluster(account, environ))
-        self._path = f"/api/v1/namespaces/{namespace}"
+        self._namespace = namespace
 
     def get(self, kind: Kind, name: str) -> dict[str, bytes] | None:
         """Return the object's data, or None if it does not exist."""
-        document = self._api.get(f"{self._path}/{_PLURAL[kind]}/{name}")
+        document = self._api.get(_RESOURCES[kind].one(self._namespace, name))
         if document is None:
             return None
         data = document.get("data") or {}
@@ -46,12 +47,12 @@ class Objects:
             "metadata": {"name": name, "labels": LABELS, "annotations": {"raftsafe.io/about": about}},
             "data": encoded,
         }
-        return self._api.create(f"{self._path}/{_PLURAL[kind]}", body) is not None
+        return self._api.create(_RESOURCES[kind].within(self._namespace), body) is not None
 
 
 def write_event(api: Api, event: Document) -> None:
     """Updates the message, time and object of the Event of this name, or creates it. Raises what Api raises."""
-    path = f"/api/v1/namespaces/{event['metadata']['namespace']}/events"
+    path = kube_paths.EVENTS.within(event["metadata"]["namespace"])
     changes = {key: event[key] for key in ("message", "lastTimestamp", "involvedObject")}
-    if api.patch(f"{path}/{event['metadata']['name']}", changes) is None:
+    if api.patch(kube_paths.below(path, event["metadata"]["name"]), changes) is None:
         api.create(path, event)

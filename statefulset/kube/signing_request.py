@@ -14,7 +14,9 @@ import hashlib
 import hmac
 from typing import Any, Final
 
-PATH: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+from node.model import kube_paths
+
+PATH: Final = kube_paths.SIGNING_REQUESTS.everywhere()
 PREFIX: Final = "raftsafe-csr."
 TOKEN_PERIOD_SECONDS: Final = 3600
 """How long the same token is used."""

@@ -10,6 +10,7 @@ import itertools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from node.model import kube_paths
 from sidecar.wire import names
 from statefulset import output
 from statefulset.cli.input import files, tree
@@ -75,7 +76,7 @@ def _check_field_counts(declarations: Iterable[tuple[str, Mapping[str, Any]]]) -
     """Raise ClientError for the Secrets with too many keys. After a successful import, users delete the originals."""
     large = [name for name, spec in declarations if len(spec["fields"]) > names.MAX_FIELDS and names.is_secret(name)]
     if large:
-        selector = ",".join(f"metadata.name!={name.partition('/')[2]}" for name in large)
+        selector = ",".join(kube_paths.fields({}, {"metadata.name": name.partition("/")[2]}) for name in large)
         raise files.too_large(
             f"a Secret with more than {names.MAX_FIELDS} fields cannot be imported: {output.few(large, MAX_NAMED)}",
             "nothing was sent; keep it in Kubernetes, or split it. To import the others, remove it from the file, "

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Container, Iterator
 from typing import TYPE_CHECKING, Final
 
-from node.model import requests, routes
+from node.model import kube_paths, requests, routes
 from statefulset import installation
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import bundle
@@ -46,7 +46,7 @@ class Replacer:
         self, api: Api, store: Store, namespace: str, wall: Callable[[], float] = time.time, *, blind: bool = False
     ) -> None:
         self._api, self._store, self._namespace, self._wall, self._blind = api, store, namespace, wall, blind
-        self._namespace_path = f"/api/v1/namespaces/{namespace}"
+        self._namespace_path = kube_paths.NAMESPACES.named(namespace)
         # The record's ConfigMap as it was last read, or None if it does not exist.
         self._config_map: Document | None = None
 
@@ -105,7 +105,7 @@ class Replacer:
 
     def _read_record(self) -> Record:
         """Read the record, and keep its ConfigMap so that `_save` can detect a concurrent change."""
-        self._config_map = self._api.get(f"{self._namespace_path}/configmaps/{installation.REPLACEMENT}")
+        self._config_map = self._api.get(kube_paths.below(self._namespace_path, "configmaps", installation.REPLACEMENT))
         return Record.parse((self._config_map or {}).get("data") or {})
 
     # -- acting ------------------------------------------------------------------------------------------------------
@@ -169,10 +169,10 @@ class Replacer:
 
     def _save(self, facts: Facts, record: Record) -> bool:
         """Store the record. Return False if another process has changed or created it since it was read."""
-        path = f"{self._namespace_path}/configmaps"
+        path = kube_paths.below(self._namespace_path, "configmaps")
         if self._config_map is not None:
             body = {**self._config_map, "data": record.data()}
-            return self._api.replace(f"{path}/{installation.REPLACEMENT}", body) is not None
+            return self._api.replace(kube_paths.below(path, installation.REPLACEMENT), body) is not None
         owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": installation.STATEFULSET}
         owners = [owner | {"uid": uid(facts.owner)}]
         metadata = {"name": installation.REPLACEMENT, "labels": bundle.LABELS, "ownerReferences": owners}
@@ -193,7 +193,7 @@ class Replacer:
                 if (name in decision.labels.get(label, ())) == wanted
                 and (label in member.pod["metadata"]["labels"]) != wanted
             }
-            path = f"{self._namespace_path}/pods/{name}/status"
+            path = kube_paths.below(self._namespace_path, "pods", name, "status")
             if changes and self._api.patch(path, {"metadata": {"labels": changes}}) is None:
                 return False
         return True
@@ -201,5 +201,5 @@ class Replacer:
     def _delete(self, plural: str, document: Document, grace_seconds: int | None) -> None:
         """Delete the object, provided that it still has the same UID."""
         self._api.delete(
-            f"{self._namespace_path}/{plural}/{document['metadata']['name']}", grace_seconds, uid(document)
+            kube_paths.below(self._namespace_path, plural, document["metadata"]["name"]), grace_seconds, uid(document)
         )

@@ -6,6 +6,7 @@ import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from node.model import kube_paths
 from statefulset import installation
 from statefulset.controller.replacement.facts import Document, Member, Survey
 from statefulset.controller.replacement.placement import claim_template
@@ -15,30 +16,31 @@ from statefulset.kube.scheduling import Machine
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
 
-NODES: Final = "/api/v1/nodes"
-VOLUMES: Final = "/api/v1/persistentvolumes"
-STORAGE: Final = "/apis/storage.k8s.io/v1"
+NODES: Final = kube_paths.NODES.everywhere()
+VOLUMES: Final = kube_paths.VOLUMES.everywhere()
+STORAGE: Final = kube_paths.root("storage.k8s.io/v1")
 
 
 def survey(api: Api) -> Survey:
     """Read the Nodes and StorageClasses. The other lists are read when they are first needed."""
 
     def list_pods(namespace: str, selector: str) -> list[Document]:
-        path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
+        path = kube_paths.PODS.within(namespace) if namespace else kube_paths.PODS.everywhere()
         return list(map(pod_summary.for_scheduling, api.items(path, labelSelector=selector)))
 
     def pods_on(name: str) -> list[Document]:
-        return list(map(pod_summary.for_scheduling, api.items("/api/v1/pods", fieldSelector=f"spec.nodeName={name}")))
+        listed = api.items(kube_paths.PODS.everywhere(), fieldSelector=kube_paths.fields({"spec.nodeName": name}))
+        return list(map(pod_summary.for_scheduling, listed))
 
     def namespace_labels() -> dict[str, Mapping[str, str]]:
-        namespaces = (item["metadata"] for item in api.items("/api/v1/namespaces"))
+        namespaces = (item["metadata"] for item in api.items(kube_paths.NAMESPACES.everywhere()))
         return {item["name"]: item.get("labels") or {} for item in namespaces}
 
     return Survey(
         {node.name: node for node in map(Machine.of, api.items(NODES))},
-        list(api.items(f"{STORAGE}/storageclasses")),
+        list(api.items(kube_paths.below(STORAGE, "storageclasses"))),
         functools.cache(lambda: [volume for volume in api.items(VOLUMES) if _is_available(volume)]),
-        functools.cache(lambda: list(api.items(f"{STORAGE}/csistoragecapacities"))),
+        functools.cache(lambda: list(api.items(kube_paths.below(STORAGE, "csistoragecapacities")))),
         functools.cache(pods_on),
         functools.cache(list_pods),
         functools.cache(namespace_labels),
@@ -49,18 +51,18 @@ def machine(api: Api, name: str) -> Machine | None:
     """Read one Node, or return None if it does not exist. This uses a list request, because the role of safe-control
     does not allow the verb `get` on Nodes.
     """
-    return next(map(Machine.of, api.items(NODES, fieldSelector=f"metadata.name={name}")), None)
+    return next(map(Machine.of, api.items(NODES, fieldSelector=kube_paths.by_name(name))), None)
 
 
 def statefulset(api: Api, namespace: str) -> Document | None:
     """Read the store's StatefulSet. Return None if it does not exist or is being deleted."""
-    owner = api.get(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{installation.STATEFULSET}")
+    owner = api.get(kube_paths.STATEFUL_SETS.one(namespace, installation.STATEFULSET))
     return None if owner is None or owner["metadata"].get("deletionTimestamp") else owner
 
 
 def pods(api: Api, namespace: str) -> dict[str, Document]:
     """Read the members' pods, by name."""
-    listed = api.items(f"/api/v1/namespaces/{namespace}/pods", labelSelector=installation.NODE_SELECTOR)
+    listed = api.items(kube_paths.PODS.within(namespace), labelSelector=installation.NODE_SELECTOR)
     return {pod["metadata"]["name"]: pod for pod in listed}
 
 
@@ -71,12 +73,16 @@ def members(api: Api, namespace: str, owner: Document, *, volumes: bool) -> dict
     really has none.
     """
     pods_by_name, template, result = pods(api, namespace), claim_template(owner), {}
-    claims_path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
     for name in installation.pod_names(owner["spec"].get("replicas", 1)):
-        claim = api.get(f"{claims_path}/{template['metadata']['name']}-{name}") if template else None
+        claim = (
+            api.get(kube_paths.CLAIMS.one(namespace, f"{template['metadata']['name']}-{name}")) if template else None
+        )
         volume_name = claim["spec"].get("volumeName") if claim and volumes else None
         result[name] = Member(
-            name, pods_by_name.get(name), claim, api.get(f"{VOLUMES}/{volume_name}") if volume_name else None
+            name,
+            pods_by_name.get(name),
+            claim,
+            api.get(kube_paths.below(VOLUMES, volume_name)) if volume_name else None,
         )
     return result
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
-from node.model import queries
+from node.model import kube_paths, queries
 from node.model.answers import Secret
 from statefulset import manifests
 from statefulset.client.errors import ClientError
@@ -44,27 +44,27 @@ _Item = TypeVar("_Item")
 _Stored = Mapping[str, Mapping[str, Secret] | Unknown]
 
 _WORKLOADS: Final = {
-    "Deployment": ("/apis/apps/v1", "deployments"),
-    "StatefulSet": ("/apis/apps/v1", "statefulsets"),
-    "DaemonSet": ("/apis/apps/v1", "daemonsets"),
-    "CronJob": ("/apis/batch/v1", "cronjobs"),
-    "Job": ("/apis/batch/v1", "jobs"),
+    "Deployment": kube_paths.Resource("apps/v1", "deployments"),
+    "StatefulSet": kube_paths.Resource("apps/v1", "statefulsets"),
+    "DaemonSet": kube_paths.Resource("apps/v1", "daemonsets"),
+    "CronJob": kube_paths.Resource("batch/v1", "cronjobs"),
+    "Job": kube_paths.Resource("batch/v1", "jobs"),
 }
 _SURROUNDINGS: Final = {
-    "ServiceAccount": ("/api/v1", "serviceaccounts"),
-    "LimitRange": ("/api/v1", "limitranges"),
-    "ResourceQuota": ("/api/v1", "resourcequotas"),
-    "NetworkPolicy": ("/apis/networking.k8s.io/v1", "networkpolicies"),
-    "Ingress": ("/apis/networking.k8s.io/v1", "ingresses"),
-    "SafeSecret": ("/apis/raftsafe.io/v1alpha1", "safesecrets"),
+    "ServiceAccount": kube_paths.SERVICE_ACCOUNTS,
+    "LimitRange": kube_paths.LIMIT_RANGES,
+    "ResourceQuota": kube_paths.RESOURCE_QUOTAS,
+    "NetworkPolicy": kube_paths.NETWORK_POLICIES,
+    "Ingress": kube_paths.Resource("networking.k8s.io/v1", "ingresses"),
+    "SafeSecret": kube_paths.SAFE_SECRETS,
 }
 _RESOURCES: Final = {
     **_WORKLOADS,
     **_SURROUNDINGS,
-    "Pod": ("/api/v1", "pods"),
-    "Secret": ("/api/v1", "secrets"),
-    "Namespace": ("/api/v1", "namespaces"),
-    MUTATING: ("/apis/admissionregistration.k8s.io/v1", "mutatingwebhookconfigurations"),
+    "Pod": kube_paths.PODS,
+    "Secret": kube_paths.SECRETS,
+    "Namespace": kube_paths.NAMESPACES,
+    MUTATING: kube_paths.MUTATING_WEBHOOKS,
 }
 _RETRY_SECONDS: Final = 3.0
 """The timeout for one namespace's secrets, after the list of all has failed: the store may be down."""
@@ -88,17 +88,19 @@ class _Cluster:
 
     def _read(self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[_Item]]) -> list[_Item]:
         """Return the results of a request, which gets the path of the list. Return none if it fails."""
-        root, plural = _RESOURCES[kind]
-        scope = f"/namespaces/{namespace}" if namespace and kind != "Namespace" else ""
+        resource, is_scoped = _RESOURCES[kind], namespace and kind != "Namespace"
+        path = resource.within(namespace) if is_scoped else resource.everywhere()
         try:
             if self._user and not self.outage:
-                return list(request(self._user.api, f"{root}{scope}/{plural}"))
+                return list(request(self._user.api, path))
         except (UnavailableError, CredentialsError) as error:
             self.outage = str(error)
         except ForbiddenError:
             pass
-        what = f"the namespace {namespace}" if kind == "Namespace" and namespace else plural
-        self.unread[kind, namespace] = self.outage or f"you may not read {what}{f' in {namespace}' if scope else ''}"
+        what = f"the namespace {namespace}" if kind == "Namespace" and namespace else resource.plural
+        self.unread[kind, namespace] = (
+            self.outage or f"you may not read {what}{f' in {namespace}' if is_scoped else ''}"
+        )
         return []
 
     def objects(self, kinds: Iterable[str], namespaces: Collection[str], **query: str) -> list[Object]:
@@ -113,12 +115,16 @@ class _Cluster:
 
     def namespace_labels(self, namespace: str) -> dict[str, Mapping[str, str]]:
         found = self._read(
-            "Namespace", namespace, lambda api, path: [api.get(f"{path}/{namespace}")] if namespace else api.items(path)
+            "Namespace",
+            namespace,
+            lambda api, path: [api.get(kube_paths.below(path, namespace))] if namespace else api.items(path),
         )
         return {each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in found if each}
 
     def first_store(self) -> str:
-        found = self._read(MUTATING, _ALL, lambda api, path: (api.get(f"{path}/{WEBHOOK}") or {}).get("webhooks", ()))
+        found = self._read(
+            MUTATING, _ALL, lambda api, path: (api.get(kube_paths.below(path, WEBHOOK)) or {}).get("webhooks", ())
+        )
         return next((dig(hook, "clientConfig", "service", "namespace") or "" for hook in found), "")
 
     def secrets(self, namespace: str, replaced: Collection[str]) -> dict[str, LiveSecret]:
@@ -131,7 +137,7 @@ class _Cluster:
             from statefulset.kube.api import NAMES_ONLY
 
             for row in api.rows(path, fieldSelector="type!=helm.sh/release.v1"):
-                name, selector = f"{namespace}/{row['Name']}", f"metadata.name={row['Name']}"
+                name, selector = f"{namespace}/{row['Name']}", kube_paths.by_name(row["Name"])
                 found = api.items(path, NAMES_ONLY, fieldSelector=selector) if name in replaced else ()
                 metadata: Mapping[str, Any] = next((each["metadata"] for each in found), {})
                 yield name, LiveSecret(row["Data"], writer_of(metadata), _written_ms(metadata))
@@ -230,7 +236,7 @@ def _pods(cluster: _Cluster, scene: Scene, moving: set[str]) -> list[Object]:
     if scene.manifests or scene.only_namespace:
         unsettled |= moving
     return cluster.objects(["Pod"], unsettled) + cluster.objects(
-        ["Pod"], moving - unsettled, labelSelector=f"!{INJECTED}"
+        ["Pod"], moving - unsettled, labelSelector=kube_paths.without_label(INJECTED)
     )
 
 
