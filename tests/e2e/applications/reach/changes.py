@@ -15,6 +15,7 @@ from .manifests import FIELD, MOVED, SECRET, WEB
 from .rows import KILLS, Event, Result, Row, Value, violations
 from .scene import Scene
 
+WARNING: Final = f"{WEB} cannot try the value in one pod first"
 STALLED_SECONDS: Final = 15
 """A twin's update is over when no pod has started with the value for this long, and all that did have failed."""
 
@@ -62,7 +63,7 @@ class Canary:
         else:
             require(later and f"{scene.namespace}/{WEB}" in secret["canary"]["why"], f"not undone by {WEB}: {said}")
         if not row.one_pod_goes_first:
-            require(all(WEB in text for text in (dry_run, advice)), f"no warning: {dry_run} {advice}")
+            require(WARNING in dry_run and WARNING in advice, f"no warning: {dry_run} {advice}")
         result.seconds = (later[-1] if later else ended) - written
         return result
 

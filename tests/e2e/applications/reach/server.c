@@ -37,7 +37,7 @@ int main(void) {
     if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 64)) return 2;
     for (;;) {
         char request[4096];
-        struct timeval patience = {.tv_sec = 1};
+        struct timeval patience = {.tv_sec = 4};
         int client = accept(listener, NULL, NULL);
         setsockopt(client, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
         if (read(client, request, sizeof request) > 0) {

@@ -18,7 +18,7 @@ from ..load import say
 from . import changes, manifests
 from .rows import KILLS, Result, Row, all_rows, tables
 
-ROWS_AT_ONCE: Final = 14
+ROWS_AT_ONCE: Final = 12
 STAGGER_SECONDS: Final = 4
 """The time between the starts of two rows, so that a small host need not start all pods at once."""
 
