@@ -9,7 +9,7 @@ from typing import Final
 
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
-from statefulset.doctor.moves import leftovers, startup, supply
+from statefulset.doctor.moves import hook_accounts, leftovers, startup, supply
 from statefulset.doctor.moves.objects import dig
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
@@ -36,6 +36,7 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
         *startup.admission(scene, workloads),
         *supply.secrets(scene, starting),
         *supply.accounts(scene),
+        *hook_accounts.recreated(scene, workloads),
         *leftovers.still_needed(scene, workloads),
         *leftovers.writers(scene, workloads),
         *startup.network(scene, starting),

@@ -283,3 +283,17 @@ def test_live_reader_without_pods_is_named():
     assert problems(live=annotated(WEB, "secrets: (referenced)"), secrets=secrets) == ""
     merged = checks.merge([Finding("readers", "ok", "no pod is one")], examine(live=nightly, secrets=secrets))
     assert [each.level for each in merged if each.check == "readers"] == ["warn"]
+
+
+@pytest.mark.parametrize(
+    ("hook", "workload", "warns"),
+    [
+        ("pre-install,pre-upgrade", WEB, True),
+        ("pre-install", WEB, False),
+        ("pre-upgrade", annotated(WEB, "notify: restart"), False),
+        ("pre-upgrade", WEB.replace("Deployment", "Job"), False),
+    ],
+)
+def test_service_account_that_a_hook_recreates_is_found(hook, workload, warns):
+    account = manifest("ServiceAccount", f"default, annotations: {{helm.sh/hook: '{hook}'}}")
+    assert ("its service account default is a hook" in problems(workload + account)) == warns
