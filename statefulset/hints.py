@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from shlex import join
 from typing import Final
+
+from node.model import shell
 
 _SAFE: Final = re.compile(r"(?<![\w/.-])safe (?=([a-z]+)\b([^`;,\n]*))")
 """The start of a suggested command. The groups are the command and its arguments."""
@@ -39,7 +40,7 @@ def for_selected_store(text: str) -> str:
     if _Selection.kube_context:
         for start, option in _CLUSTER_TOOLS.items():
             # Backslashes are doubled, because sub() interprets them in a replacement.
-            addition = join((option, _Selection.kube_context)).replace("\\", r"\\")
+            addition = shell.quoted(option, _Selection.kube_context).replace("\\", r"\\")
             text = start.sub(rf"\g<0>{addition} ", text)
     return text
 
@@ -53,4 +54,4 @@ def _with_options(match: re.Match[str]) -> str:
     names_its_store = command == "install" and "--namespace" in arguments
     if not options or names_its_store or "--help" in arguments:
         return match[0]
-    return f"safe {join(options)} "
+    return f"safe {shell.quoted(*options)} "

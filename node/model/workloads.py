@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model import shell
+
 Metadata = Mapping[str, Any]
 RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
 """The pod template annotation that `kubectl rollout restart` sets."""
@@ -23,7 +25,8 @@ def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tu
     """
     strategy = spec.get("updateStrategy") or {}
     if spec.get("paused"):
-        return pods, f"it is paused; it will be restarted after `kubectl rollout resume deployment/{name}`"
+        deployment = shell.names(f"deployment/{name}")
+        return pods, f"it is paused; it will be restarted after `kubectl rollout resume {deployment}`"
     if strategy.get("type") == "OnDelete":
         return pods, "its update strategy is OnDelete; delete its pods"
     partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
 from node.clock import Clock
 from node.delivery import policy
+from node.errors import describe_unexpected
 from node.model import field_reads, kube_paths, pods
 from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
@@ -17,6 +19,8 @@ from node.rotations.object_list import ObjectList, Turns, path_of
 from node.rotations.shared_lists import SharedLists
 from node.store.records import Record
 from node.tokens.kube_api import KubeApi
+
+log = logging.getLogger("node.rotation")
 
 PODS_PER_PAGE: Final = 100
 MAX_PAGE_BYTES: Final = object_list.MAX_PAGE_BYTES
@@ -177,17 +181,28 @@ class Census:
         metadata, spec = pod["metadata"], pod["spec"]
         if not (sidecars := pods.requests(pod, self._store)):
             return None
-        labels = metadata.get("labels") or {}
-        parsed = _ParsedPod(
+        known = Pod(
             namespace=metadata["namespace"],
             serviceaccount=spec.get("serviceAccountName") or "default",
             name=metadata["name"],
             created_ms=pod_status.milliseconds(metadata["creationTimestamp"]),
             sidecars=sidecars,
-            variables=pods.variables(pod, self._store),
-            verifies=pods.verifies(pod, self._store),
             uid=metadata.get("uid") or "",
             scheduled=bool(spec.get("nodeName")),
+            group=f"{metadata['namespace']}/Pod/{metadata['name']}",
+        )
+        try:
+            return self._with_details(known, pod)
+        except Exception as error:  # it must neither hide the other pods, nor vanish from the users of its secrets
+            log.error("pod %s is read only in part: internal error: %s", known.full_name, describe_unexpected(error))
+            return known
+
+    def _with_details(self, known: Pod, pod: Mapping[str, Any]) -> Pod:
+        metadata = pod["metadata"]
+        labels = metadata.get("labels") or {}
+        parsed = _ParsedPod(*known)._replace(
+            variables=pods.variables(pod, self._store),
+            verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
             workload=pod_status.workload(metadata),
             status=pod_status.parse(pod),

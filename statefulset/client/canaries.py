@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from node.model import queries, routes
+from node.model import queries, routes, shell
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, FirstPod
 from node.model.field_changes import UNREAD
 from statefulset import output
@@ -98,7 +98,7 @@ def describe_later_start(canary: Canary | None) -> str:
 def pending_hint(secret: str, canary: Canary) -> str:
     """Explain what can hold up a canary that restarts pods, and how to end it."""
     namespace = canary.first_pods[0].namespace if canary.first_pods else canary.restarting.partition("/")[0]
-    check = "" if namespace == HIDDEN else f"; check `kubectl get pods -n {namespace}`"
+    check = "" if namespace == HIDDEN else f"; check `kubectl get pods -n {shell.names(namespace)}`"
     return (
         "until a pod has tried the value, the canary has no time limit while its new pods are Pending, terminating or "
         f"on a NotReady Kubernetes node{check}; to end it: `safe rollout undo {secret}`"

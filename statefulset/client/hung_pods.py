@@ -10,6 +10,7 @@ import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from node.model import shell
 from node.model.answers import Canary, History
 from statefulset import output
 from statefulset.client.crashes import MAX_NAMED, TIMESTAMP_ERROR_MS, Use
@@ -31,7 +32,8 @@ class HungPods(NamedTuple):
         )
 
     def remedy(self) -> str:
-        return f"unless they reread the secret, run `kubectl -n {self.namespace} delete pod {' '.join(self.names)}`"
+        command = f"kubectl -n {shell.names(self.namespace)} delete pod {shell.names(*self.names)}"
+        return f"unless they reread the secret, run `{command}`"
 
 
 def unready(pods: Sequence[PodHealth]) -> list[PodHealth]:

@@ -22,6 +22,7 @@ from node.model.basic import WHY_NOT_KEPT
 from statefulset.client.canaries import describe_canary, describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule
+from statefulset.controller.isolation import Pass
 from statefulset.controller.reconcile import API_VERSION, KIND
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
@@ -113,9 +114,11 @@ class CanaryEvents:
         unwritten = [name for name in recent if name not in self._written]
         # Namespaces take turns, so that one with many canaries cannot use up the limit.
         in_turns = event_schedule.round_robin(unwritten, lambda name: recent[name][0].partition("/")[0])
+        this_pass = Pass()
         for name in in_turns[:MAX_EVENTS_PER_PASS]:
-            self._write(*recent[name])
-            self._written.add(name)
+            with this_pass.step(f"{recent[name][0]}: cannot record the Event for its canary"):
+                self._write(*recent[name])
+                self._written.add(name)
         return True
 
     def _report_untried(self, running: set[str]) -> None:
@@ -125,20 +128,23 @@ class CanaryEvents:
         """
         self._running |= {name for name in running if name.partition("/")[0] in self._served}
         ended = event_schedule.round_robin(sorted(self._running - running), lambda name: name.partition("/")[0])
+        this_pass = Pass()
         for name in ended[:MAX_EVENTS_PER_PASS]:
-            try:
-                secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
-                if secret.untried:
-                    self._api.create(
-                        kube_paths.EVENTS.within(name.partition("/")[0]),
-                        untried_event(name, secret.version, "", utc_now()),
-                    )
-            except ClientError as error:
-                if error.code != "not_found":
-                    raise
-            except ForbiddenError as error:  # as in a namespace that does not exist
-                log.warning("%s: cannot record the Event for its canary: %s", name, error)
-            self._running.discard(name)
+            with this_pass.step(f"{name}: cannot record the Event for its canary"):
+                self._write_if_untried(name)
+                self._running.discard(name)
+
+    def _write_if_untried(self, name: str) -> None:
+        try:
+            secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
+            if secret.untried:
+                path = kube_paths.EVENTS.within(name.partition("/")[0])
+                self._api.create(path, untried_event(name, secret.version, "", utc_now()))
+        except ClientError as error:
+            if error.code != "not_found":
+                raise
+        except ForbiddenError as error:  # as in a namespace that does not exist
+            log.warning("%s: cannot record the Event for its canary: %s", name, error)
 
     def _needs_event(self, secret: str, canary: Canary) -> bool:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""

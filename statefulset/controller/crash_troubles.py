@@ -10,6 +10,7 @@ from node.model.answers import History
 from statefulset.client import crashes, gather_crashes
 from statefulset.client.crashes import Failure, Use
 from statefulset.client.errors import ClientError
+from statefulset.controller.isolation import Pass
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
@@ -34,10 +35,11 @@ class CrashTroubles:
         self._refresh(secrets)
         by_pod: dict[PodHealth, list[Failure]] = {}
         for (pods, earlier), used in zip(workloads, secrets, strict=True):
-            for secret in sorted(used.keys() & self._histories.keys()):
-                if failure := crashes.blame(self._histories[secret], pods, used[secret], earlier):
-                    for pod in failure.pods:
-                        by_pod.setdefault(pod, []).append(failure)
+            with Pass().step(f"crashes in {pods[0].namespace}"):
+                for secret in sorted(used.keys() & self._histories.keys()):
+                    if failure := crashes.blame(self._histories[secret], pods, used[secret], earlier):
+                        for pod in failure.pods:
+                            by_pod.setdefault(pod, []).append(failure)
         return [_trouble(pod, failures) for pod, failures in by_pod.items()]
 
     def _refresh(self, secrets: Sequence[Mapping[str, Mapping[str, Use]]]) -> None:

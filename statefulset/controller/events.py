@@ -21,6 +21,7 @@ from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule, login_troubles, reconcile, store_outage, trouble
 from statefulset.controller.crash_troubles import CrashTroubles
 from statefulset.controller.event_schedule import EventSchedule
+from statefulset.controller.isolation import Pass
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.restart_api import may_restart
 from statefulset.controller.secrets import SAFE_SECRETS_PATH
@@ -131,8 +132,9 @@ class PodEvents:
         failing: dict[str, list[Sidecar]] = {}
         for receipt in notify_checks.failing(receipts):
             failing.setdefault(receipt.namespace, []).append(receipt)
-        for namespace in sorted(failing):
-            if namespace in self._served:
+        this_pass = Pass()
+        for namespace in sorted(name for name in failing if name in self._served):
+            with this_pass.step(f"notifications in {namespace}"):
                 pods = self._api.items(kube_paths.PODS.within(namespace), labelSelector=INJECTED)
                 yield from trouble.cannot_notify(pods, failing[namespace], time.time_ns() // 1_000_000)
 
@@ -150,7 +152,7 @@ class PodEvents:
 
     def _write_due(self, schedule: EventSchedule, troubles: Iterable[Trouble], kind: tuple[str, str] = _POD) -> None:
         """Write the Events that are due, until the time budget is spent. Ask the store why any secret is missing."""
-        verdicts = _Verdicts(self._store)
+        verdicts, this_pass = _Verdicts(self._store), Pass()
         began = self._now()
         for problem in schedule.due(troubles, began):
             if self._now() - began > TIME_BUDGET_SECONDS:
@@ -159,14 +161,13 @@ class PodEvents:
             if explained is None:
                 continue
             name = event_schedule.event_name(explained)
-            try:
-                count = self._write(explained, schedule.count(problem, name), kind)
-            except ForbiddenError as error:  # as in a terminating namespace
-                log.warning(
-                    "pod %s/%s: cannot record the Event %s: %s", problem.namespace, problem.pod, explained.reason, error
-                )
-                count = 0
-            schedule.record(problem, name, count, self._now())
+            with this_pass.step(f"pod {problem.namespace}/{problem.pod}: cannot record the Event {explained.reason}"):
+                try:
+                    count = self._write(explained, schedule.count(problem, name), kind)
+                except ForbiddenError:  # as in a terminating namespace, so it is not tried again soon
+                    schedule.record(problem, name, 0, self._now())
+                    raise
+                schedule.record(problem, name, count, self._now())
 
     def _write(self, problem: Trouble, count: int, kind: tuple[str, str]) -> int:
         """Create or update the Event, and return its count. `count` is that of this replica's last write, or 0."""

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from node.errors import describe_unexpected
+from statefulset.controller.isolation import Pass
 from statefulset.controller.lease import Lease
 from statefulset.controller.tasks import Task, Tasks
 from statefulset.kube.api import Api, Document
@@ -68,7 +69,8 @@ class Watch(threading.Thread):
             query["allowWatchBookmarks"] = "true"
         for event in self._api.watch(self._path, math.ceil(self._resync_at - now), **query):
             if event["type"] in ("ADDED", "MODIFIED", "DELETED"):
-                self._on_event(event["type"], event["object"])
+                with Pass().step(f"an object in {self._path}"):
+                    self._on_event(event["type"], event["object"])
             # The existing objects come first, as ADDED and in any order. Only another type shows that all have arrived.
             if event["type"] != "ADDED" or self._version != FROM_START:
                 self._version = event["object"]["metadata"]["resourceVersion"]

@@ -22,6 +22,7 @@ from sidecar.wire import reasons
 from statefulset.client import merge
 from statefulset.client.cut_off import Causes, RunningPod
 from statefulset.controller import event_schedule, restart_plan
+from statefulset.controller.isolation import Pass
 from statefulset.controller.restart_api import MAX_PODS_PER_WORKLOAD, MAX_WORKLOADS_PER_PASS, Namespace, may_restart
 from statefulset.controller.restart_plan import Metadata, Workload
 from statefulset.controller.store import Sidecars, Store
@@ -98,9 +99,11 @@ class CutOffRestarts:
         if not is_store_up:
             return
         receipts = {(receipt.namespace, receipt.pod): receipt for receipt in sidecars.receipts}
+        this_pass = Pass()
         for name, uids in self._scan(receipts).items():
-            if may_restart(self._api, name):
-                self._reconcile_namespace(Namespace(self._api, name), uids, receipts)
+            with this_pass.step(f"cut-off pods in {name}"):
+                if may_restart(self._api, name):
+                    self._reconcile_namespace(Namespace(self._api, name), uids, receipts, this_pass)
 
     def _scan(self, receipts: Mapping[tuple[str, str], Sidecar]) -> dict[str, set[str]]:
         """Note the pods without a connection. Return the UIDs of those to examine now, by namespace."""
@@ -131,7 +134,7 @@ class CutOffRestarts:
         return _Absence(self._clock(), receipt.since_ms, frozenset(needs.difference(receipt.optional)))
 
     def _reconcile_namespace(
-        self, namespace: Namespace, uids: Container[str], receipts: Mapping[tuple[str, str], Sidecar]
+        self, namespace: Namespace, uids: Container[str], receipts: Mapping[tuple[str, str], Sidecar], this_pass: Pass
     ) -> None:
         absent: dict[Workload, list[Metadata]] = {}
         siblings: dict[Workload, list[Sidecar]] = {}
@@ -145,10 +148,11 @@ class CutOffRestarts:
         for workload, pods in absent.items():
             if restart_plan.unsupported(*workload):
                 continue  # the Event SidecarNotConnected reports its pods
-            try:
-                self._reconcile_workload(namespace, workload, pods, siblings.get(workload, ()), causes)
-            except (ForbiddenError, UnavailableError) as error:  # it must not block other workloads
-                self._report(namespace.name, workload, pods, str(error))
+            with this_pass.step(f"{workload[0]} {namespace.name}/{workload[1]}"):
+                try:
+                    self._reconcile_workload(namespace, workload, pods, siblings.get(workload, ()), causes)
+                except (ForbiddenError, UnavailableError) as error:
+                    self._report(namespace.name, workload, pods, str(error))
 
     def _reconcile_workload(
         self,

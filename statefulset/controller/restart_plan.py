@@ -11,6 +11,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from node.model import shell
 from node.model import workloads as workload_rules
 from node.model.answers import Sidecar
 from sidecar.settings.notify_rule import RESTART_DUE
@@ -114,7 +115,7 @@ def unsupported(kind: str, name: str) -> str:
     if kind == "Job":
         return "its pod has a value that does not work; delete the pod, or wait for the next run, which gets a new one"
     if kind == "Rollout":
-        return f"safe-control does not restart an Argo Rollout; run `kubectl argo rollouts restart {name}`"
+        return f"safe-control does not restart an Argo Rollout; run `kubectl argo rollouts restart {shell.names(name)}`"
     return f"safe-control restarts only {', '.join(WORKLOADS)}; delete the pods of this {kind}"
 
 

@@ -6,10 +6,10 @@ A `spec` is the spec of a StatefulSet or a Deployment.
 from __future__ import annotations
 
 import functools
-import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from node.model import shell
 from statefulset import manifests, released
 from statefulset.doctor.facts import Facts, Installed
 from statefulset.installation import CONTROL, NAMESPACE, STATEFULSET
@@ -40,9 +40,14 @@ def kubectl(facts: Facts, command: str) -> str:
     return f"`kubectl -n {facts.namespace} {command}`"
 
 
+def on_pod(verb: str, namespace: str, pod: str, *options: str) -> str:
+    """Format a kubectl command for a team's pod. A sidecar whose token names no pod can report any name."""
+    return f"`kubectl -n {shell.names(namespace)} {verb} {shell.names(pod)} {shell.quoted(*options)}".rstrip() + "`"
+
+
 def safe(facts: Facts, command: str) -> str:
     """Format a `safe` command for the examined store, with its namespace and the context that the user chose."""
-    context = f" --context {shlex.quote(facts.context)}" if facts.context else ""
+    context = f" --context {shell.quoted(facts.context)}" if facts.context else ""
     namespace = "" if facts.namespace == NAMESPACE else f" --store-namespace {facts.namespace}"
     return f"`safe{context}{namespace} {command}`"
 
@@ -58,7 +63,7 @@ def reapply(facts: Facts) -> str:
     # Helm sets this annotation on the objects of a release.
     if release := annotations.get(ownership.RELEASE):
         namespace = annotations.get(ownership.RELEASE_NAMESPACE, facts.namespace)
-        return f"`helm -n {namespace} upgrade {release} CHART --reuse-values`"
+        return f"`helm -n {shell.names(namespace)} upgrade {shell.names(release)} CHART --reuse-values`"
     options = list(_install_options(statefulset, control))
     if facts.namespace != NAMESPACE:
         options.insert(0, f"--namespace {facts.namespace}")
@@ -80,7 +85,7 @@ def _install_options(statefulset: Any, control: Any) -> Iterator[str]:
         if len(peers := _peers(spec)) != len(_peers(default)) and len(peers) in manifests.REPLICAS:
             yield f"--replicas {len(peers)}"
         if (image := main_container(spec).get("image")) != main_container(default)["image"]:
-            yield f"--image {image}"
+            yield f"--image {shell.names(str(image))}"
         claims = spec.get("volumeClaimTemplates")
         if not claims:
             yield "--ephemeral"
@@ -94,7 +99,7 @@ def _install_options(statefulset: Any, control: Any) -> Iterator[str]:
     if control is not None and "template" in control["spec"]:
         default, spec = defaults["Deployment"]["spec"], control["spec"]
         if (image := main_container(spec).get("image")) != main_container(default)["image"]:
-            yield f"--control-image {image}"
+            yield f"--control-image {shell.names(str(image))}"
         yield from _env_options(spec, default)
 
 
@@ -102,15 +107,15 @@ def _env_options(spec: Any, default: Any) -> Iterator[str]:
     """Yield the `safe install` options for the environment variables that differ from the defaults."""
     for name, option in _VALUE_OPTIONS.items():
         if (value := env_value(spec, name)) not in ("", env_value(default, name)):
-            yield f"{option} {shlex.quote(value)}"
+            yield f"{option} {shell.quoted(value)}"
     yield from (option for name, option in _FLAG_OPTIONS.items() if env_value(spec, name) == "true")
 
 
 def _storage_options(claim: Any, default: Any) -> Iterator[str]:
     """Yield the `safe install` options for a PVC template's StorageClass and size, if they are not the defaults."""
     if "storageClassName" in claim:
-        # An empty name means no StorageClass, and is written as '' for the shell.
-        yield f"--storage-class {claim['storageClassName'] or repr('')}"
+        # An empty name means no StorageClass.
+        yield f"--storage-class {shell.quoted(claim['storageClassName'] or '')}"
     if (size := claim["resources"]["requests"]["storage"]) != default["resources"]["requests"]["storage"]:
         yield f"--storage-size {size}"
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from node.errors import describe_unexpected
 from statefulset import output
 from statefulset.doctor import (
     appliers,
@@ -72,8 +73,17 @@ CHECKS: Final[tuple[Check, ...]] = (
 
 def examine(facts: Facts) -> list[Finding]:
     """Run every check and return the findings, worst first."""
-    findings = [finding for check in CHECKS for finding in check(facts)]
+    findings = [finding for check in CHECKS for finding in _run(check, facts)]
     return sorted(findings, key=lambda finding: WORST_FIRST.index(finding.level))
+
+
+def _run(check: Check, facts: Facts) -> Iterator[Finding]:
+    """Yield the findings of a check. Teams write the objects that it reads, so its failure must not end the others."""
+    try:
+        yield from check(facts)
+    except Exception as error:
+        what = f"a check could not be completed: {describe_unexpected(error)}"
+        yield Finding("doctor", "FAIL", what, "report this as a bug; the other findings are valid")
 
 
 def relevant(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:

@@ -6,9 +6,9 @@ is shared with others. And a secret is older than its namespace after a restore,
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Container, Iterator, Mapping, Sequence
 
+from node.model import shell
 from node.model.answers import Secret
 from statefulset.doctor import commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
@@ -64,7 +64,7 @@ def _finding(facts: Facts, namespace: str, orphans: Sequence[str], grants: Seque
     left += [f"grants ({few([f'{name} to {grant}' for name, grant in grants])})"] if grants else []
     steps = [["purge", *orphans[:_MAX_PURGED]]] if orphans else []
     steps += [["revoke", *pair] for pair in grants[:MAX_NAMED]]
-    remedy = "if it is gone for good: " + ", ".join(commands.safe(facts, shlex.join(step)) for step in steps)
+    remedy = "if it is gone for good: " + ", ".join(commands.safe(facts, shell.quoted(*step)) for step in steps)
     if len(orphans) > _MAX_PURGED or len(grants) > MAX_NAMED:
         remedy += ", and run this command again for the rest"
     what = f"the namespace {namespace} does not exist, and whoever creates it inherits {' and '.join(left)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model import kube_paths
 from node.model.evidence import JOB_KINDS
 from sidecar.settings.notify_rule import RESTART
 from statefulset.injector.annotations import PREFIX
@@ -22,9 +23,13 @@ def wants_restart(annotations: Mapping[str, str] | None) -> bool:
 
 
 def owner(metadata: Mapping[str, Any]) -> tuple[str, str]:
-    """Return the kind and name of an object's controller, or ("", "") if it has none."""
+    """Return the kind and name of an object's controller, or ("", "") if it has none.
+
+    An object declares its own owner, and Kubernetes accepts any name for it. An impossible one counts as none.
+    """
     controllers = (reference for reference in metadata.get("ownerReferences") or () if reference.get("controller"))
-    return next(((reference["kind"], reference["name"]) for reference in controllers), ("", ""))
+    kind, name = next(((reference["kind"], reference["name"]) for reference in controllers), ("", ""))
+    return (kind, name) if kube_paths.is_object_name(name) else ("", "")
 
 
 def warnings(metadata: Mapping[str, Any]) -> list[str]:

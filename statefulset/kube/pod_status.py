@@ -20,8 +20,13 @@ Document = Mapping[str, Any]
 
 
 def ms(moment: str | None) -> int:
-    """Convert an API server timestamp to milliseconds since the epoch, or None to 0."""
-    return round(datetime.fromisoformat(moment).timestamp() * 1000) if moment else 0
+    """Convert an API server timestamp to milliseconds since the epoch. Return 0 for None, and for a year that only
+    Kubernetes accepts, such as 0000 in an Event that a team has written.
+    """
+    try:
+        return round(datetime.fromisoformat(moment).timestamp() * 1000) if moment else 0
+    except ValueError:
+        return 0
 
 
 def condition(document: Document, kind: str) -> Document:

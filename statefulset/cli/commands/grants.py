@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
-import shlex
 from collections.abc import Sequence
 
 import click
 
-from node.model import queries, requests, routes
+from node.model import queries, requests, routes, shell
 from statefulset import output
 from statefulset.cli import answers, arguments, cluster_notes, options, parsing, printing, rotation_warnings
 from statefulset.client.decoding import to_json
@@ -69,7 +68,7 @@ def revoke(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float)
         still_granted = [f"{workload} still gets {name}, through {grant}" for workload, grant in outcome.still]
         if not as_json:  # with --json they are part of the result, or of the error below
             for line, (_, grant) in zip(still_granted, outcome.still, strict=True):
-                output.note(f"warning: {line}; to revoke that too: safe revoke {name} {shlex.quote(grant)}")
+                output.note(f"warning: {line}; to revoke that too: safe revoke {name} {shell.quoted(grant)}")
         if outcome.absent:
             absent = f"{name} was not granted to {', '.join(outcome.absent)} by that name"
             hint = f"`safe get {name}` shows its grants" + (
