@@ -25,8 +25,7 @@ def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tu
     """
     strategy = spec.get("updateStrategy") or {}
     if spec.get("paused"):
-        deployment = shell.names(f"deployment/{name}")
-        return pods, f"it is paused; it will be restarted after `kubectl rollout resume {deployment}`"
+        return pods, f"it is paused; it will be restarted after `kubectl rollout resume deployment/{shell.names(name)}`"
     if strategy.get("type") == "OnDelete":
         return pods, "its update strategy is OnDelete; delete its pods"
     partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0

@@ -166,7 +166,7 @@ class SecretReconciler:
 
     def _write_status(self, resource: Document, status: dict[str, Any]) -> None:
         if status != resource.get("status"):
-            self._api.patch(path_of(reconcile.name_of(resource)) + "/status", {"status": status})
+            self._api.patch(kube_paths.below(path_of(reconcile.name_of(resource)), "status"), {"status": status})
 
     def _read_secret(self, resource: Document) -> tuple[Secret | None, tuple[Version, ...]]:
         """Return the secret, with its history if the outcome of a canary depends on that."""
