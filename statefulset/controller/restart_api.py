@@ -29,6 +29,8 @@ MAX_PODS_PER_WORKLOAD: Final = 5
 """How many pods of one workload get an Event."""
 MAX_WORKLOADS_PER_PASS: Final = 10
 """How many workloads get Events in one reconciliation. The Lease is renewed only between tasks."""
+_EVICTION_LABELS: Final = {"raftsafe.io/eviction": "true"}
+"""Selects the admission policy that checks the pod (base/control/limits.yaml). Another one requires it."""
 
 
 def may_restart(api: Api, namespace: str) -> bool:
@@ -91,7 +93,7 @@ class Namespace:
         eviction = {
             "apiVersion": "policy/v1",
             "kind": "Eviction",
-            "metadata": {"namespace": self.name, "name": pod["name"]},
+            "metadata": {"namespace": self.name, "name": pod["name"], "labels": _EVICTION_LABELS},
             "deleteOptions": {"preconditions": {"uid": pod["uid"]}},
         }
         return self._api.create_on(f"{self._pods_path}/{pod['name']}/eviction", eviction)
