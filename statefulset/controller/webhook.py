@@ -235,26 +235,41 @@ class _Configurations:
         metadata = self._metadata(name, source)
         if metadata is None:
             return  # the store's namespace is being deleted
-        path = self._path(name)
         body = {**source, "metadata": metadata, "webhooks": desired_webhooks(source, self._namespace, authority)}
-        if existing is None:
-            body["metadata"] = {key: metadata[key] for key in _RECREATED if key in metadata}
-            # The role is limited to this name, and server-side apply is the only way to create an object that has the
-            # name in the request's path.
-            stored = self._api.patch(path, body, "apply", fieldManager=CONTROL, force="true")
-            log.warning("the %s %s was missing, and has been created", self._kind, name)
-        else:
-            stored = self._api.replace(path, body)
-            if stored is not None and stored["webhooks"] != existing["webhooks"]:
-                log.info("the %s %s now matches its manifest and has the webhook's CA", self._kind, name)
+        try:
+            stored = self._write(name, existing, body)
+        except ForbiddenError:
+            # The admission policy denies restoring an overlay that matches more than the packaged webhooks. It allows
+            # keeping the present ones, and creating the packaged ones.
+            allowed = {"webhooks": (existing or _packaged(name, self._kind)).get("webhooks")}
+            webhooks = desired_webhooks(allowed, self._namespace, authority)
+            if webhooks == body["webhooks"]:
+                raise
+            stored = self._write(name, existing, {**body, "webhooks": webhooks})
+            log.warning("the %s %s may not be restored as it was applied: apply it again", self._kind, name)
         # `stored` is None if somebody else changed the configuration meanwhile. The next call then tries again.
         if stored is not None:
             # A recreated configuration has lost the record of who owns which field, so take that from its source.
             with_owners = stored if existing else source
-            stored = self._release_fields(path, stored, with_owners)
+            stored = self._release_fields(self._path(name), stored, with_owners)
         if stored is not None:
             self._last_stored[name], self._reconciled[name] = stored, (stored["metadata"]["resourceVersion"], authority)
             self.missing_since.pop(name, None)
+
+    def _write(self, name: str, existing: Document | None, body: Document) -> Document | None:
+        """Create the configuration or replace `existing`. Return None if somebody else has changed it meanwhile."""
+        if existing is None:
+            metadata = {key: body["metadata"][key] for key in _RECREATED if key in body["metadata"]}
+            # The role is limited to this name, and server-side apply is the only way to create an object that has the
+            # name in the request's path.
+            created = {**body, "metadata": metadata}
+            stored = self._api.patch(self._path(name), created, "apply", fieldManager=CONTROL, force="true")
+            log.warning("the %s %s was missing, and has been created", self._kind, name)
+            return stored
+        stored = self._api.replace(self._path(name), body)
+        if stored is not None and stored["webhooks"] != existing.get("webhooks"):
+            log.info("the %s %s now matches its manifest and has the webhook's CA", self._kind, name)
+        return stored
 
     def _source(self, name: str, existing: Document | None) -> Document:
         """Return the document on which to base the configuration.
