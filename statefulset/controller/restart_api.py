@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from node.model import kube_paths
 from sidecar.wire import reasons
 from statefulset.controller import event_schedule, restart_plan
 from statefulset.controller.restart_plan import RESTARTED_AT, Metadata, Workload
@@ -50,7 +51,7 @@ class Namespace:
 
     def __init__(self, api: Api, name: str) -> None:
         self._api, self.name = api, name
-        self._pods_path = f"/api/v1/namespaces/{name}/pods"
+        self._pods_path = kube_paths.PODS.within(name)
         # The owner of each ReplicaSet that has been read, or the ReplicaSet itself if it has none.
         self._owners: dict[Workload, Workload] = {}
         listed = api.items(self._pods_path, NAMES_ONLY, labelSelector=INJECTED)
@@ -61,7 +62,7 @@ class Namespace:
         controller = restart_plan.controller_of(pod)
         kind, name = controller
         if kind == REPLICA_SET and controller not in self._owners:
-            replica_set = self._api.get(f"/apis/apps/v1/namespaces/{self.name}/replicasets/{name}")
+            replica_set = self._api.get(kube_paths.REPLICA_SETS.one(self.name, name))
             # An owner is a kind and a name. Both are empty if there is none.
             replica_set_owner = ("", "") if replica_set is None else owner(replica_set["metadata"])
             self._owners[controller] = replica_set_owner if replica_set_owner[0] else controller
@@ -69,13 +70,13 @@ class Namespace:
 
     def pods_of_account(self, account: str) -> list[Metadata]:
         """Return the pods of a service account, including those that have not started."""
-        query = {"labelSelector": INJECTED, "fieldSelector": f"spec.serviceAccountName={account}"}
+        query = {"labelSelector": INJECTED, "fieldSelector": kube_paths.by_account(account)}
         listed = self._api.items(self._pods_path, NAMES_ONLY, **query)
         return [restart_plan.summary(pod["metadata"]) for pod in listed]
 
     def path(self, workload: Workload) -> str:
         kind, name = workload
-        return f"/apis/apps/v1/namespaces/{self.name}/{WORKLOADS[kind]}/{name}"
+        return kube_paths.Resource("apps/v1", WORKLOADS[kind]).one(self.name, name)
 
     def read(self, workload: Workload) -> Document | None:
         return self._api.get(self.path(workload))
@@ -96,7 +97,7 @@ class Namespace:
             "metadata": {"namespace": self.name, "name": pod["name"], "labels": _EVICTION_LABELS},
             "deleteOptions": {"preconditions": {"uid": pod["uid"]}},
         }
-        return self._api.create_on(f"{self._pods_path}/{pod['name']}/eviction", eviction)
+        return self._api.create_on(kube_paths.PODS.one(self.name, pod["name"], "eviction"), eviction)
 
     def delete_if_unready(self, pod: Metadata, account: str) -> bool:
         """Delete the pod if it is not Ready, and return whether it was deleted.
@@ -105,10 +106,10 @@ class Namespace:
         that account and still has the same UID.
         """
         name, uid = pod["name"], pod["uid"]
-        for current in self._api.items(self._pods_path, fieldSelector=f"metadata.name={name}"):
+        for current in self._api.items(self._pods_path, fieldSelector=kube_paths.by_name(name)):
             same_account = (current["spec"].get("serviceAccountName") or "default") == account
             if pod_status.uid(current) == uid and same_account and not pod_status.is_ready(current):
-                return self._api.delete(f"{self._pods_path}/{name}", uid=uid)
+                return self._api.delete(kube_paths.PODS.one(self.name, name), uid=uid)
         return False
 
 

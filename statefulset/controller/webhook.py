@@ -20,6 +20,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from node.model import kube_paths
 from statefulset.installation import CONTROL, MUTATING, STATEFULSET, STORE_LABEL, VALIDATING, WEBHOOK, webhook_name
 from statefulset.kube import ownership
 from statefulset.kube.api import NAMES_ONLY, Api, Document
@@ -27,8 +28,8 @@ from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
 
-API_GROUP: Final = "/apis/admissionregistration.k8s.io/v1"
-NAMESPACES: Final = "/api/v1/namespaces"
+API_GROUP: Final = kube_paths.root("admissionregistration.k8s.io/v1")
+NAMESPACES: Final = kube_paths.NAMESPACES.everywhere()
 TAKE_OVER_SECONDS: Final = 30.0
 """How long the default configuration must be missing before another store creates it. Its previous owner, if it still
 exists, recreates it sooner.
@@ -209,7 +210,7 @@ class _Configurations:
         """When each configuration that does not exist was first found missing, by name."""
 
     def _path(self, name: str) -> str:
-        return f"{API_GROUP}/{self._kind.lower()}s/{name}"
+        return kube_paths.below(API_GROUP, f"{self._kind.lower()}s", name)
 
     def read(self, name: str) -> Document | None:
         """Return a configuration or None, and track since when it has been missing."""
@@ -304,7 +305,7 @@ class _Configurations:
         """Return whether a missing configuration was, or may have been, deleted together with the store."""
         if self._now() - self.missing_since[name] < RECREATE_AFTER_SECONDS:
             return True
-        return self._api.get(f"/apis/apps/v1/namespaces/{self._namespace}/statefulsets/{STATEFULSET}") is None
+        return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, STATEFULSET)) is None
 
     def _metadata(self, name: str, source: Document) -> Document | None:
         """Return the configuration's metadata, with the store's namespace as its owner. Return None if that namespace
@@ -317,7 +318,7 @@ class _Configurations:
             "annotations": {**ownership.annotations_of(source), STORE_LABEL: self._namespace},
         }
         try:
-            namespace = self._api.get(f"{NAMESPACES}/{self._namespace}")
+            namespace = self._api.get(kube_paths.NAMESPACES.named(self._namespace))
         except ForbiddenError:
             return metadata
         if namespace is None or namespace["metadata"].get("deletionTimestamp"):
