@@ -18,6 +18,7 @@ from sidecar.wire import names
 from statefulset import DOCS, VERSION
 from statefulset.cli import global_options, spellings
 from statefulset.cli.arguments import Context, is_workload
+from statefulset.cli.in_image import refuse_in_image
 from statefulset.cli.parsing import Group
 from statefulset.client.connection import ClusterOptions
 from statefulset.installation import NAMESPACE
@@ -155,6 +156,7 @@ def _unavailable_command(name: str, package: str) -> click.Command:
 
     def run() -> None:
         if name == "dev":
+            refuse_in_image(name, extra="dev")
             from statefulset.dev.errors import require_linux
 
             require_linux(name)  # elsewhere, no package would help

@@ -25,6 +25,7 @@ COPY sidecar sidecar
 COPY statefulset statefulset
 RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-isolation -w dist . \
  && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
+ && statefulset/images/prune node /opt/raftsafe/lib/python3*/site-packages \
  && /opt/raftsafe/bin/python -B -P statefulset/images/bytecode
 
 FROM system

@@ -33,8 +33,8 @@ COPY sidecar sidecar
 COPY statefulset statefulset
 RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-isolation -w dist . \
  && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
- && cd /opt/raftsafe && rm -r lib/python3*/site-packages/node lib/python3*/site-packages/statefulset \
-    bin/safe bin/safe-node bin/safe-control \
+ && statefulset/images/prune sidecar /opt/raftsafe/lib/python3*/site-packages \
+ && cd /opt/raftsafe && rm bin/safe bin/safe-node bin/safe-control \
  && mkdir libexec && mv bin/safe-sidecar libexec && cp /build/statefulset/images/safe-sidecar bin \
  && python3 -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
 COPY --from=launcher /launcher /opt/raftsafe

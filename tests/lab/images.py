@@ -81,9 +81,8 @@ def patched(folder: Path, source: Path = ROOT) -> list[Path]:
         archive, image = folder / f"{name}.tar", f"localhost/raftsafe/{name}:{code['version']}"
         with _committed(f"{prefix}/{name}:{version}", archive, image) as (_, root):
             (site,) = root.glob("opt/raftsafe/lib/python3*/site-packages")
+            install(name, source, site)
             for package in (each for each in PACKAGES if (site / each).is_dir()):
-                shutil.rmtree(site / package)
-                shutil.copytree(source / package, site / package, ignore=shutil.ignore_patterns("__pycache__"))
                 compiling = ["/usr/bin/python3", "-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
                 run("chroot", root, *compiling, f"/{site.relative_to(root)}/{package}")
         return archive
@@ -91,6 +90,17 @@ def patched(folder: Path, source: Path = ROOT) -> list[Path]:
     folder.mkdir(parents=True, exist_ok=True)
     with ThreadPoolExecutor() as pool:
         return list(pool.map(one, NAMES))
+
+
+def install(name: str, source: Path, site: Path) -> None:
+    """Put into `site` the parts of raftsafe that the image `name` has if it is built from `source`."""
+    prune = source / "statefulset" / "images" / "prune"
+    # Before 0.7.0, only the sidecar's image left anything out.
+    for package in ("sidecar",) if name == "sidecar" and not prune.exists() else PACKAGES:
+        shutil.rmtree(site / package, ignore_errors=True)
+        shutil.copytree(source / package, site / package, ignore=shutil.ignore_patterns("__pycache__"))
+    if prune.exists():
+        run(prune, name, site)
 
 
 def static(archive: Path, image: str, program: str, code: str, *config: str) -> Path:

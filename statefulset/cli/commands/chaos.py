@@ -19,8 +19,8 @@ import click
 from sidecar.settings.duration import SECOND, nanoseconds
 from statefulset import output
 from statefulset.cli import global_options, options, parsing, spellings
+from statefulset.cli.in_image import refuse_in_image
 from statefulset.client.errors import DONE, REFUSED, usage
-from statefulset.dev.errors import require_linux
 
 if TYPE_CHECKING:
     from statefulset.chaos.plan import Order, RunSettings
@@ -159,6 +159,9 @@ def local(
       safe chaos local --percentage 100 --interval 20s      all nodes at once
       safe chaos local --partition                          drop packets instead of killing nodes
     """
+    refuse_in_image("chaos local", extra="dev", exit_code=REFUSED)
+    from statefulset.dev.errors import require_linux
+
     require_linux("chaos local")
     global_options.note_ignored()
     from statefulset import signals

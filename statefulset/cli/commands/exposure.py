@@ -13,6 +13,7 @@ import click
 from node.model.basic import MAX_INT
 from sidecar.wire import names
 from statefulset.cli import arguments, options, parsing, spellings
+from statefulset.cli.in_image import refuse_in_image
 from statefulset.cli.input import times
 from statefulset.client.errors import REFUSED, ClientError, reading, usage
 from statefulset.exposure.logs import EXPORT_HINT
@@ -123,12 +124,13 @@ def exposure(
         raise usage("--version needs --secret")
     if criteria.get("since", 0) > min(criteria.get("until", MAX_INT), time.time() * 1000):
         raise usage("--since is after --until, or in the future", "a duration means that long ago")
+    refuse_in_image("audit exposure")
     try:
         from statefulset.exposure import inquiry
     except ModuleNotFoundError as error:
         if "sqlite3" not in (error.name or ""):
             raise
-        hint = "run it on your own computer: raftsafe's images do not include SQLite"
+        hint = "use a Python that was built with SQLite"
         raise usage("this command needs Python's sqlite3 module", hint) from None
     try:
         with (

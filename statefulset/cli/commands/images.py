@@ -10,6 +10,7 @@ import click
 
 from statefulset import reader, released
 from statefulset.cli import parsing
+from statefulset.cli.in_image import refuse_in_image
 from statefulset.client.errors import usage
 from statefulset.output import note_verbatim
 
@@ -42,6 +43,7 @@ def images(base: str | None, tag: str | None, prefix: str | None, output: str | 
       safe images --output out
       ctr -n k8s.io images import out/node.tar       on each; likewise sidecar.tar and control.tar
     """
+    refuse_in_image("images")
     if output == reader.STDIN:
         raise usage("--output takes a directory, not a pipe", "for a directory named - write ./-")
     if ca and not reader.is_file(ca):

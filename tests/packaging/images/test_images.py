@@ -18,8 +18,7 @@ from ...waiting import until
 
 NAMES = ("node", "sidecar", "control")
 MIB = 1 << 20
-ON_DEMAND = re.compile("/kubernetes/client/(api|models)/")
-"""Modules that have byte code only if raftsafe loads them."""
+UNUSED = {"rich", "pygments", "markdown_it", "mdurl", "trustme", "aiohttp_retry", "cffi", "pycparser"}
 
 
 def packages(image) -> set[str]:
@@ -32,7 +31,7 @@ def test_the_sizes_are_told_and_kept(images):
         ours = sum(p.lstat().st_size for p in (images[name].root / "opt/raftsafe").rglob("*") if p.is_file())
         print(f"\n{name}: {images[name].size / MIB:.0f} MiB, of which raftsafe and its packages {ours / MIB:.0f} MiB")
     assert images["sidecar"].size < 70 * MIB
-    assert images["node"].size < 150 * MIB and images["control"].size < 150 * MIB
+    assert images["node"].size < 125 * MIB and images["control"].size < 125 * MIB
     ours = sum(p.lstat().st_size for p in (images["sidecar"].root / "opt/raftsafe").rglob("*") if p.is_file())
     assert ours < 10 * MIB, "what every pod carries"
 
@@ -88,7 +87,7 @@ def test_what_an_image_says_of_itself(images, name):
 @pytest.mark.parametrize("name", NAMES)
 def test_nothing_is_left_to_compile_or_to_install(images, name):
     (folder,) = images[name].root.glob("opt/raftsafe/lib/python3*/site-packages")
-    sources = [path for path in folder.rglob("*.py") if not ON_DEMAND.search(str(path))]
+    sources = list(folder.rglob("*.py"))
     bare = [
         path for path in sources if not list((path.parent / "__pycache__").glob(f"{path.stem}.cpython-*.pyc"))
     ]  # fmt: skip
@@ -109,28 +108,22 @@ for name, module in list(sys.modules.items()):
     if (cached := vars(module).get("__cached__")) and not os.path.exists(cached):
         print("uncompiled", name)
 """
-NOT_FOR_IMAGES = (
-    "statefulset.dev.",
-    "statefulset.cli.commands.dev",
-    "statefulset.chaos.local",
-    "statefulset.chaos.links",
-    "statefulset.exposure.",
-)
-"""What needs trustme, rich or SQLite, and runs only on a user's computer."""
 
 
 @pytest.mark.parametrize("name", ["node", "control"])
 def test_all_that_raftsafe_imports_is_present_and_compiled(images, name):
     returned, out, err = images[name].run("-c", IMPORT_ALL, entrypoint=["python"])
     assert returned == 0, err
-    assert [line for line in out.splitlines() if not line.split()[-1].startswith(NOT_FOR_IMAGES)] == []
+    assert out == ""
 
 
 @pytest.mark.parametrize("name", ["node", "control"])
 def test_packages_that_no_image_loads_are_left_out(images, name):
-    assert not {"rich", "pygments", "markdown_it", "mdurl", "trustme"} & packages(images[name])
+    assert not UNUSED & packages(images[name])
     (kubernetes,) = images[name].root.glob("opt/raftsafe/lib/python3*/site-packages/kubernetes")
     assert (kubernetes / "client").is_dir() and not (kubernetes / "aio").exists()
+    assert {path.stem for path in kubernetes.glob("client/api/*.py")} == {"__init__", "coordination_v1_api"}
+    assert not (kubernetes.parent / "statefulset" / "dev").exists()
 
 
 def test_the_sidecar_has_only_the_sidecar(images):
@@ -147,6 +140,8 @@ def test_the_sidecar_has_only_the_sidecar(images):
         ("node", ["safe"], ["--version"], 0, "safe 0."),
         ("node", ["safe"], ["install", "--review"], 0, "StatefulSet"),
         ("node", ["safe"], ["chaos", "pods", "--help"], 0, "chaos pods"),
+        ("node", ["safe"], ["dev"], 2, "images do not include `safe dev`"),
+        ("node", ["safe-sidecar"], ["--help"], 0, "usage: safe-sidecar"),
         ("node", ["safe-control"], ["--version"], 0, "safe-control 0."),
         ("control", None, ["--version"], 0, "safe-control 0."),
         ("control", ["safe-control"], ["run"], 70, "SAFE_SIDECAR_IMAGE"),
