@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import shlex
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
+from node.model import shell
 from sidecar.settings.duration import SECOND, nanoseconds
 from statefulset import output
 from statefulset.cli import global_options, options, parsing, spellings
@@ -191,7 +191,7 @@ def local(
         return 128 + stopped.number
     flags = [flag for flag, is_set in (("--wipe", wipe), ("--partition", part)) if is_set]
     repeat_command = ["safe", "chaos", "local", *repeat_options(settings), "--nodes", nodes, *flags]
-    return print_report(record, shlex.join(repeat_command), as_json, page)
+    return print_report(record, shell.quoted(*repeat_command), as_json, page)
 
 
 @chaos.command(short_help="Delete pods of a store that is installed in a cluster.", sections=RUN_SECTIONS)
@@ -258,7 +258,7 @@ def pods(
         f"--namespace={namespace}",
         *repeat_options(settings),
     ]
-    return print_report(record, shlex.join(repeat_command), as_json, page)
+    return print_report(record, shell.quoted(*repeat_command), as_json, page)
 
 
 def kubeconfig_user(namespace: str) -> tuple[KubeconfigUser, str]:
