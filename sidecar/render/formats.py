@@ -98,7 +98,7 @@ def render(rule: RenderRule, secrets: Secrets, own_namespace: str) -> bytes:
     """Render a file in a built-in format from exactly these secrets. Raises RenderError, also if it is too large."""
     data = render_unlimited(rule, secrets, own_namespace)
     if len(data) > MAX_RENDERED_BYTES:
-        raise RenderError(f"{rule.path}: {len(data)} bytes, the limit is {MAX_RENDERED_BYTES}")
+        raise RenderError(f"{rule.path}: it is too large, the limit is {MAX_RENDERED_BYTES} bytes")
     return data
 
 

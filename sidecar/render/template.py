@@ -3,8 +3,8 @@
 Jinja2 would permanently cost the sidecar 4 MiB, and a template can loop or grow without end. A separate process has
 limits on time and memory, can be killed at any moment, and blocks nothing. A template cannot open files.
 
-Errors never contain a secret value: a message from Jinja2 is repeated only if each of its words occurs in the template
-or is one of Jinja2's own.
+Errors never contain a part of a secret value. A failed lookup repeats no name that the template has computed
+(literals.py), and a message from Jinja2 is repeated only if each of its words occurs in the template or is its own.
 
 The process reads msgpack [own namespace, {name: {field: bytes}}, [[path, template, [names]]], [removed names]] from
 stdin, and writes the result of render_all() to stdout.
@@ -29,7 +29,7 @@ from typing import Any, Final
 import msgpack
 
 from sidecar import memory
-from sidecar.render import formats
+from sidecar.render import formats, literals
 from sidecar.render.formats import MAX_RENDERED_BYTES, RenderError
 from sidecar.render.values import (
     NOT_DATA,
@@ -61,6 +61,7 @@ _JINJA_WORDS: Final = frozenset(_WORDS.split())
 _MESSAGE_WORD: Final = re.compile(r"""['"(]?(.*?)(?:\(\))?['")]?[.,:;]?""")
 """Matches one word of a message, and captures it without the punctuation that Jinja2 puts around it."""
 
+_PLAIN_FIELD: Final = literals.Literal(names.PLAIN_FIELD)
 NO_BASE64: Final = "a value is not base64"
 NO_JSON: Final = "a value is not JSON"
 UNRESERVED: Final = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
@@ -86,14 +87,14 @@ class SecretFunction:
         self._secrets = secrets
         self._own_namespace = own_namespace
 
-    def __call__(self, name: str, field: str = names.PLAIN_FIELD) -> str | Binary:
+    def __call__(self, name: str, field: str = _PLAIN_FIELD) -> str | Binary:
         """Return a field's value. A name without a namespace is in the pod's. Raises RenderError if it is missing."""
         fields: dict[str, str | Binary] | None = self._secrets.get(formats.qualified(str(name), self._own_namespace))
-        if fields is None:
-            raise RenderError(f"there is no secret {name}")
-        if field not in fields:
-            raise RenderError(f"{name} has no field {field}")
-        return fields[field]
+        if fields is not None and field in fields:
+            return fields[field]
+        if not (isinstance(name, literals.Literal) and (fields is None or isinstance(field, literals.Literal))):
+            raise RenderError(literals.COMPUTED_NAME)
+        raise RenderError(f"there is no secret {name}" if fields is None else f"{name} has no field {field}")
 
 
 class Visible(dict[str, dict[str, str | Binary]]):
@@ -174,6 +175,7 @@ def parse(sandbox: Any, template: str) -> Any:
     tree = sandbox.parse(template)
     for concat in list(tree.find_all(nodes.Concat)):
         concat.nodes = [nodes.Filter(node, "string", [], [], None, None, lineno=node.lineno) for node in concat.nodes]
+    literals.mark(tree)
     return tree.set_environment(sandbox)
 
 
@@ -234,11 +236,20 @@ def is_safe_to_show(message: str, template: str) -> bool:
 def create_sandbox() -> Any:
     """Builds the sandbox. Raises ImportError without jinja2."""
     import jinja2
+    from jinja2.filters import do_attr
     from jinja2.sandbox import ImmutableSandboxedEnvironment
 
     class Sandbox(ImmutableSandboxedEnvironment):
         # Jinja2 then looks up `%` in `binop_table`, where it is replaced below.
         intercepted_binops = frozenset({"%"})
+        code_generator_class = literals.code_generator()
+        literal = literals.Literal
+
+        def getattr(self, obj: Any, attribute: str) -> Any:
+            return literals.without_computed_name(super().getattr(obj, attribute), attribute)
+
+        def getitem(self, obj: Any, argument: Any) -> Any:
+            return literals.without_computed_name(super().getitem(obj, argument), argument)
 
         def call(self, context: Any, function: Any, /, *arguments: Any, **named: Any) -> Any:
             """Call a function or method from a template, and wrap the values that it formats or returns for safe
@@ -259,12 +270,13 @@ def create_sandbox() -> Any:
         undefined=jinja2.StrictUndefined, autoescape=False, keep_trailing_newline=True, finalize=printable
     )
     sandbox.binop_table["%"] = percent
-    filters: dict[str, Callable[[Any], Any]] = {
+    filters: dict[str, Callable[..., Any]] = {
         "sh": quoting_filter(formats.quoted_shell),
         "json": structured_filter(formats.quoted_json),
         "yaml": structured_filter(formats.quoted_yaml),
         "properties": quoting_filter(formats.escaped_property),
         "pprint": to_json,
+        "attr": lambda value, name: literals.without_computed_name(do_attr(sandbox, value, name), None),
         "b64encode": b64encode,
         "b64decode": b64decode,
         "fromjson": fromjson,
@@ -328,6 +340,7 @@ CONSTANT_MESSAGES: Final = frozenset(
         NOT_SCALAR,
         NO_BASE64,
         NO_JSON,
+        literals.COMPUTED_NAME,
         "a value with a NUL byte cannot be an environment variable",
     }
 )

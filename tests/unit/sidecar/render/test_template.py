@@ -263,3 +263,21 @@ def test_oom_score_is_raised_before_inspection_is_blocked():
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True)
     assert done.stdout.strip() == "1000"
+
+
+@pytest.mark.parametrize(
+    "lookup",
+    [
+        "secret(X)", "secret('db', X)", "secret(name=X)", "secret(X, 'a')", "secrets[X].a", "secrets['shop/db'][X]",
+        "[][X|length]", "{}|attr(X)", "[{}]|map(attribute=X)|join", "('{0.' ~ X ~ '}').format({})",
+        "('{0[' ~ X ~ ']}').format({})", "[{}]|sort(attribute=X)|map(attribute=X)|first", "[secret][0](X)",
+    ],
+)  # fmt: skip
+@pytest.mark.parametrize("part", ["", "[0]"])
+def test_error_of_a_computed_lookup_is_the_same_for_every_value(lookup, part):
+    text = "{# m 1 22 upstream #}{% set found = " + lookup.replace("X", f"secret('db'){part}") + " %}\n{{ found }}"
+    errors = {
+        render_all("shop", {"shop/db": {"value": value}}, [("f", text, ["shop/db"])])[2]["f"]
+        for value in (b"m", b"upstream", b"found", b"a", b"secret", b"Zq8", b"w" * 22)
+    }
+    assert len(errors) == 1, errors
