@@ -115,6 +115,11 @@ def uses(receipt: Sidecar, secret: str) -> bool:
     return not named or secret in named
 
 
+def is_foreign(receipt: Sidecar, secret: str) -> bool:
+    """Return whether a secret is from another namespace, and the pod does not name it. Anybody can grant such a one."""
+    return not (secret.startswith(f"{receipt.namespace}/") or secret in receipt.want or secret in receipt.named)
+
+
 def relied_on(receipt: Sidecar) -> dict[str, int]:
     """Return the delivered version of each secret that the pod names or that is in the pod's namespace."""
     named, own = {*receipt.want, *receipt.named}, f"{receipt.namespace}/"

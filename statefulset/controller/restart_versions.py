@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from node.model import grants, routes
 from node.model.answers import Canary, Secret, Sidecar, Version
+from statefulset.client import merge
 from statefulset.client.errors import ClientError
 from statefulset.controller.restart_pauses import MAX_PAUSE_SECONDS
 from statefulset.controller.store import Store
@@ -101,11 +102,17 @@ class Versions:
         is_applying = bool(secret.applying) and secret.applier == account
         return step != "idle" or is_applying or self._ending.get(name) == version
 
+    def paced_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
+        """Return the paced versions that a pod has in its files, and that its application has not started with."""
+        account = f"{receipt.namespace}/{receipt.serviceaccount}"
+        changed = ((name, receipt.placed.get(name, 0)) for name, _ in _started_by_choice(receipt))
+        return {(name, version) for name, version in changed if self.is_paced(name, version, account)}
+
     def rotated_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets that were rotated in one step since a pod's application started, with the versions in the
         pod's files. The old value may have leaked, and other pods reject it, so a restart may skip the pause.
         """
-        started = (receipt.started or {}).items()
+        started = _started_by_choice(receipt)
         return {(name, receipt.placed.get(name, 0)) for name, version in started if version < self._rotated_at(name)}
 
     def rolled_back_in(self, receipts: Iterable[Sidecar]) -> set[tuple[str, int]]:
@@ -113,7 +120,7 @@ class Versions:
         return {
             (name, entry.version)
             for receipt in receipts
-            for name, started in (receipt.started or {}).items()
+            for name, started in _started_by_choice(receipt)
             for entry in self._history(name)
             if entry.restores and started < entry.version <= receipt.placed.get(name, 0)
         }
@@ -128,7 +135,7 @@ class Versions:
         account = f"{receipt.namespace}/{receipt.serviceaccount}"
         return {
             (name, receipt.placed[name])
-            for name, version in (receipt.started or {}).items()
+            for name, version in _started_by_choice(receipt)
             if name in receipt.placed and version in self._ended_versions(name, account)
         }
 
@@ -188,6 +195,14 @@ class Versions:
         if name not in self._histories:
             self._histories[name] = () if self._secret(name) is None else self._store.get(routes.HISTORY, name).versions
         return self._histories[name]
+
+
+def _started_by_choice(receipt: Sidecar) -> list[tuple[str, int]]:
+    """Return the changed secrets that may skip the pause between restarts, with the versions in use.
+
+    A foreign secret may not, or any team could restart the workload at will.
+    """
+    return [(name, version) for name, version in (receipt.started or {}).items() if not merge.is_foreign(receipt, name)]
 
 
 def _before_trial(secret: Secret) -> int | None:

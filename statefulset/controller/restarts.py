@@ -12,6 +12,8 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 - An undone canary. Pods that started with its version are replaced at once.
 - An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
+A foreign secret, which is from another namespace and not named by the pod, skips no pause (restart_foreign.py).
+
 Pods without a connection report nothing, and are left to restart_cut_off.py.
 
 Whatever prevents a restart (restart_plan.py) is logged, and recorded as an Event on the pods.
@@ -33,11 +35,13 @@ from node.model import rolling_update
 from node.model.answers import Canary, FirstPod, Sidecar
 from node.model.workloads import not_replaced
 from sidecar.settings.notify_rule import RESTART_DUE
+from statefulset.client import merge
 from statefulset.client.errors import ClientError
 from statefulset.controller import restart_canary, restart_evictions, restart_plan
 from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_evict, may_restart
 from statefulset.controller.restart_canary import Candidate
 from statefulset.controller.restart_cut_off import CutOffRestarts
+from statefulset.controller.restart_foreign import BACKS_OFF, ForeignSteps
 from statefulset.controller.restart_pauses import Pauses, SecretVersion
 from statefulset.controller.restart_plan import Metadata, Outdated, Workload
 from statefulset.controller.restart_reverts import Reverts
@@ -87,6 +91,7 @@ class Restarts:
     ) -> None:
         self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
         self._pauses = Pauses()
+        self._foreign = ForeignSteps()
         self._reverts = Reverts()
         self._cut_off = CutOffRestarts(api, store, served, now, clock)
         self._versions = Versions(store)
@@ -146,7 +151,7 @@ class Restarts:
             self._make_room(namespace, receipts, first, secret, canary)
         if accounts:
             candidates = list(self._candidates(namespace, accounts, receipts, secret, canary))
-            self._try_version(namespace, candidates, secret, canary)
+            self._try_version(namespace, receipts, candidates, secret, canary)
 
     def _make_room(
         self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary
@@ -158,9 +163,15 @@ class Restarts:
         workload, receipt = namespace.workload_of(pod), receipts.get(pod["name"])
         # If the secret was deleted before the canary, the old pods lack what a new one gets.
         cannot_start = "" if receipt is None or canary.absent else restart_plan.cannot_start(receipt)
-        if not self._is_prevented(namespace, workload, [pod], cannot_start):
-            cause = f"so that one new pod tries version {canary.version} of {secret}"
-            restart_evictions.evict(namespace, workload, pod, cause, self._obstacles)
+        if self._is_prevented(namespace, workload, [pod], cannot_start):
+            return
+        path, now = namespace.path(workload), self._clock()
+        is_foreign = merge.is_foreign(receipt, secret) if receipt else not secret.startswith(f"{namespace.name}/")
+        if is_foreign and not (self._pauses.is_over(path, now) and self._foreign.admit(path, "evict", pod["uid"], now)):
+            self._obstacles.report(namespace.name, workload, [pod], BACKS_OFF.format(secret=secret))
+            return
+        cause = f"so that one new pod tries version {canary.version} of {secret}"
+        restart_evictions.evict(namespace, workload, pod, cause, self._obstacles)
 
     def _admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:
         """Return the names of the service accounts whose workloads may be due for a canary, by namespace."""
@@ -176,12 +187,20 @@ class Restarts:
                 accounts.setdefault(namespace, set()).add(name)
         return accounts
 
-    def _try_version(self, namespace: Namespace, candidates: list[Candidate], secret: str, canary: Canary) -> None:
+    def _try_version(
+        self, namespace: Namespace, receipts: Receipts, candidates: list[Candidate], secret: str, canary: Canary
+    ) -> None:
         """Restart the workloads that are due to try the canary's version, and remember those restarts."""
         trial, cause = (secret, canary.version), f"to try version {canary.version} of {secret}"
         for chosen in restart_canary.due(candidates, canary):
-            previous = restart_plan.restarted_at(chosen.document["spec"])
-            if moment := self._restart(namespace, chosen.workload, chosen.document, chosen.waiting, {trial}, cause):
+            is_foreign = all(merge.is_foreign(receipts[pod["name"]], secret) for pod in chosen.waiting)
+            if is_foreign and not self._pauses.is_over(namespace.path(chosen.workload), self._clock()):
+                self._obstacles.report(namespace.name, chosen.workload, chosen.waiting, BACKS_OFF.format(secret=secret))
+                continue
+            paced, previous = set() if is_foreign else {trial}, restart_plan.restarted_at(chosen.document["spec"])
+            if moment := self._restart(
+                namespace, chosen.workload, chosen.document, chosen.waiting, paced, cause, {trial}
+            ):
                 restart = TrialRestart(namespace.name, chosen.workload, trial, moment, previous)
                 self._trials[namespace.path(chosen.workload)] = restart
 
@@ -252,11 +271,19 @@ class Restarts:
             return
         if locked_out and not any(map(self._versions.is_deleted, outdated.versions or ())):
             self._restart_locked_out(namespace, receipts, workload, locked_out)
-        if has_rejected:
+        if has_rejected and self._may_recover(namespace.path(workload), receipts, outdated.pods):
             self._recover(namespace, receipts, workload, outdated.pods, rejected)
         # If the pods have different versions, the change is still being delivered.
         elif not outdated.mixed and not locked_out:
             self._restart_for_change(namespace, receipts, workload, outdated)
+
+    def _may_recover(self, path: str, receipts: Receipts, pods: list[Metadata]) -> bool:
+        """Return whether to replace rejected pods now. Each replacement could try a foreign secret's next canary."""
+        asking = [receipts[pod["name"]] for pod in pods]
+        undone = [(receipt, version) for receipt in asking for version in self._versions.rejected_in(receipt)]
+        if not all(merge.is_foreign(receipt, secret) for receipt, (secret, _) in undone):
+            return True
+        return self._foreign.admit(path, "undo", {version for _, version in undone}, self._clock())
 
     def _restart_locked_out(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, locked_out: list[Metadata]
@@ -294,8 +321,7 @@ class Restarts:
         account = f"{namespace.name}/{asking[0].serviceaccount}"
         # `started` names the secrets that have changed since startup, and `placed` has their versions in the files.
         changed = {(name, receipt.placed.get(name, 0)) for receipt in asking for name in receipt.started or ()}
-        paced = {(name, version) for name, version in changed if self._versions.is_paced(name, version, account)}
-        paced = paced.union(*map(self._versions.rotated_in, asking))
+        paced = {step for each in asking for step in self._versions.paced_in(each) | self._versions.rotated_in(each)}
         path, now = namespace.path(workload), self._clock()
         rollbacks = self._pauses.admit_rollbacks(path, now, self._versions.rolled_back_in(asking))
         paced |= rollbacks
