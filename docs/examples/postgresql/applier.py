@@ -79,7 +79,7 @@ def configure(db: psycopg.Connection, role: Identifier) -> None:
     settings = dict(setting.split("=", 1) for (setting,) in db.execute(ROLE_SETTINGS, [ORIGINAL_USER]))
     db.execute(SQL("ALTER ROLE {} SET role = {}").format(role, Identifier(settings.pop("role", OWNER))))
     for name, value in settings.items():
-        # As a literal in ALTER ROLE, a list would become one item.
+        # As a literal in ALTER ROLE, a list would become one item. This may change search_path until the commit.
         db.execute("SELECT pg_catalog.set_config(%s, %s, true)", [name, value])
         db.execute(SQL("ALTER ROLE {} SET {} FROM CURRENT").format(role, Identifier(name)))
 
@@ -117,6 +117,8 @@ def retire_original(db: psycopg.Connection) -> None:
 def apply() -> None:
     logins = read_logins()
     with connect(os.environ["PGUSER"], (SECRETS / "applier").read_text()) as db:
+        # The application owns this database. Its functions and operators must not run with the applier's privileges.
+        db.execute("SET search_path = pg_catalog, pg_temp")
         db.execute("SET statement_timeout = '5s'")
         roles = "SELECT rolname, rolcanlogin FROM pg_roles WHERE starts_with(rolname, %s) OR rolname = %s"
         can_log_in = dict(db.execute(roles, [PREFIX, ORIGINAL_USER]).fetchall())

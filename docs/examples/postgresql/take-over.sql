@@ -2,6 +2,7 @@
 --   psql --set original=NAME
 \set ON_ERROR_STOP on
 BEGIN;
+SET LOCAL search_path = pg_catalog, pg_temp;  -- so that none of the application's code runs as the superuser
 CREATE ROLE applier LOGIN CREATEROLE;
 GRANT CONNECT ON DATABASE :"DBNAME" TO applier;
 GRANT :"original" TO applier WITH ADMIN TRUE, INHERIT FALSE, SET TRUE;

@@ -158,6 +158,18 @@ def test_existing_role_is_enabled_again_and_gets_a_changed_password(applier, dat
     assert not accepts(database, "shop_login_b", "password-b")
 
 
+def test_applier_runs_no_function_of_the_application(applier, database):
+    apply(applier, *"aaa")
+    with connect(database, "shop_login_a", "password-a") as application:
+        for function in ("starts_with(name, text)", "current_database()"):
+            application.execute(
+                f"CREATE FUNCTION {function} RETURNS bool LANGUAGE plpgsql AS $$BEGIN RAISE 'ran'; END$$"
+            )
+        application.execute("ALTER DATABASE shop SET search_path = public, pg_catalog")
+    apply(applier, *"bbb")
+    assert accepts(database, "shop_login_b", "password-b")
+
+
 def test_role_that_cannot_be_retired_keeps_no_other_valid(applier, database):
     apply(applier, *"bbb")
     with connect(database, "admin") as admin:
