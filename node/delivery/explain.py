@@ -81,6 +81,8 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
     # A deleted secret cannot be granted, so undeleting it is the first step, whatever else is missing.
     remedy = reasons.DELETED if record is not None and record.deleted else code
     hint = reasons.REMEDIES[remedy].format(name=name, workload=workload) if code else ""
+    if remedy == reasons.NOT_GRANTED:
+        hint = reasons.grant_remedy(name, workload, hint)
     grants = () if record is None else record.grants
     rule = next((grant for grant in policy.matching_grants(namespace, serviceaccount) if grant in grants), "")
     return Verdict(

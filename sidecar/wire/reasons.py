@@ -202,6 +202,17 @@ def event(code: str) -> str:
     return EVENTS.get(code) or "Secret" + "".join(word.capitalize() for word in code.split("_"))
 
 
+def grant_remedy(name: str, workload: str, command: str) -> str:
+    """Return the advice for a secret that a workload is not granted. `command` grants it.
+
+    A pod can name any secret, so that is no reason to hand over one from another namespace.
+    """
+    owner = name.partition("/")[0]
+    if workload.startswith(f"{owner}/"):
+        return command
+    return f"correct the name in the pod's annotations, or ask the owners of namespace {owner} whether to run {command}"
+
+
 class NotifyWords:
     """Nodes classify the notification errors of sidecars of any release by these words. Do not reword them."""
 

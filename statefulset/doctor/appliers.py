@@ -19,7 +19,7 @@ from statefulset.kube import pod_status
 CHECK: Final = "appliers"
 REMEDIES: Final = {
     "absent": "start a pod with that service account; `kubectl describe pod` shows why one is Pending",
-    "not_granted": "run `safe grant {name} {applier}`",
+    "not_granted": "run `safe grant {name} {applier}`, or correct the applier's name",
     "provisional": "after a total loss, restore; otherwise recreate older pods, or run `safe rotate {name} --now`",
     "no_verify": "add raftsafe.io/verify to its pod template",
     "not_notified": "`safe sidecars` shows the last error of its verify; if it has finished starting, read its log",
@@ -45,7 +45,8 @@ def appliers(facts: Facts) -> Iterator[Finding]:
         )
     if ungranted := [secret.name for secret in secrets if secret not in late and not words.is_granted(secret)]:
         what = f"the applier of {few(ungranted)} is not granted the secret, so the next change will wait"
-        findings.append(Finding(CHECK, "warn", what, "run `safe grant NAME NAMESPACE/SERVICEACCOUNT`"))
+        remedy = "run `safe grant NAME NAMESPACE/SERVICEACCOUNT`, or correct the applier's name"
+        findings.append(Finding(CHECK, "warn", what, remedy))
     yield from findings or [Finding(CHECK, "ok", "no change waits for an applier")]
 
 

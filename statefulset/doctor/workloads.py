@@ -136,7 +136,7 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
         elif verdict.code == reasons.NOT_FOUND:
             remedy = f"check the name in the pod, or `safe put {name} --for {workload}`"
         elif verdict.code == reasons.NOT_GRANTED:
-            remedy = f"`safe grant {name} {workload}`"
+            remedy = reasons.grant_remedy(name, workload, f"`safe grant {name} {workload}`")
         # A node before 0.5.0 gives no code for this wait.
         elif verdict.code in (reasons.APPLIER, "") and (secret := appliers.awaiting_first_version(facts, name)):
             why, remedy = f"it waits for the applier {secret.applier}", appliers.waiting_remedy(facts, secret)

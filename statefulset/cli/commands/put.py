@@ -188,7 +188,8 @@ def _warn_about_applier(client: Client, name: str, change: Attributes, answer: W
     if secret.expires_ms:
         output.note(f"warning: when {name} expires, its login stays valid in the system that {secret.applier} updates")
     if not answers.is_granted(secret.grants, secret.applier):
-        output.note(f"warning: the applier is not granted {name}, so changes wait: safe grant {name} {secret.applier}")
+        remedy = f"correct its name, or run: safe grant {name} {secret.applier}"
+        output.note(f"warning: the applier is not granted {name}, so changes wait; {remedy}")
     if not secret.overlap and not secret.rotate_every:  # with a schedule, rotation_warnings reports it
         output.note(f"warning: {name}: {appliers.WITHOUT_OVERLAP}")
     rotation_warnings.warn_of_logins(client, name)

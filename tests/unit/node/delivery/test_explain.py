@@ -107,3 +107,8 @@ def test_everything_granted_is_bounded_sorted_and_counted(world):
     found, total = explainer.explain_granted("pay", "api", "shop", 1000)
     assert total == len(found) == 200 and all(one.secret.startswith("shop/") for one in found)
     assert explainer.explain_granted("other", "y", "", 10) == ([], 0)
+
+
+def test_a_grant_is_not_the_only_remedy_for_a_secret_of_another_namespace(make_record):
+    hint = explain("pay/db", make_record("pay/db", grants=("pay/api",)), "payroll", "api", NOW).hint
+    assert hint.startswith("correct the name") and "ask the owners of namespace pay " in hint

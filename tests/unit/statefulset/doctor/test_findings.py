@@ -288,3 +288,10 @@ def test_many_pods_with_one_render_error_do_not_hide_another() -> None:
     pods = [sidecar(pod=f"web-{n}", error="render_failed", render=cause) for n, cause in enumerate(causes)]
     text = said(facts(sidecars=pods), "sidecars")
     assert "no field a" in text and "web-5 (render_failed): no field b" in text
+
+
+def test_a_grant_is_not_the_only_remedy_for_a_secret_of_another_namespace() -> None:
+    waits = sidecar(placed={}, want=["pay/db"], serviceaccount="web", since_ms=NOW - 60_000)
+    verdicts = {("shop/web", "pay/db"): made(Verdict, code="not_granted", detail="not granted")}
+    remedy = examine(facts(sidecars=[waits], verdicts=verdicts))[0].remedy
+    assert remedy.startswith("correct the name") and "ask the owners of namespace pay " in remedy
