@@ -38,6 +38,7 @@ from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.client import merge
 from statefulset.client.errors import ClientError
 from statefulset.controller import restart_canary, restart_evictions, restart_plan
+from statefulset.controller.isolation import Pass
 from statefulset.controller.restart_api import Namespace, ObstacleReporter, may_evict, may_restart
 from statefulset.controller.restart_canary import Candidate
 from statefulset.controller.restart_cut_off import CutOffRestarts
@@ -124,8 +125,11 @@ class Restarts:
         stranded = self._versions.stranded(receipts)
         affected = affected.union(*admitted.values(), (receipt.namespace for receipt in stranded))
         # If the permission is missing, an Event on each pod reports that (trouble.py).
-        allowed = (name for name in sorted(affected) if name in self._served and may_restart(self._api, name))
-        namespaces = [Namespace(self._api, name) for name in allowed]
+        namespaces, this_pass = [], Pass()
+        for name in sorted(affected):
+            with this_pass.step(f"restarts in {name}"):
+                if name in self._served and may_restart(self._api, name):
+                    namespaces.append(Namespace(self._api, name))
         # Read the receipts again after listing the pods. A StatefulSet's new pod has the name of the old one, whose
         # receipt would otherwise cause another restart.
         by_namespace = _connected_by_namespace(self._store.sidecars().receipts if namespaces else ())
@@ -133,8 +137,10 @@ class Restarts:
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
             for secret, canary in running.items():
-                self._follow_canary(namespace, admitted.get(secret, {}), connected, secret, canary)
-            self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected)
+                with this_pass.step(f"the canary of {secret} in {namespace.name}"):
+                    self._follow_canary(namespace, admitted.get(secret, {}), connected, secret, canary)
+            with this_pass.step(f"restarts in {namespace.name}"):
+                self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected, this_pass)
 
     # -- a canary --------------------------------------------------------------------------------------------------
 
@@ -246,7 +252,7 @@ class Restarts:
 
     # -- a change, or an undone canary -----------------------------------------------------------------------------
 
-    def _replace_outdated(self, namespace: Namespace, receipts: Receipts) -> None:
+    def _replace_outdated(self, namespace: Namespace, receipts: Receipts, this_pass: Pass) -> None:
         """Replace the namespace's pods that started with an undone version, or whose secrets have changed."""
         reporting = [pod for pod in namespace.pods if pod["name"] in receipts]
         asking = [pod for pod in reporting if _may_need_restart(receipts[pod["name"]])]
@@ -256,7 +262,8 @@ class Restarts:
         concerned = set(map(restart_plan.controller_of, (*asking, *blocking)))
         pods = [pod for pod in reporting if restart_plan.controller_of(pod) in concerned]
         for workload, outdated in restart_plan.outdated(pods, receipts, namespace.workload_of, rejected).items():
-            self._replace_pods(namespace, receipts, workload, outdated, rejected)
+            with this_pass.step(f"a workload in {namespace.name}"):
+                self._replace_pods(namespace, receipts, workload, outdated, rejected)
 
     def _replace_pods(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: Outdated, rejected: Set[str]

@@ -12,6 +12,7 @@ from typing import Final
 from node.model.answers import Secret, Sidecar
 from statefulset.client import appliers as words
 from statefulset.client import login_risks
+from statefulset.doctor.commands import on_pod
 from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.finding import MAX_NAMED, Finding, account_of, few
 from statefulset.kube import pod_status
@@ -94,7 +95,7 @@ def _not_started_remedy(facts: Facts, secret: Secret) -> str:
     for pod, _ in pending:
         namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
         if (namespace, name) in own_pods and (problem := pod_status.problem(pod)):
-            return f"{namespace}/{name} does not start ({problem}); see `kubectl -n {namespace} describe pod {name}`"
+            return f"{namespace}/{name} does not start ({problem}); see {on_pod('describe pod', namespace, name)}"
     return ""
 
 
@@ -130,7 +131,7 @@ def applied_by(facts: Facts, pod: Sidecar) -> Secret | None:
 def unhealthy_remedy(pod: Sidecar, secret: Secret) -> str:
     """Return the remedy for an unhealthy pod of the secret's applier."""
     remedy = (
-        f"see `kubectl -n {pod.namespace} logs {pod.pod}`, and check the system that it updates; if that rejects the "
+        f"see {on_pod('logs', pod.namespace, pod.pod)}, and check the system that it updates; if that rejects the "
         f"value, write a corrected value to {secret.name}"
     )
     return f"{remedy}; {_way_out(secret)}" if secret.applying else remedy

@@ -151,7 +151,7 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
 
 def _logs_remedy(pod: str, container: str) -> str:
     namespace, _, name = pod.partition("/")
-    return f"see `kubectl -n {namespace} logs {name} -c {container}`"
+    return f"see {commands.on_pod('logs', namespace, name, '-c', container)}"
 
 
 def _blocking_container(pod: Any, problem: str) -> str:
@@ -198,7 +198,7 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
     if not_injected:
         namespace, _, name = not_injected[0].partition("/")
         what = f"{len(not_injected)} created without the sidecar although injection is requested: {few(not_injected)}"
-        yield Finding("sidecars", "FAIL", what, f"recreate them: `kubectl -n {namespace} delete pod {name}`")
+        yield Finding("sidecars", "FAIL", what, f"recreate them: {commands.on_pod('delete pod', namespace, name)}")
 
 
 def _blocked_finding(pod: str, policy: str, symptom: str) -> Finding:
@@ -215,7 +215,7 @@ def _blocked_finding(pod: str, policy: str, symptom: str) -> Finding:
 def _image_remedy(facts: Facts, pod: Any) -> str:
     """Return the remedy for a sidecar image that cannot be pulled."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
-    delete = f"`kubectl -n {namespace} delete pod {name}`"
+    delete = commands.on_pod("delete pod", namespace, name)
     current_image = commands.sidecar_image(facts)
     if current_image and current_image not in [
         container.get("image") for container in pod["spec"].get("initContainers") or ()

@@ -9,14 +9,13 @@ attributes that the options set or clear, such as the validity window and the ro
 from __future__ import annotations
 
 import functools
-import shlex
 import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.model import requests, routes
+from node.model import requests, routes, shell
 from node.model.answers import History, Secret, Version
 from node.model.answers_changes import Written
 from node.model.attributes import NONE, Attributes
@@ -448,7 +447,7 @@ def _note_generated_once(name: str, stored: Secret | None, body: requests.Patch,
     still_rotates = any(body.fields.get(field, b"") is not None for field in rotating)
     if not fields or (stored is not None and not still_rotates):
         return
-    generate = " ".join(f"--generate {shlex.quote(f'{field}={values.given_patterns[field]}')}" for field in fields)
+    generate = " ".join(f"--generate {shell.quoted(f'{field}={values.given_patterns[field]}')}" for field in fields)
     period = "DURATION" if stored is None else stored.rotate_every or times.NEVER
     condition = ", unless the store already has a pattern for that" if stored is None else ""
     output.note(
