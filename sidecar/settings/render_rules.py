@@ -270,7 +270,7 @@ def parse_env(text: str) -> dict[str, RenderRule]:
 
 def _parse_variable(text: str) -> Variable:
     """Parse one item: `SECRET`, `SECRET:*`, `SECRET:FIELD`, or `SECRET[:FIELD] as NAME`. Raises ValueError."""
-    source, *renamed = re.split(r"\s+as\s+", text, maxsplit=1)
+    source, *renamed = re.split(r"(?<!\s)\s+as\s+", text, maxsplit=1)
     secret, colon, field = source.partition(":")
     if not colon and not renamed:
         return Variable(secret)

@@ -89,10 +89,20 @@ def review(
         if request.get("operation") == "CREATE" and namespace not in SYSTEM_NAMESPACES | {own_namespace}:
             response |= _injection_response(request["object"], namespace, injector, policies)
     except PodDenied as denied:
-        response |= {
-            "allowed": False,
-            "status": {"code": 400, "reason": "BadRequest", "message": f"raftsafe: {denied}"},
-        }
+        return deny_pod(body, str(denied))
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
+    """Return the response that denies the pod of a review."""
+    status = {"code": 400, "reason": "BadRequest", "message": f"raftsafe: {cause}"}
+    response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
+    """Return the response that allows the workload of a review, although its pods would be denied."""
+    response = {"uid": _any_request(body)["uid"], "allowed": True, "warnings": [_denial_warning(cause)]}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
@@ -139,7 +149,11 @@ def _pod_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, pol
     try:
         return list(_injection_response(pod, namespace, injector, policies).get("warnings", ()))
     except PodDenied as denied:
-        return [_printable(f"raftsafe would deny the pods: {denied}"[:MAX_DENIAL_CHARS])]
+        return [_denial_warning(str(denied))]
+
+
+def _denial_warning(cause: str) -> str:
+    return _printable(f"raftsafe would deny the pods: {cause}"[:MAX_DENIAL_CHARS])
 
 
 def _injection_response(

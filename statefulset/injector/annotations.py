@@ -44,6 +44,7 @@ rounds a volume up to whole pages, and the kubelet evicts a pod whose volume hol
 """
 MAX_SIZE_BYTES: Final = 256 << 20
 """The maximum volume size. The files count toward the sidecar's memory, and configuration is never this large."""
+_MAX_OBJECT_BYTES: Final = 3 << 20
 
 _QUANTITY = re.compile(r"([0-9]{1,24}(?:\.[0-9]{0,9})?|\.[0-9]{1,9})([KMGTPE]i|[numkMGTPE]?|[eE][+-]?[0-9]{1,2})")
 _UNIT: Final = {
@@ -62,6 +63,14 @@ _CONTAINER = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 class PodDenied(Exception):
     """Denies the pod. The message is one line that says what is wrong and how to correct it."""
+
+
+def check_growth(added_bytes: int, cause: str) -> None:
+    """Raise PodDenied if text that injection repeats makes a pod larger than the API server would store."""
+    if added_bytes > _MAX_OBJECT_BYTES:
+        raise PodDenied(
+            f"the pod is too large: {cause} would exceed the API server's limit of {_MAX_OBJECT_BYTES >> 20} MiB"
+        )
 
 
 class InvalidOption(PodDenied):
@@ -129,7 +138,15 @@ class Options:
         """The containers that get the files at either path. Empty means all."""
         return self.plain_containers if self.plain_path else self.containers
 
-    @property
+    def has_files(self, container: str) -> bool:
+        """Return whether the container with this name gets the files at `path`."""
+        return not self.containers or container in self._container_names
+
+    @functools.cached_property
+    def _container_names(self) -> frozenset[str]:
+        return frozenset(self.containers)
+
+    @functools.cached_property
     def secrets(self) -> tuple[str, ...]:
         """The names of the requested secrets. Empty means all that are granted, unless `only_referenced`."""
         return tuple(filter(None, self.environment.get("SAFE_SECRETS", "").split(",")))

@@ -10,6 +10,7 @@ an init container, which fetches the files once). A pod's *targets* are the cont
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
@@ -17,6 +18,9 @@ from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
 from statefulset.injector import entrypoint, pod_files, pods, resources, restart, signals, variables, vault
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
+from statefulset.injector.replacement.sources import TOO_MANY_REFERENCES
+
+_Volumes = Mapping[str, Mapping[str, Any]]
 
 
 def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
@@ -37,9 +41,7 @@ def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
         raise PodDenied(f"annotation {PREFIX}containers: this pod has no container {', '.join(missing)}")
     if (existing := pods.volume(pod, VOLUME)) and (existing.get("emptyDir") or {}).get("medium") != "Memory":
         raise PodDenied(f"the pod already has a volume {VOLUME} that is not in memory; rename it")
-    for container in pods.targets(pod, options.containers):
-        if cause := mount_obstacle(pod, container, options.path):
-            raise PodDenied(f"annotation {PREFIX}path: container {container['name']} has {cause}")
+    _check_mounts(pod, options)
     _check_settings(options, environment)
     variables.check(pod, options)
     if pods.sidecar(pod) is None:  # an existing sidecar has its own settings
@@ -49,8 +51,18 @@ def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
             raise PodDenied(f"the pod already has a volume {pod_files.TEMPLATES_VOLUME}; rename it")
 
 
-def mount_obstacle(pod: Pod, container: Container, path: str) -> str:
-    """Describe what prevents mounting the files at `path` in the container, or return "" if nothing does."""
+def _check_mounts(pod: Pod, options: Options) -> None:
+    volumes = pods.volumes_by_name(pod)
+    for container in pods.targets(pod, options.containers):
+        if cause := mount_obstacle(pod, container, options.path, volumes):
+            raise PodDenied(f"annotation {PREFIX}path: container {container['name']} has {cause}")
+
+
+def mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes | None = None) -> str:
+    """Describe what prevents mounting the files at `path` in the container, or return "" if nothing does. A caller
+    that asks about many containers passes the pod's `volumes` by name.
+    """
+    volumes = pods.volumes_by_name(pod) if volumes is None else volumes
     for mount in container.get("volumeMounts") or ():
         mount_path = mount["mountPath"].rstrip("/")
         if mount["name"] == VOLUME:
@@ -63,12 +75,12 @@ def mount_obstacle(pod: Pod, container: Container, path: str) -> str:
                 else ""
             )
             return f"another volume mounted at {mount_path}{advice}"
-        if pods.READ_ONLY_VOLUME_TYPES & pods.volume(pod, mount["name"]).keys() and pods.is_within(path, mount_path):
+        if pods.is_within(path, mount_path) and pods.READ_ONLY_VOLUME_TYPES & volumes.get(mount["name"], {}).keys():
             return f"a read-only volume at {mount_path}, where a directory cannot be created; choose a path outside it"
     return ""
 
 
-def plain_mount_obstacle(pod: Pod, container: Container, path: str) -> str:
+def plain_mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes | None = None) -> str:
     """Describe what may prevent the second mount of the files at `path`, or return "" if nothing does.
 
     Some pods with Vault's annotations get the files at the default path too (`Options.plain_path`). The pod can run
@@ -80,7 +92,7 @@ def plain_mount_obstacle(pod: Pod, container: Container, path: str) -> str:
     for mount in mounts:
         if mount["name"] != VOLUME and mount.get("readOnly") and pods.is_within(path, mount["mountPath"]):
             return f"a read-only mount at {mount['mountPath']}"
-    return mount_obstacle(pod, {"volumeMounts": mounts}, path)
+    return mount_obstacle(pod, {"volumeMounts": mounts}, path, volumes)
 
 
 def _check_settings(options: Options, environment: Mapping[str, str]) -> None:
@@ -114,10 +126,7 @@ def _check_sizes(environment: Mapping[str, str]) -> None:
                 "configmap/NAME:KEY"
             )
     if len(f"{replacement.VARIABLE}={environment.get(replacement.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
-        raise PodDenied(
-            f"annotation {PREFIX}{REPLACE_SECRETS}: the pod has too many references to pass them to the sidecar; "
-            "replace fewer Secrets"
-        )
+        raise PodDenied(TOO_MANY_REFERENCES)
 
 
 def _check_group(pod: Pod, options: Options) -> None:
@@ -152,8 +161,9 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     yield from restart.warnings(pod["metadata"])
     yield from _nested_mount_warnings(pod, options)
     yield from _sub_path_warnings(pod)
+    volumes = pods.volumes_by_name(pod)
     for container in pods.targets(pod, options.plain_containers) if options.plain_path else ():
-        if cause := plain_mount_obstacle(pod, container, options.plain_path):
+        if cause := plain_mount_obstacle(pod, container, options.plain_path, volumes):
             yield f"container {container['name']} has no files in {options.plain_path}: it has {cause}"
     if sidecar := pods.sidecar(pod):
         sidecar_variables = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
@@ -200,13 +210,14 @@ def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
     for rule in options.rules:
         if rule.mode not in (None, options.file_mode):
             modes[f"{PREFIX}render: {rule.path}"] = rule.mode
+    receivers, owner = pods.targets(pod, options.receivers), pods.sidecar_user(pod, options)
     for annotation, mode in modes.items():
-        for container in pods.targets(pod, options.receivers):
-            if pods.may_not_read(pod, options, container, mode):
+        for container in receivers:
+            if pods.may_not_read(pod, options, container, mode, owner):
                 user = pods.user(pod, container)
                 user_text = "the user of its image" if user is None else f"user {user}"
                 yield (
-                    f"{annotation} {mode:04o}: only user {pods.sidecar_user(pod, options)} can read the files, but "
+                    f"{annotation} {mode:04o}: only user {owner} can read the files, but "
                     f"container {container['name']} runs as {user_text}; use mode 0440 with an fsGroup to allow both"
                 )
                 break
@@ -227,9 +238,10 @@ def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
 
     For example, the path `/run/secrets` would contain the service account token.
     """
+    path = pods.resolve_path(options.path)
     for container in pods.targets(pod, options.containers):
         for mount in container.get("volumeMounts") or ():
-            below = pods.is_within(pods.resolve_path(mount["mountPath"]), pods.resolve_path(options.path))
+            below = pods.is_within(pods.resolve_path(mount["mountPath"]), path)
             if below and mount["name"] != pods.VOLUME:
                 yield (
                     f"{PREFIX}path: container {container['name']} cannot start if its /var/run is a link to /run: "

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Sequence
 
 from statefulset.injector import pods
-from statefulset.injector.annotations import PREFIX, Options, PodDenied
+from statefulset.injector.annotations import PREFIX, Options, PodDenied, check_growth
 from statefulset.injector.entrypoint import ANY_CONTAINER
 from statefulset.injector.pods import Container
 
@@ -26,6 +26,13 @@ def command_of(container: Container, options: Options) -> list[str] | None:
     return list(map(pods.escape, (*entrypoint.command, *(() if container.get("args") else entrypoint.default_args))))
 
 
+def has_command(container: Container, options: Options) -> bool:
+    """Return whether command_of() knows the container's command."""
+    return (
+        bool(container.get("command")) or container["name"] in options.entrypoint or ANY_CONTAINER in options.entrypoint
+    )
+
+
 def missing_command(container: Container, annotation: str) -> str:
     """Return the message for a container that needs the launcher because of `annotation`, and has no command."""
     name, image = container["name"], shlex.quote(container.get("image") or "IMAGE")
@@ -39,7 +46,7 @@ def missing_command(container: Container, annotation: str) -> str:
 
 def check(launched: Sequence[Container], options: Options, annotation: str) -> None:
     """Raise PodDenied unless the command is known of each container that needs the launcher because of `annotation`."""
-    if unknown := [container for container in launched if command_of(container, options) is None]:
+    if unknown := [container for container in launched if not has_command(container, options)]:
         others = "".join(f"; {container['name']}=OUTPUT" for container in unknown[1:])
         advice = f". Other containers need it too, each for its own image: append `{others}`" if others else ""
         raise PodDenied(missing_command(unknown[0], annotation) + advice)
@@ -52,3 +59,7 @@ def check_unnamed_entrypoint(launched: Sequence[Container], options: Options) ->
     if ANY_CONTAINER in options.entrypoint and len({container.get("image") for container in unnamed}) > 1:
         suggestion = "; ".join(f"{container['name']}=COMMAND" for container in unnamed)
         raise PodDenied(f"annotation {PREFIX}entrypoint: the containers have different images, so write {suggestion}")
+    if shared := options.entrypoint.get(ANY_CONTAINER):
+        command, default_args = (sum(len(word) + 2 for word in words) for words in shared)
+        copied = sum(command + (0 if container.get("args") else default_args) for container in unnamed)
+        check_growth(copied, f"a copy of {PREFIX}entrypoint in each container")

@@ -90,31 +90,30 @@ def warnings(text: str, containers: Collection[str]) -> Iterator[str]:
 
 def _entries(text: str) -> Iterator[_Entry]:
     """Yield the commands in their order. Raises ValueError."""
-    while rest := _SEPARATORS.sub("", text, count=1):
-        is_indented = "\n " in text[: -len(rest)]
-        named = _CONTAINER.match(rest)
-        container, rest = (named[1], rest[named.end() :]) if named else (ANY_CONTAINER, rest)
-        entrypoint, shell_text, text = _parse_command(rest)
+    end = 0
+    while (separators := _SEPARATORS.match(text, end)) and separators.end() < len(text):
+        named = _CONTAINER.match(text, separators.end())
+        entrypoint, shell_text, end = _parse_command(text, (named or separators).end())
         words = (*entrypoint.command, *entrypoint.default_args)
-        if not _END.match(text) or not any(words) or any("\0" in word for word in words):
+        if not _END.match(text, end) or not any(words) or any("\0" in word for word in words):
             raise ValueError(_EXPECTED)
-        yield _Entry(container, entrypoint, shell_text, is_indented)
+        yield _Entry(named[1] if named else ANY_CONTAINER, entrypoint, shell_text, "\n " in separators[0])
 
 
-def _parse_command(text: str) -> tuple[Entrypoint, str, str]:
-    """Return the first command, its text unless that is JSON, and the rest of the text."""
-    if quoted := _QUOTED_JSON.match(text):
+def _parse_command(text: str, start: int) -> tuple[Entrypoint, str, int]:
+    """Return the command at a position, its text unless that is JSON, and where it ends."""
+    if quoted := _QUOTED_JSON.match(text, start):
         with contextlib.suppress(ValueError):
-            entrypoint, rest = _parse_json(quoted[1])
-            if not rest:
-                return entrypoint, "", text[quoted.end() :]
-    if _JSON_START.match(text):
-        entrypoint, rest = _parse_json(text)
-        return entrypoint, "", rest
-    words = _WORDS.match(text)
+            entrypoint, end = _parse_json(quoted[1], 0)
+            if end == len(quoted[1]):
+                return entrypoint, "", quoted.end()
+    if _JSON_START.match(text, start):
+        entrypoint, end = _parse_json(text, start)
+        return entrypoint, "", end
+    words = _WORDS.match(text, start)
     assert words is not None  # it also matches nothing
     joined = _QUOTED.sub(_join_lines, words[0])
-    return Entrypoint(tuple(shlex.split(joined))), joined, text[words.end() :]
+    return Entrypoint(tuple(shlex.split(joined))), joined, words.end()
 
 
 def _join_lines(quoted: re.Match[str]) -> str:
@@ -122,10 +121,10 @@ def _join_lines(quoted: re.Match[str]) -> str:
     return quoted[0] if quoted[0].startswith("'") else _ESCAPE.sub(r"\1", quoted[0])
 
 
-def _parse_json(text: str) -> tuple[Entrypoint, str]:
-    """Parse an image's Entrypoint, and its Cmd if that follows. Return them, and the rest of the text."""
+def _parse_json(text: str, end: int) -> tuple[Entrypoint, int]:
+    """Parse an image's Entrypoint after the position `end`, and its Cmd if that follows. Return them and their end."""
     parts: list[tuple[str, ...]] = []
-    while len(parts) < 2 and (start := _JSON_START.match(text)):
+    while len(parts) < 2 and (start := _JSON_START.match(text, end)):
         try:
             words, end = json.JSONDecoder().raw_decode(text, start.end())
         except (ValueError, RecursionError):
@@ -134,5 +133,4 @@ def _parse_json(text: str) -> tuple[Entrypoint, str]:
             raise ValueError(_EXPECTED)
         is_reset = not parts and words == [""]  # how an image removes the Entrypoint of its base
         parts.append(() if is_reset else tuple(words or ()))
-        text = text[end:]
-    return Entrypoint(*parts), text
+    return Entrypoint(*parts), end

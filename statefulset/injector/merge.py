@@ -73,7 +73,8 @@ def merge_options(
             for rule in vault_files
             if f"{namespace}/{rule.path}" in rule.secrets
         )
-    vault_files = [_drop_unreadable_mode(pod, options, rule, warnings) for rule in vault_files]
+    # A pod with more files is denied later.
+    vault_files[:MAX_RULES] = [_drop_unreadable_mode(pod, options, rule, warnings) for rule in vault_files[:MAX_RULES]]
     environment = dict(options.environment)
     if vault_files:
         environment["SAFE_RENDER"] = render_rules.unparse((*options.rules, *vault_files))
@@ -175,6 +176,7 @@ def _compatible_files(
     """
     accepted: list[RenderRule] = []
     own_rules = (*options.rules, *render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values())
+    requested, kept = set(options.secrets), set(protected or ())
     for rule in files:
         # `owner` is the secret whose own files would be at this path.
         (secret,), owner = rule.secrets, f"{namespace}/{rule.path.partition('/')[0]}"
@@ -189,9 +191,9 @@ def _compatible_files(
             continue  # the same file in another format, as the warning about Go templates advises
         if conflict:
             cause = f"the rendered file {conflict.path} uses its path"
-        elif options.secrets and secret not in options.secrets:
+        elif requested and secret not in requested:
             cause = f"{secret} is not in {_SECRETS}"
-        elif protected is not None and (owner in protected if protected else names.is_secret(owner)):
+        elif protected is not None and (owner in kept if kept else names.is_secret(owner)):
             cause = f"it would replace the files of {owner}; to do that, add {rule.path}=json:{secret} to {_RENDER}"
         elif len(own_rules) + len(accepted) >= MAX_RULES:
             cause = f"a pod has at most {MAX_RULES} rendered files"
@@ -207,7 +209,8 @@ def _drop_unreadable_mode(pod: Pod, options: Options, rule: RenderRule, warnings
     mode, targets = rule.mode, pods.targets(pod, options.containers)
     if mode is None or any(pods.user(pod, container) is None for container in targets):
         return rule
-    if not all(pods.may_not_read(pod, options, container, mode) for container in targets):
+    owner = pods.sidecar_user(pod, options)
+    if not all(pods.may_not_read(pod, options, container, mode, owner) for container in targets):
         return rule
     warnings.append(
         f"Vault's file {rule.path} has mode {options.file_mode:04o}, because no container could read it with "

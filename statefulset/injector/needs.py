@@ -42,12 +42,13 @@ def add_rendered_secrets(options: Options, namespace: str) -> tuple[Options, lis
             if not rule.secrets:  # such a template cannot read a private secret
                 options = replace(options, shared_secrets=(*options.shared_secrets, *required))
             references += ((rule, name) for name in referenced)
+    requested, readable = set(wanted), {rule.path: _own_secrets(rule, namespace) for rule in options.rules}
     for rule, name in references:
-        if rule.secrets and name not in (qualified_name(secret, namespace) for secret in rule.secrets):
+        if rule.secrets and name not in readable[rule.path]:
             warnings.append(
                 f"{PREFIX}render: {rule.path}: the template has no access to {name}; add it to its `secrets`"
             )
-        elif options.limits_secrets and name not in wanted:
+        elif options.limits_secrets and name not in requested:
             warnings.append(
                 f"{PREFIX}render: {rule.path}: the template has no access to {name}; add it to {PREFIX}secrets"
             )
@@ -92,12 +93,17 @@ def _template_secrets(rule: RenderRule, namespace: str) -> tuple[list[str], list
         )
     except ValueError as error:
         raise PodDenied(f"{prefix}: {error}") from None
+    readable = _own_secrets(rule, namespace)
     for name in required:
         if not names.is_secret(name):
             raise PodDenied(f"{prefix}: {name[:100]!r} is not a valid secret name")
-        if rule.secrets and name not in (qualified_name(secret, namespace) for secret in rule.secrets):
+        if rule.secrets and name not in readable:
             raise PodDenied(f"{prefix}: it reads {name}, which is not in its `secrets`")
     return required, [name for name in referenced if names.is_secret(name)]
+
+
+def _own_secrets(rule: RenderRule, namespace: str) -> set[str]:
+    return {qualified_name(secret, namespace) for secret in rule.secrets}
 
 
 def _hidden_secret_warnings(options: Options, wanted: list[str], namespace: str) -> list[str]:
@@ -107,7 +113,7 @@ def _hidden_secret_warnings(options: Options, wanted: list[str], namespace: str)
         for rule in options.rules
         if (name := f"{namespace}/{rule.path}") in wanted
         and rule.secrets
-        and name not in (qualified_name(secret, namespace) for secret in rule.secrets)
+        and name not in _own_secrets(rule, namespace)
         # At the second mount, `plain_path`, an optional file does not replace the secret's file.
         and not (options.plain_path and rule.path in options.optional_files)
     ]

@@ -245,16 +245,17 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     init containers that earlier operations prepend.
     """
     operations: list[Operation] = []
-    receivers = pods.targets(pod, options.receivers)
+    receivers = set(map(id, pods.targets(pod, options.receivers)))
+    volumes, rules = pods.volumes_by_name(pod), variables.ContainerRules(pod, options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
-            if not any(container is receiver for receiver in receivers):
+            if id(container) not in receivers:
                 continue
             path = f"/spec/{kind}/{position + offset}"
             operations += _add_missing(
-                f"{path}/volumeMounts", container.get("volumeMounts"), _mounts(pod, container, options)
+                f"{path}/volumeMounts", container.get("volumeMounts"), _mounts(pod, container, options, volumes)
             )
-            if command := variables.wrap_command(pod, container, options, _files_path(container, options)):
+            if command := variables.wrap_command(pod, container, options, _files_path(container, options), rules):
                 operation = "replace" if "command" in container else "add"
                 operations.append({"op": operation, "path": f"{path}/command", "value": command})
     return operations
@@ -286,14 +287,12 @@ def _set_mesh_user(pod: Pod, options: Options) -> list[Operation]:
     ]
 
 
-def _mounts(pod: Pod, container: Container, options: Options) -> list[Operation]:
+def _mounts(pod: Pod, container: Container, options: Options, volumes: Mapping[str, Any]) -> list[Operation]:
     """Return the container's read-only mounts of the secrets volume."""
-    sub_paths = (
-        {options.path: FILES_DIRECTORY} if not options.containers or container["name"] in options.containers else {}
-    )
+    sub_paths = {options.path: FILES_DIRECTORY} if options.has_files(container["name"]) else {}
     # Some pods with Vault's annotations get a second mount. PLAIN_VIEW is the subdirectory in which Vault's files do
     # not replace the secrets' own files.
-    if options.plain_path and not checks.plain_mount_obstacle(pod, container, options.plain_path):
+    if options.plain_path and not checks.plain_mount_obstacle(pod, container, options.plain_path, volumes):
         sub_paths[options.plain_path] = (
             f"{FILES_DIRECTORY}/{PLAIN_VIEW}" if "SAFE_PLAIN_VIEW" in options.environment else FILES_DIRECTORY
         )

@@ -12,6 +12,7 @@ A *source* is the mount through which one of the pod's containers sees such a fi
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -19,7 +20,7 @@ from typing import Any, Final, NamedTuple
 from sidecar.settings import notify_rule, render_rules
 from sidecar.settings.render_rules import RenderRule
 from statefulset.injector import pods
-from statefulset.injector.annotations import PREFIX, Options
+from statefulset.injector.annotations import PREFIX, Options, check_growth
 from statefulset.injector.pods import Container, Pod
 
 RELOCATED_MOUNTS: Final = "/run/raftsafe/pod"
@@ -80,10 +81,60 @@ class _Source(NamedTuple):
         return pods.resolve_path(f"/volume/{self.sub_path}{self.rest}").removeprefix("/volume")
 
 
+class _Files(NamedTuple):
+    """What the pod's spec says about the files of a read-only volume."""
+
+    items: Mapping[str, Mapping[str, Any]]
+    """By their paths below /volume."""
+    others: set[str]
+    """The files of projections that have no items, such as a service account token."""
+    has_all_keys: bool
+
+
+class _Volumes:
+    """A pod's volumes as the sidecar would see them. Each is read once, however many containers mount it."""
+
+    def __init__(self, pod: Pod, options: Options) -> None:
+        self._pod, self._options = pod, options
+        self._by_name = pods.volumes_by_name(pod)
+        self._files: dict[str, _Files] = {}
+
+    @functools.cached_property
+    def reader(self) -> int:
+        """The sidecar's user."""
+        return pods.sidecar_user(self._pod, self._options)
+
+    def of(self, source: _Source) -> Mapping[str, Any]:
+        return self._by_name.get(source.mount["name"], {})
+
+    def item(self, source: _Source) -> Mapping[str, Any] | None:
+        """Return the item of a read-only volume that provides the file. Return {} if the file may exist without being
+        listed, and None if it cannot exist.
+        """
+        # The path depends on variables, so it is not known here.
+        if source.mount.get("subPathExpr"):
+            return {}
+        if (name := source.mount["name"]) not in self._files:
+            self._files[name] = _list_files(self.of(source))
+        # The kubelet keeps the files of such a volume in `..data`, and links to them from its root.
+        files, path = self._files[name], source.path_in_volume.removeprefix("/").removeprefix("..data/")
+        may_be_key = files.has_all_keys and path and "/" not in path
+        return files.items.get(f"/volume/{path}", {} if may_be_key or path in files.others else None)
+
+    def file_mode(self, source: _Source) -> int:
+        """Return the file's permissions, as far as the pod's spec determines them."""
+        volume = self.of(source)
+        for kind in pods.READ_ONLY_VOLUME_TYPES & volume.keys():
+            return int((self.item(source) or {}).get("mode", volume[kind].get("defaultMode", 0o644)))
+        return 0o644
+
+
 def plan_access(pod: Pod, options: Options) -> FileAccess:
     """Return the mounts and settings that the sidecar needs for the pod's files. Validate its settings first."""
-    access = FileAccess()
-    rules = tuple(rule._replace(template_file=_mount_template(pod, options, rule, access)) for rule in options.rules)
+    access, pod_volumes = FileAccess(), _Volumes(pod, options)
+    rules = tuple(
+        rule._replace(template_file=_mount_template(pod, options, rule, access, pod_volumes)) for rule in options.rules
+    )
     if volumes := template_volumes(options):
         access.mounts.append({"name": TEMPLATES_VOLUME, "mountPath": render_rules.CONFIG_MAPS, "readOnly": True})
     if volumes or rules != options.rules:  # as plain paths, which a sidecar of any release reads
@@ -92,7 +143,7 @@ def plan_access(pod: Pod, options: Options) -> FileAccess:
     notify = notify_rule.parse(text)
     if notify and notify.kind == "signal" and notify.target.startswith("/") and options.mode != "init":
         access.settings["SAFE_NOTIFY"] = text.replace(
-            notify.target, _mount_pid_file(pod, options, notify.target, access), 1
+            notify.target, _mount_pid_file(pod, options, notify.target, access, pod_volumes), 1
         )
     return access
 
@@ -112,7 +163,7 @@ def template_volumes(options: Options) -> list[dict[str, Any]]:
     return [{"name": TEMPLATES_VOLUME, "projected": {"sources": sources}}] if sources else []
 
 
-def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAccess) -> str:
+def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAccess, volumes: _Volumes) -> str:
     """Add the mount for a rule's template file, or a warning or denial, to `access`. Return the sidecar's path for
     it.
     """
@@ -121,10 +172,10 @@ def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAc
     if not path or render_rules.config_map(path):
         return path
     sources = list(_find_sources(pod, options, path))
-    causes = [_why_unreadable(pod, options, source) or _why_unexpandable(source) for source in sources]
+    causes = [_why_unreadable(pod, volumes, source) or _why_unexpandable(source) for source in sources]
     if usable := [source for source, cause in zip(sources, causes, strict=True) if not cause]:
         # 0o004 is the permission for other users to read.
-        if not _file_mode(pod, usable[0]) & 0o004 and "fsGroup" not in pods.security_context(pod):
+        if not volumes.file_mode(usable[0]) & 0o004 and "fsGroup" not in pods.security_context(pod):
             access.warnings.append(f"{subject} is not world-readable; set an fsGroup if the pod does not start")
         return _add_mount(_choose_source(usable, subject, access), access)
     # No usable volume has the file, but the sidecar's own container may.
@@ -140,7 +191,7 @@ def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAc
     return path
 
 
-def _mount_pid_file(pod: Pod, options: Options, path: str, access: FileAccess) -> str:
+def _mount_pid_file(pod: Pod, options: Options, path: str, access: FileAccess, volumes: _Volumes) -> str:
     """Add the mount for a pid file, or a warning, to `access`, and return the sidecar's path for it. A pod starts
     without this file, so it is never denied.
     """
@@ -148,7 +199,7 @@ def _mount_pid_file(pod: Pod, options: Options, path: str, access: FileAccess) -
     writable = [
         candidate
         for candidate in _find_sources(pod, options, path)
-        if not pods.READ_ONLY_VOLUME_TYPES & pods.volume(pod, candidate.mount["name"]).keys()
+        if not pods.READ_ONLY_VOLUME_TYPES & volumes.of(candidate).keys()
     ]
     cause = "is not in a writable volume that a container mounts"
     if writable:
@@ -196,7 +247,7 @@ def _find_sources(pod: Pod, options: Options, path: str) -> Iterator[_Source]:
     """
     path = pods.resolve_path(path)
     ordered = [*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())]
-    for container in sorted(ordered, key=lambda candidate: candidate["name"] not in options.containers):
+    for container in sorted(ordered, key=lambda candidate: not options.has_files(candidate["name"])):
         mounts = {pods.resolve_path(mount["mountPath"]): mount for mount in _own_mounts(container)}
         if enclosing := [mount_path for mount_path in mounts if pods.is_within(path, mount_path)]:
             innermost = max(enclosing, key=len)
@@ -211,10 +262,10 @@ def _choose_source(sources: list[_Source], subject: str, access: FileAccess) -> 
     return first
 
 
-def _why_unreadable(pod: Pod, options: Options, source: _Source) -> str:
+def _why_unreadable(pod: Pod, volumes: _Volumes, source: _Source) -> str:
     """Return why the sidecar cannot read a template from `source` before other containers start, or "" if it may."""
     name = source.mount["name"]
-    volume = pods.volume(pod, name)
+    volume = volumes.of(source)
     pvc_spec = ((volume.get("ephemeral") or {}).get("volumeClaimTemplate") or {}).get("spec")
     # An ephemeral volume starts empty too, unless it has a data source or binds an existing volume.
     if "emptyDir" in volume or (
@@ -227,46 +278,31 @@ def _why_unreadable(pod: Pod, options: Options, source: _Source) -> str:
     # The pod's spec does not show which files any other kind of volume has.
     if not pods.READ_ONLY_VOLUME_TYPES & volume.keys():
         return ""
-    if _volume_item(volume, source) is None:
+    if volumes.item(source) is None:
         return f"is not among the files of the volume {name}"
-    user = pods.sidecar_user(pod, options)
+    user = volumes.reader
     # 0o044 is the permission for the group and for other users to read.
-    if not _file_mode(pod, source) & 0o044 and user != 0 and "fsGroup" not in pods.security_context(pod):
+    if not volumes.file_mode(source) & 0o044 and user != 0 and "fsGroup" not in pods.security_context(pod):
         return f"has a mode that prevents the sidecar's user {user} from reading it, and the pod has no fsGroup"
     return ""
 
 
-def _volume_item(volume: Mapping[str, Any], source: _Source) -> Mapping[str, Any] | None:
-    """Return the item of a read-only volume that provides the file. Return {} if the file may exist without being
-    listed, and None if it cannot exist.
-    """
-    # The path depends on variables, so it is not known here.
-    if source.mount.get("subPathExpr"):
-        return {}
-    # The kubelet keeps the files of such a volume in `..data`, and links to them from its root.
-    path = source.path_in_volume.removeprefix("/").removeprefix("..data/")
+def _list_files(volume: Mapping[str, Any]) -> _Files:
     (kind,) = pods.READ_ONLY_VOLUME_TYPES & volume.keys()
-    unlisted: Mapping[str, Any] | None = None
+    items: dict[str, Mapping[str, Any]] = {}
+    others: set[str] = set()
+    has_all_keys = False
     # Treat a plain volume like a projected one with a single source.
     for projection in volume[kind].get("sources") or () if kind == "projected" else [{kind: volume[kind]}]:
         for name, body in projection.items():
             if name not in ("configMap", "secret", "downwardAPI"):
                 # Other projections, such as a service account token, name their single file in a field of their own.
-                unlisted = {} if path in body.values() else unlisted
-            elif not body.get("items") and name != "downwardAPI" and path and "/" not in path:
-                unlisted = {}  # all keys are projected, and a name without a slash may be one
+                others.update(value for value in body.values() if isinstance(value, str))
+            elif not body.get("items") and name != "downwardAPI":
+                has_all_keys = True
             for item in body.get("items") or ():
-                if pods.resolve_path(f"/volume/{item['path']}") == f"/volume/{path}":
-                    return dict(item)
-    return unlisted
-
-
-def _file_mode(pod: Pod, source: _Source) -> int:
-    """Return the file's permissions, as far as the pod's spec determines them."""
-    volume = pods.volume(pod, source.mount["name"])
-    for kind in pods.READ_ONLY_VOLUME_TYPES & volume.keys():
-        return int((_volume_item(volume, source) or {}).get("mode", volume[kind].get("defaultMode", 0o644)))
-    return 0o644
+                items.setdefault(pods.resolve_path(f"/volume/{item['path']}"), item)
+    return _Files(items, others, has_all_keys)
 
 
 def _why_unexpandable(source: _Source) -> str:
@@ -306,4 +342,6 @@ def _copy_expression(source: _Source, prefix: str, access: FileAccess) -> str:
     for variable in reversed(copied):
         value = {"value": pods.prefix_references(variable["value"], prefix, names)} if variable.get("value") else {}
         access.variables.append({**variable, "name": prefix + variable["name"], **value})
+    copied_bytes = sum(len(variable["name"]) + len(variable.get("value") or "") for variable in access.variables)
+    check_growth(copied_bytes, "the sidecar's copies of the variables in each subPathExpr")
     return pods.prefix_references(source.sub_path, prefix, names)

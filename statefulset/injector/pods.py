@@ -92,16 +92,22 @@ def targets(pod: Pod, names: Collection[str]) -> list[Container]:
         (position for position, container in enumerate(inits) if container["name"] in INJECTED_CONTAINERS), 0
     )
     candidates = (*inits[sidecar_position:], *(pod["spec"].get("containers") or ()))
+    wanted = set(names)
     return [
         container
         for container in candidates
-        if container["name"] not in INJECTED_CONTAINERS and (not names or container["name"] in names)
+        if container["name"] not in INJECTED_CONTAINERS and (not wanted or container["name"] in wanted)
     ]
 
 
 def volume(pod: Pod, name: str) -> Mapping[str, Any]:
     """Return the pod's volume with this name, or {} if there is none."""
     return next((entry for entry in pod["spec"].get("volumes") or () if entry["name"] == name), {})
+
+
+def volumes_by_name(pod: Pod) -> dict[str, Mapping[str, Any]]:
+    """Return what volume() finds for each name, for callers that look up many."""
+    return {entry["name"]: entry for entry in reversed(pod["spec"].get("volumes") or ())}
 
 
 def security_context(pod: Pod) -> Mapping[str, Any]:
@@ -161,11 +167,13 @@ def platform_assigns_users(pod: Pod) -> bool:
     )
 
 
-def may_not_read(pod: Pod, options: Options, container: Container, mode: int) -> bool:
-    """Return whether nothing in the pod's spec lets the container read a sidecar's file with this mode."""
-    container_user = user(pod, container)
+def may_not_read(pod: Pod, options: Options, container: Container, mode: int, owner: int | None = None) -> bool:
+    """Return whether nothing in the pod's spec lets the container read a sidecar's file with this mode. A caller that
+    asks about many containers passes sidecar_user() as `owner`.
+    """
+    container_user, owner = user(pod, container), sidecar_user(pod, options) if owner is None else owner
     # Root can read any file. If only the sidecar's user is set, assume that it matches the container's image.
-    if container_user in (sidecar_user(pod, options), 0) or (container_user is None and options.user is not None):
+    if container_user in (owner, 0) or (container_user is None and options.user is not None):
         return False
     shares_group = (
         options.environment.get("SAFE_FILE_GROUP") or {"fsGroup", "runAsGroup"} & security_context(pod).keys()

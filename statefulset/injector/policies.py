@@ -11,6 +11,7 @@ from typing import Final
 from node.model import kube_paths
 from statefulset.kube.api import Api, Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
+from statefulset.kube.pod_summary import pick
 
 TIMEOUT_SECONDS: Final = 1.0
 """How long to wait for the policies. The API server waits twice as long for the webhook."""
@@ -45,7 +46,11 @@ class PolicyReader:
         # Version 0 is served from the API server's cache, without a request to etcd.
         paths = kube_paths.LIMIT_RANGES.within(namespace), kube_paths.RESOURCE_QUOTAS.within(namespace)
         try:
-            return tuple(policy for path in paths for policy in self._api.items(path, resourceVersion="0"))
+            return tuple(
+                pick(policy, ("spec", "status"))
+                for path in paths
+                for policy in self._api.items(path, resourceVersion="0")
+            )
         except (UnavailableError, ForbiddenError) as error:
             _warn(namespace, str(error))
             return None

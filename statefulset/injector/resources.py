@@ -256,13 +256,16 @@ class _Constraints:
         policies = options.policies or ()
         items = [item for policy in policies for item in (policy.get("spec") or {}).get("limits") or ()]
         self._container_range, self._pod_range = (self._range(items, kind) for kind in ("Container", "Pod"))
-        # For each quota, "requests" or "limits" and the amount that is left.
-        self._quota_left = list(self._quotas(policies))
+        self._loads = {kind: _load(pod, kind, resource) for kind in KINDS}
+        owners = (pod["spec"], *pods.containers(pod))
+        self._has_limit = any(_declared_amount(owner, "limits", resource) is not None for owner in owners)
+        # For "requests" and "limits", the amount that is left in the tightest quota.
+        self._quota_left = dict(sorted(self._quotas(policies), reverse=True))
         # The sidecar needs a limit if a LimitRange would otherwise give it its default. It also needs one if all
         # containers have one and a quota on limits exists, or may exist because the policies are unknown.
         self._needs_limit = (
             any(resource in (item.get("default") or {}) for item in items)
-            or (_all_set(pod, "limits", resource) and (options.policies is None or "limits" in dict(self._quota_left)))
+            or (_all_set(pod, "limits", resource) and (options.policies is None or "limits" in self._quota_left))
         )  # fmt: skip
 
     def _range(self, items: list[Mapping[str, Any]], limit_type: str) -> _Range:
@@ -301,7 +304,7 @@ class _Constraints:
 
     def _total(self, kind: str, sidecar_amount: int) -> int:
         """Return the peak total of the pod's containers, including a sidecar with this amount."""
-        return _peak(self._pod, kind, self.resource, sidecar_amount, self._mode)
+        return self._loads[kind].peak(sidecar_amount, self._mode)
 
     def _charged(self, kind: str, sidecar_amount: int) -> int:
         """Return the amount that counts toward a quota or a LimitRange of type Pod: the pod-level amount if there is
@@ -329,13 +332,10 @@ class _Constraints:
         # The totals of the pod with this sidecar, to which a LimitRange for pods and the quotas apply.
         pod_amounts = {"requests": self._charged("requests", request), "limits": self._charged("limits", limit or 0)}
         pod_amounts |= self.pod_increases(size)
-        owners = (self._pod["spec"], *pods.containers(self._pod))
-        pod_has_limit = limit is not None or any(
-            _declared_amount(owner, "limits", self.resource) is not None for owner in owners
-        )
+        pod_has_limit = limit is not None or self._has_limit
         if not self._pod_range.allows(pod_amounts["requests"], pod_amounts["limits"] if pod_has_limit else None):
             return False
-        return all(pod_amounts[kind] <= left for kind, left in self._quota_left)
+        return all(pod_amounts[kind] <= left for kind, left in self._quota_left.items())
 
     def boundary_amounts(self) -> Iterator[int]:
         """Yield the sidecar amounts at which a constraint starts or stops being met."""
@@ -345,7 +345,7 @@ class _Constraints:
             self._pod_range.minimum,
             self._pod_range.maximum,
             *self._pod_level.values(),
-            *(left for _, left in self._quota_left),
+            *self._quota_left.values(),
         )
         for bound in filter(None, bounds):
             # A bound applies either to the sidecar alone, or to its sum with the requests or limits of the other
@@ -365,19 +365,30 @@ class _Constraints:
 def container_requests(pod: Pod) -> dict[str, str]:
     """Returns the total requests of the pod's own containers, for each resource that one of them requests."""
     return {
-        resource: _format_amount(resource, _peak(pod, "requests", resource))
+        resource: _format_amount(resource, _load(pod, "requests", resource).peak())
         for resource in SCALE
         if any(_declared_amount(container, "requests", resource) is not None for container in pods.containers(pod))
     }
 
 
-def _peak(pod: Pod, kind: str, resource: str, sidecar_amount: int = 0, mode: str = "native") -> int:
-    """Return the highest total of the containers that run at the same time, with a sidecar that starts first.
+class _Load(NamedTuple):
+    """The totals of a pod's own containers that run at the same time."""
 
-    Init containers run one at a time, except that those with `restartPolicy: Always` keep running. The sidecar runs
-    beside all containers in mode native, beside the regular ones in mode classic, and alone in mode init.
-    """
-    running, peak = sidecar_amount if mode == "native" else 0, sidecar_amount
+    starting: int
+    """The highest total while init containers run."""
+    running: int
+
+    def peak(self, sidecar_amount: int = 0, mode: str = "native") -> int:
+        """Return the highest total with a sidecar that starts first. It runs beside all containers in mode native,
+        beside the regular ones in mode classic, and alone in mode init.
+        """
+        starting = self.starting + (sidecar_amount if mode == "native" else 0)
+        return max(sidecar_amount, starting, self.running + (0 if mode == "init" else sidecar_amount))
+
+
+def _load(pod: Pod, kind: str, resource: str) -> _Load:
+    """Add up the containers. Init containers run one at a time, but those with `restartPolicy: Always` keep running."""
+    running = peak = 0
     for container in pod["spec"].get("initContainers") or ():
         amount = _declared_amount(container, kind, resource) or 0
         peak = max(peak, running + amount)
@@ -385,7 +396,7 @@ def _peak(pod: Pod, kind: str, resource: str, sidecar_amount: int = 0, mode: str
     running += sum(
         _declared_amount(container, kind, resource) or 0 for container in pod["spec"].get("containers") or ()
     )
-    return max(peak, running + (sidecar_amount if mode == "classic" else 0))
+    return _Load(peak, running)
 
 
 def _all_set(pod: Pod, kind: str, resource: str) -> bool:

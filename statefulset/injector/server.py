@@ -15,13 +15,16 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from statefulset.injector import budget
 from statefulset.injector.admission import (
     Policies,
+    deny_pod,
     disrupted_pod,
     policy_namespace,
     review,
     review_disruption,
     review_workload,
+    warn_of_denial,
 )
 from statefulset.injector.patch import InjectorSettings
 
@@ -79,7 +82,7 @@ def application(
         """Review a pod, and log if it is injected or denied."""
         try:
             body, policies = await parse(request)
-            answer = review(body, injector, namespace, policies)
+            answer = _within_budget(lambda: review(body, injector, namespace, policies), body, deny_pod)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         response = answer["response"]
@@ -107,9 +110,10 @@ def application(
         """
         try:
             body, policies = await parse(request)
-            response = web.json_response(review_workload(body, injector, namespace, policies))
+            answer = _within_budget(lambda: review_workload(body, injector, namespace, policies), body, warn_of_denial)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
+        response = web.json_response(answer)
         response.force_close()
         return response
 
@@ -130,6 +134,16 @@ def application(
     app.router.add_get("/livez", livez)
     app.router.add_get("/readyz", readyz)
     return app
+
+
+def _within_budget(
+    decide: Callable[[], dict[str, Any]], body: dict[str, Any], refuse: Callable[[dict[str, Any], str], dict[str, Any]]
+) -> dict[str, Any]:
+    """Return the answer to a review, or the refusal with the limit that it has exceeded."""
+    try:
+        return budget.run(decide)
+    except budget.OverBudget as exceeded:
+        return refuse(body, str(exceeded))
 
 
 def _log_outcome(reviewed: dict[str, Any], response: dict[str, Any]) -> None:

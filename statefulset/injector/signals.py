@@ -43,10 +43,11 @@ def _sidecar_user(pod: Pod, options: Options) -> int:
 
 def _receivers(pod: Pod, options: Options) -> list[Container]:
     """Returns the containers that may run the process: the one with its name, or else all that keep running."""
+    regular = set(map(id, pod["spec"].get("containers") or ()))
     running = [
         container
         for container in pods.applications(pod)
-        if container in pod["spec"]["containers"] or container.get("restartPolicy") == "Always"
+        if id(container) in regular or container.get("restartPolicy") == "Always"
     ]
     # The annotation has the form `signal SIGNAL PROCESS`.
     process = options.environment[VARIABLES["notify"]].split()[2]

@@ -19,6 +19,7 @@ from sidecar.settings.render_rules import FILTERS
 _JINJA: Final = jinja2.Environment()  # noqa: S701 - it renders nothing
 _PREDEFINED: Final = frozenset({"secret", "secrets", "self"})
 """The variables that are defined in every template."""
+_GLOBALS: Final = frozenset({*_PREDEFINED, *_JINJA.globals, "super"})
 _BRANCHES: Final = (nodes.If, nodes.CondExpr)
 _LAZY: Final = (*_BRANCHES, nodes.And, nodes.Or, nodes.Compare)
 """The node types of which only the first child is certain to be evaluated."""
@@ -98,7 +99,7 @@ def _check_use(node: nodes.Node, assigned: set[str]) -> None:
     if isinstance(node, nodes.Include | nodes.Import | nodes.FromImport | nodes.Extends):
         raise ValueError(f"line {node.lineno}: a template cannot read other files")
     for operand in _required_operands(node):
-        if isinstance(operand, nodes.Name) and operand.name not in {*assigned, *_PREDEFINED, *_JINJA.globals, "super"}:
+        if isinstance(operand, nodes.Name) and operand.name not in assigned and operand.name not in _GLOBALS:
             raise ValueError(
                 f"line {operand.lineno}: {operand.name[:40]} is undefined; a value is secret('NAME', 'FIELD')"
             )

@@ -69,10 +69,11 @@ def exec_warnings(pod: Pod, container: Container, has_launcher: bool) -> Iterato
 
 def reader_warnings(pod: Pod, namespace: str, replaced: Collection[str]) -> Iterator[str]:
     """Yield a warning for each replaced Secret that an annotation tells an agent to read from the API server."""
+    secrets = set(replaced)
     for key, text in (pod["metadata"].get("annotations") or {}).items():
         for reference in (pattern for prefix, pattern in _API_READERS.items() if key.startswith(prefix)):
             named = {name for place, name in reference.findall(text) if place in (namespace, "%%kube_namespace%%")}
-            for name in sorted(named.intersection(replaced)):
+            for name in sorted(named & secrets):
                 yield (
                     f"{key}: the agent reads the Secret {name} through the Kubernetes API, where it is not replaced; "
                     "keep that Secret up to date, or give the agent its own"

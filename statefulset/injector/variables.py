@@ -10,7 +10,7 @@ containers. The *targets* are the containers that get the files.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Final
 
 from sidecar.settings import render_rules
@@ -18,6 +18,7 @@ from sidecar.settings.render_rules import RenderRule
 from statefulset.injector import commands, pods, tools
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import Container, Pod
+from statefulset.injector.prefixes import Prefixes
 from statefulset.injector.replacement import environment
 
 _NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
@@ -25,36 +26,61 @@ _NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
 _SERVICE_VARIABLE: Final = re.compile(r".+_SERVICE_(HOST|PORT(_.+)?)|.+_PORT_[0-9]+_(TCP|UDP|SCTP)(_.+)?")
 """Variables that the kubelet adds itself."""
 _SHELL_REFERENCE: Final = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
+_ASSIGNMENT: Final = re.compile(r"\b(\w++)=(?![\"']?\$\{?\1\b)")
+"""Matches where a script sets a variable, unless to its own value."""
+_MAX_SUGGESTED_CONTAINERS: Final = 16
 _WITHOUT_FIELDS: Final = re.compile(r"/sidecar:v?0\.[12]\.[0-9]+(@|$)")
 """Images of the releases whose SAFE_ENV takes only whole secrets."""
 
 
+class ContainerRules:
+    """Says which rule applies to each container of a pod. The pod and the annotation are read only once."""
+
+    def __init__(self, pod: Pod, options: Options) -> None:
+        self.by_container = _rules(options)
+        self.is_injected = pods.sidecar(pod) is not None
+        self._entrypoints = options.entrypoint
+        self._applications = {container["name"] for container in pods.applications(pod)}
+
+    def of(self, container: Container) -> RenderRule | None:
+        """Return the container's own rule, or else the rule for every container, which excludes a service mesh's."""
+        is_application = container["name"] in self._applications
+        shared = self.by_container.get(render_rules.ALL_CONTAINERS) if is_application else None
+        return self.by_container.get(container["name"], shared)
+
+    def wraps(self, container: Container) -> bool:
+        """Return whether the container has a rule that was meant for it.
+
+        One without a command that was added after injection comes from another webhook or from `kubectl debug
+        --copy-to`. Unless an annotation names it, the rule for every container was not meant for it.
+        """
+        is_named = container["name"] in self.by_container or container["name"] in self._entrypoints
+        is_added_later = self.is_injected and not container.get("command") and not is_named
+        return self.of(container) is not None and not is_added_later
+
+
 def check(pod: Pod, options: Options) -> None:
     """Raise PodDenied if `env` names an unknown container, or one that has no command or cannot read the files."""
-    rules, targets, injected = _rules(options), pods.targets(pod, options.containers), pods.sidecar(pod) is not None
-    missing = sorted(rules.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets})
+    rules, targets = ContainerRules(pod, options), pods.targets(pod, options.containers)
+    missing = sorted(rules.by_container.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets})
     if missing and not options.is_for_chart:
         raise PodDenied(
             f"annotation {PREFIX}env: this pod has no container {', '.join(missing)} that receives the files; "
             f"{render_rules.NAMING_HINT}"
         )
-    launched = [
-        container
-        for container in targets
-        if _rule_for(rules, pod, container) is not None and not _is_added_later(pod, container, options)
-    ]
+    launched, sidecar_user = list(filter(rules.wraps, targets)), pods.sidecar_user(pod, options)
     commands.check_unnamed_entrypoint(launched, options)
     for container in launched:
-        if not injected:
-            _check_readable(pod, options, container)
-        if commands.command_of(container, options) is not None:
+        if not rules.is_injected:
+            _check_readable(pod, options, container, sidecar_user)
+        if commands.has_command(container, options):
             continue
         text = commands.missing_command(container, "env")
-        if container["name"] not in rules:
+        if container["name"] not in rules.by_container:
             with_command = [target["name"] for target in targets if target.get("command")] or ["NAME"]
             items = (item.strip() for item in re.split(r"[,;\n]", options.environment["SAFE_ENV"]))
             listed = ",".join(filter(None, items))
-            suggestion = "; ".join(f"{name}={listed}" for name in with_command)
+            suggestion = "; ".join(f"{name}={listed}" for name in with_command[:_MAX_SUGGESTED_CONTAINERS])
             text += f". If it needs no variables, name the containers that do: {PREFIX}env: {suggestion}"
         raise PodDenied(text)
 
@@ -68,9 +94,9 @@ def check_image(options: Options, image: str) -> None:
         )
 
 
-def _check_readable(pod: Pod, options: Options, container: Container) -> None:
+def _check_readable(pod: Pod, options: Options, container: Container, sidecar_user: int) -> None:
     """Raise PodDenied if the container's user cannot read the file with its variables."""
-    user, sidecar_user = pods.user(pod, container), pods.sidecar_user(pod, options)
+    user = pods.user(pod, container)
     # 0o044 lets the group or other users read. Root and the sidecar's user can always read, and None is an unknown
     # user.
     if user not in (None, 0, sidecar_user) and not options.file_mode & 0o044:
@@ -83,17 +109,18 @@ def _check_readable(pod: Pod, options: Options, container: Container) -> None:
 
 def warnings(pod: Pod, options: Options) -> Iterator[str]:
     """Yield a warning wherever a container seems to expect a variable or a capability that it does not get."""
-    yield from _capability_warnings(pod, options)
-    rules = _rules(options)
+    rules = ContainerRules(pod, options)
+    yield from _capability_warnings(pod, options, rules)
+    named = {rule.path: _named_variables(rule) for rule in rules.by_container.values()}
     for container in pods.targets(pod, options.containers):
-        if (rule := _rule_for(rules, pod, container)) is None or commands.command_of(container, options) is None:
+        if (rule := rules.of(container)) is None or not commands.has_command(container, options):
             continue
-        if unexpanded := sorted(_unexpanded_references(container, rule)):
+        if unexpanded := sorted(_unexpanded_references(container, named[rule.path])):
             yield (
                 f"{PREFIX}env: {', '.join(f'$({name})' for name in unexpanded)} in container {container['name']} gets "
                 "no value from a secret: the kubelet expands it before the container starts; let a shell expand $NAME"
             )
-        if unset := sorted(_named_variables(rule) & _probe_variables(pod, container)):
+        if unset := sorted(named[rule.path] & _probe_variables(pod, container)):
             yield (
                 f"{PREFIX}env: a probe or hook of container {container['name']} reads {', '.join(unset)}, which only "
                 f"the container's command gets from the secret; read its file, or use {PREFIX}{REPLACE_SECRETS}"
@@ -105,19 +132,19 @@ def _named_variables(rule: RenderRule) -> set[str]:
     return {variable.name for variable in rule.variables if variable.name}
 
 
-def _unexpanded_references(container: Container, rule: RenderRule) -> set[str]:
-    """Return the variables that the container references as `$(NAME)`, and that the rule sets or may be meant to set.
+def _unexpanded_references(container: Container, named: set[str]) -> set[str]:
+    """Return the variables that the container references as `$(NAME)`, and that its rule names or may be meant to set.
 
     The kubelet expands references before the container has its secrets.
     """
     referenced = {name for text in pods.expanded_texts(container) for name in pods.references(text)}
-    unexpanded = referenced & _named_variables(rule)
+    unexpanded = referenced & named
     # Any other name that looks like a variable, and that nothing else can provide, is probably meant for a secret too.
-    prefixes = tuple(source.get("prefix") or "" for source in container.get("envFrom") or ())
+    prefixes = Prefixes(source.get("prefix") or "" for source in container.get("envFrom") or ())
     return unexpanded | {
         name
         for name in referenced - {entry["name"] for entry in container.get("env") or ()}
-        if _NAME.fullmatch(name) and not _SERVICE_VARIABLE.fullmatch(name) and not name.startswith(prefixes)
+        if _NAME.fullmatch(name) and not _SERVICE_VARIABLE.fullmatch(name) and not prefixes.of(name)
     }
 
 
@@ -126,20 +153,20 @@ def _probe_variables(pod: Pod, container: Container) -> set[str]:
     scripts = [" ".join(action["command"]) for action in pods.exec_actions(container)]
     scripts += tools.exec_commands(pod, container).values()
     # A script may set the variable itself, for example from the secret's file.
-    return {name for script in scripts for name in _SHELL_REFERENCE.findall(script) if not _assigns(script, name)}
+    unassigned = (set(_SHELL_REFERENCE.findall(script)).difference(_ASSIGNMENT.findall(script)) for script in scripts)
+    return set().union(*unassigned)
 
 
-def _assigns(script: str, name: str) -> bool:
-    return re.search(rf"\b{name}=(?![\"']?\$\{{?{name}\b)", script) is not None
-
-
-def wrap_command(pod: Pod, container: Container, options: Options, files_path: str) -> list[str]:
+def wrap_command(
+    pod: Pod, container: Container, options: Options, files_path: str, rules: ContainerRules | None = None
+) -> list[str]:
     """Return the container's command, prefixed with the program that loads its variables, or [] for no change.
 
     `files_path` is where the container sees the files, or "" if it does not. Call `check` first. Raises PodDenied.
     """
-    rule, command = _rule_for(_rules(options), pod, container), commands.command_of(container, options)
-    if rule is None or command is None or _is_added_later(pod, container, options):
+    rules = rules or ContainerRules(pod, options)
+    rule = rules.of(container) if rules.wraps(container) else None
+    if rule is None or (command := commands.command_of(container, options)) is None:
         return []
     # The launcher for replaced Secrets stays first, so that this one overrides its variables.
     first = len(pods.START_LAUNCHER) if command[:1] == [pods.START_LAUNCHER[0]] else 0
@@ -157,44 +184,26 @@ def wrap_command(pod: Pod, container: Container, options: Options, files_path: s
     return [*command[:first], *launcher, *command[first:]]
 
 
-def _is_added_later(pod: Pod, container: Container, options: Options) -> bool:
-    """Return whether a container without a command was added after injection, and no annotation names it.
-
-    It comes from another webhook or from `kubectl debug --copy-to`. The rule for every container was not meant for it.
-    """
-    is_named = container["name"] in _rules(options) or container["name"] in options.entrypoint
-    return pods.sidecar(pod) is not None and not container.get("command") and not is_named
-
-
 def _rules(options: Options) -> dict[str, RenderRule]:
     """Return the rules of the `env` annotation, by container name."""
     return render_rules.parse_env(options.environment.get("SAFE_ENV", ""))
 
 
-def _rule_for(rules: Mapping[str, RenderRule], pod: Pod, container: Container) -> RenderRule | None:
-    """Return the container's own rule, or else the rule for every container, which excludes those of a service mesh."""
-    shared = rules.get(render_rules.ALL_CONTAINERS) if container in pods.applications(pod) else None
-    return rules.get(container["name"], shared)
-
-
-def _capability_warnings(pod: Pod, options: Options) -> Iterator[str]:
+def _capability_warnings(pod: Pod, options: Options, rules: ContainerRules) -> Iterator[str]:
     """Warn about each container whose program cannot get its file capabilities behind the launcher.
 
     Starting the launcher empties the permitted set of a user other than root, and with no_new_privs, no later program
     gains any (capabilities(7)). Such a container adds a capability only for a file that has it.
     """
+    with_rule = {container["name"] for container in pods.targets(pod, options.containers) if rules.of(container)}
+    replaced = {name: name for name in options.replace_secrets}
     for container in pods.containers(pod):
         context = container.get("securityContext") or {}
         added = (context.get("capabilities") or {}).get("add") or []
         is_lost = added and context.get("allowPrivilegeEscalation") is False and pods.user(pod, container) != 0
-        if is_lost and _has_launcher(pod, container, options):
+        if is_lost and (container["name"] in with_rule or environment.needs_launcher(container, replaced)):
             yield (
                 f"container {container['name']} gets secrets as variables, so unless it runs as root, its program "
                 f"loses file capabilities such as {str(added[0])[:30]}; if it needs them, mount the secrets as files "
                 "or set allowPrivilegeEscalation: true"
             )
-
-
-def _has_launcher(pod: Pod, container: Container, options: Options) -> bool:
-    has_rule = container in pods.targets(pod, options.containers) and _rule_for(_rules(options), pod, container)
-    return bool(has_rule) or environment.needs_launcher(container, {name: name for name in options.replace_secrets})

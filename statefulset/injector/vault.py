@@ -86,7 +86,7 @@ def translate(
     # What is left has no equivalent. SILENT has the annotations that need no warning.
     ignored = sorted(vault.keys() - SILENT - EQUIVALENTS.keys() - RESOURCES.keys() - used)
     unwritten = [key for key in ignored if _is_template_without_secret(vault, key)]
-    others = [_ignored_warning(key) for key in ignored if key not in unwritten]
+    others = [_ignored_warning(key) for key in ignored if not _is_template_without_secret(vault, key)]
     return translated, [*map(_unwritten_warning, unwritten), *warnings, *others]
 
 

@@ -7,13 +7,12 @@ webhooks add.
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from statefulset.injector import resources, restart, tools
 from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
-from statefulset.injector.pods import Pod
+from statefulset.injector.pods import Pod, deep_copy
 from statefulset.injector.replacement import environment, volumes
 
 KINDS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"})
@@ -28,7 +27,7 @@ Document = dict[str, Any]
 def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mapping[str, Any]]) -> Pod:
     """Returns a pod of the workload, in a namespace with these LimitRanges and ResourceQuotas."""
     workload_spec = workload["spec"]["jobTemplate"]["spec"] if kind == "CronJob" else workload["spec"]
-    template = copy.deepcopy(workload_spec["template"])
+    template = deep_copy(workload_spec["template"])
     owner = {"kind": kind, "name": workload["metadata"].get("name", ""), "controller": True}
     metadata = {**(template.get("metadata") or {}), "ownerReferences": [owner]}
     spec = template["spec"]
@@ -112,10 +111,12 @@ def _default_requests(spec: Document) -> None:
 def _apply_limit_ranges(spec: Document, policies: Iterable[Mapping[str, Any]]) -> None:
     """Sets the defaults of the namespace's LimitRanges, as the LimitRanger admission plugin does."""
     items = [item for policy in policies for item in (policy.get("spec") or {}).get("limits") or ()]
-    for item in (item for item in items if item["type"] == "Container"):
+    for kind, field in (("limits", "default"), ("requests", "defaultRequest")):
+        defaults: dict[str, str] = {}
+        for item in (item for item in reversed(items) if item["type"] == "Container"):  # the first one wins
+            defaults |= item.get(field) or {}
         for container in _containers(spec):
-            _set_defaults(container, "limits", item.get("default") or {})
-            _set_defaults(container, "requests", item.get("defaultRequest") or {})
+            _set_defaults(container, kind, defaults)
 
 
 def _set_defaults(owner: Document, kind: str, defaults: Mapping[str, str]) -> None:

@@ -21,12 +21,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from sidecar.settings.replacement import STARTED, VARIABLES, Variables, VariableSource
-from sidecar.wire import names
 from statefulset.injector import commands, pods
-from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
+from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied, check_growth
 from statefulset.injector.pods import LAUNCHER_DIRECTORY, PROBE_LAUNCHER, REPLACED_VOLUME, START_LAUNCHER, Container
+from statefulset.injector.prefixes import Prefixes
 from statefulset.injector.replacement import stand_ins
 from statefulset.injector.replacement.shadows import Shadows
+from statefulset.injector.replacement.sources import Sources
 
 FIRST_ENV_POSITION: Final = 100_000
 """The position of the first entry of `env`. Those of `envFrom` start at 0, and no object is large enough for more."""
@@ -34,7 +35,10 @@ COMMAND_POSITION: Final = 2 * FIRST_ENV_POSITION
 """The position of the command and its arguments, which see the final variables."""
 MARKER: Final = "RAFTSAFE_KEEP_"
 _MARKED: Final = re.compile(f"{MARKER}[0-9]")
-_PLACEHOLDER: Final = re.compile(r"<raftsafe:[0-9]+:[^=]*=(\$\([^)]*\)):raftsafe>")
+_PLACEHOLDER: Final = re.compile(
+    r"<raftsafe:[0-9]+:(?:(?!<raftsafe:)[^=])*+=(\$\((?:(?!<raftsafe:)[^)])*+\)):raftsafe>"
+)
+"""No attempt to match reads past the next opening, so a search is linear."""
 
 Document = dict[str, Any]
 
@@ -44,17 +48,17 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
 
     `replaced` maps each Secret to the full name of the store's secret. Call commands.check() first. Raises PodDenied.
     """
-    sources: list[VariableSource] = []
+    sources = Sources()
     env_from = _rewrite_env_from(container.get("envFrom") or (), replaced, sources)
     shadows = Shadows()
     env = _rewrite_env(container.get("env") or (), replaced, sources, shadows)
     rewritten = pods.deep_copy(container)
-    if not sources:
+    if not sources.all:
         return rewritten, ()
     command = commands.command_of(container, options)
     assert command is not None
     words = (*command, *(container.get("args") or ()))
-    env += shadows.finish(words, COMMAND_POSITION, lambda name: _may_be_secret(name, sources))
+    env += shadows.finish(words, COMMAND_POSITION, sources.may_be_secret)
     _set_list(rewritten, "envFrom", env_from)
     _set_list(rewritten, "env", env)
     rewritten["command"] = [*START_LAUNCHER, *(_with_placeholders(word, sources, COMMAND_POSITION) for word in command)]
@@ -62,35 +66,32 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
         rewritten, "args", [_with_placeholders(word, sources, COMMAND_POSITION) for word in container.get("args") or ()]
     )
     _check_sub_path_expressions(rewritten, sources)
-    for action in pods.exec_actions(rewritten, pods.PROBES):
-        action["command"] = [_keep_probe_text(word, container, rewritten) for word in action["command"]]
+    _keep_probe_texts(container, rewritten)
     for action in pods.exec_actions(rewritten):
         action["command"] = [*PROBE_LAUNCHER, *action["command"]]
     rewritten["volumeMounts"] = [*_mounts(container["name"]), *(rewritten.get("volumeMounts") or ())]
-    return rewritten, tuple(sources)
+    return rewritten, tuple(sources.all)
 
 
-def _rewrite_env_from(
-    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource]
-) -> list[Document]:
+def _rewrite_env_from(entries: Sequence[Document], replaced: Mapping[str, str], sources: Sources) -> list[Document]:
     """Return the rewritten entries, followed by their markers, and add the replaced ones to `sources`."""
     kept: list[Document] = []
     markers, labels = [], stand_ins.labels([entry for entry in entries if not _is_replaced(entry, replaced)])
     for position, entry in enumerate(entries):
         reference, prefix = _secret_reference(entry), entry.get("prefix") or ""
         if secret := replaced.get(reference.get("name", "")):
-            anchor = stand_ins.anchor(labels, position - len(sources))
-            sources.append(VariableSource(position, prefix, secret, "", bool(reference.get("optional")), anchor))
-            kept.append(stand_ins.stand_in(sources[-1]))
+            anchor = stand_ins.anchor(labels, position - len(sources.all))
+            sources.add(VariableSource(position, prefix, secret, "", bool(reference.get("optional")), anchor))
+            kept.append(stand_ins.stand_in(sources.all[-1]))
             continue
         kept.append(entry)
-        if any(prefix.startswith(source.name) or source.name.startswith(prefix) for source in sources):
+        if sources.overlaps(prefix):
             markers.append({**entry, "prefix": f"{MARKER}{position}_{prefix}"})
     return kept + markers
 
 
 def _rewrite_env(
-    entries: Sequence[Document], replaced: Mapping[str, str], sources: list[VariableSource], shadows: Shadows
+    entries: Sequence[Document], replaced: Mapping[str, str], sources: Sources, shadows: Shadows
 ) -> list[Document]:
     """Return the rewritten entries, followed by their markers, and add to `sources` what the launcher must know."""
     kept: list[Document] = []
@@ -105,18 +106,18 @@ def _rewrite_env(
                 bool(reference.get("optional")),
                 stand_ins.anchor(labels, position - FIRST_ENV_POSITION),
             )
-            sources.append(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
-            kept.append(stand_ins.stand_in(sources[-1]))
+            sources.add(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
+            kept.append(stand_ins.stand_in(sources.all[-1]))
             continue
         value = entry.get("value")
-        kept += shadows.of_variable(entry, position, lambda other: _may_be_secret(other, sources))
+        kept += shadows.of_variable(entry, position, sources.may_be_secret)
         kept.append({**entry, "value": _with_placeholders(value, sources, position)} if value else entry)
-        if not _may_be_secret(name, sources):
+        if not sources.may_be_secret(name):
             continue
         if any(body and body.get("optional") for body in value_from.values()):
             markers.append({**entry, "name": f"{MARKER}{position}_{name}"})
         else:
-            sources.append(VariableSource(position, name))
+            sources.add(VariableSource(position, name))
     return kept + markers
 
 
@@ -129,55 +130,42 @@ def _is_replaced(entry: Document, replaced: Mapping[str, str]) -> bool:
     return _secret_reference(entry).get("name") in replaced
 
 
-def _last_source(name: str, sources: Sequence[VariableSource]) -> VariableSource | None:
-    """Return the last source that can define the variable."""
-    for source in reversed(sources):
-        has_all_keys = source.secret and not source.key
-        if has_all_keys and name.startswith(source.name) and names.is_field(name.removeprefix(source.name)):
-            return source
-        if not has_all_keys and name == source.name:
-            return source
-    return None
-
-
-def _may_be_secret(name: str, sources: Sequence[VariableSource]) -> bool:
-    """Return whether a secret may define the variable after these sources."""
-    source = _last_source(name, sources)
-    return source is not None and bool(source.secret)
-
-
-def _with_placeholders(text: str, sources: Sequence[VariableSource], position: int) -> str:
+def _with_placeholders(text: str, sources: Sources, position: int) -> str:
     def placeholder(name: str) -> str | None:
-        return f"<raftsafe:{position}:{name}=$({name}):raftsafe>" if _may_be_secret(name, sources) else None
+        return f"<raftsafe:{position}:{name}=$({name}):raftsafe>" if sources.may_be_secret(name) else None
 
     return pods.substitute(text, placeholder)
 
 
-def _keep_probe_text(text: str, original: Container, rewritten: Container) -> str:
-    """Expand the references in a probe that the kubelet would now expand differently.
+def _keep_probe_texts(original: Container, rewritten: Document) -> None:
+    """Expand the references in the rewritten container's probes that the kubelet would now expand differently.
 
     For a probe, it uses only the literal `value` of each entry of `env`, so a Secret's variable is empty.
     """
+    if not (actions := pods.exec_actions(rewritten, pods.PROBES)):
+        return
     before, after = (
         {entry["name"]: entry.get("value") or "" for entry in container.get("env") or ()}
         for container in (original, rewritten)
     )
     changed = {name: pods.escape(value) for name, value in before.items() if after.get(name) != value}
-    return pods.substitute(text, changed.get)
+    referenced = (name for action in actions for word in action["command"] for name in pods.references(word))
+    check_growth(sum(len(changed.get(name, "")) for name in referenced), "the variables that its probes repeat")
+    for action in actions:
+        action["command"] = [pods.substitute(word, changed.get) for word in action["command"]]
 
 
-def _check_sub_path_expressions(container: Container, sources: Sequence[VariableSource]) -> None:
+def _check_sub_path_expressions(container: Container, sources: Sources) -> None:
     """Raise PodDenied if the kubelet needs a secret's value for a mount of the rewritten container."""
-    with_placeholder: set[str] = set()
-    for entry in container.get("env") or ():
-        value = entry.get("value") or ""
-        with_placeholder.discard(entry["name"])
-        if _PLACEHOLDER.search(value) or with_placeholder.intersection(pods.references(value)):
-            with_placeholder.add(entry["name"])
+    if not any(mount.get("subPathExpr") for mount in container.get("volumeMounts") or ()):
+        return
+    prefixes = Prefixes(entry.get("prefix") or "" for entry in container.get("envFrom") or ())
+    declared = {entry["name"] for entry in container.get("env") or ()}
+    with_placeholder = _variables_with_placeholders(container)
     for mount in container.get("volumeMounts") or ():
         for name in pods.references(mount.get("subPathExpr") or ""):
-            source = _last_source(name, sources)
-            is_secret = source is not None and source.secret and (source.key or not _may_define(container, name))
+            source, has_other_source = sources.last(name), name in declared or prefixes.of(name)
+            is_secret = source is not None and source.secret and (source.key or not has_other_source)
             if name in with_placeholder or is_secret:
                 raise PodDenied(
                     f"container {container['name']} mounts {mount['mountPath']} with $({name}) in its subPathExpr, and "
@@ -185,19 +173,25 @@ def _check_sub_path_expressions(container: Container, sources: Sequence[Variable
                 )
 
 
-def _may_define(container: Container, name: str) -> bool:
-    """Return whether an entry of the rewritten container can define the variable."""
-    prefixes = tuple(entry.get("prefix") or "" for entry in container.get("envFrom") or ())
-    return name.startswith(prefixes) or any(entry["name"] == name for entry in container.get("env") or ())
+def _variables_with_placeholders(container: Container) -> set[str]:
+    """Return the variables of the rewritten container that have a placeholder once the kubelet has expanded them."""
+    with_placeholder: set[str] = set()
+    for entry in container.get("env") or ():
+        value = entry.get("value") or ""
+        with_placeholder.discard(entry["name"])
+        if _PLACEHOLDER.search(value) or with_placeholder.intersection(pods.references(value)):
+            with_placeholder.add(entry["name"])
+    return with_placeholder
 
 
 def warnings(container: Container, sources: Variables) -> Iterator[str]:
     """Yield a warning for each subPathExpr that another source expands, although a replaced Secret may override it."""
+    indexed = Sources(sources)
     for mount in container.get("volumeMounts") or ():
         for name in pods.references(mount.get("subPathExpr") or ""):
-            if _may_be_secret(name, sources):
+            if indexed.may_be_secret(name):
                 yield (
-                    f"{PREFIX}{REPLACE_SECRETS}: the subPathExpr of {mount['mountPath']} in container "
+                    f"{PREFIX}{REPLACE_SECRETS}: the subPathExpr of {mount['mountPath'][:256]} in container "
                     f"{container['name']} gets $({name}) only from sources that are not replaced"
                 )
 
@@ -210,7 +204,7 @@ def secret_names(container: Container) -> set[str]:
 
 def needs_launcher(container: Container, replaced: Mapping[str, str]) -> bool:
     """Return whether the container takes a variable from a replaced Secret."""
-    return not secret_names(container).isdisjoint(replaced)
+    return any(name in replaced for name in secret_names(container))
 
 
 def check_no_placeholder(container: Container) -> None:

@@ -36,19 +36,15 @@ def _readers(pod: Pod, options: Options) -> set[str]:
     """Return the containers that are certain to be able to read the sidecar's files."""
     sidecar = pods.sidecar(pod)
     file_owner = pods.user(pod, sidecar) if sidecar else pods.sidecar_user(pod, options)
+    context = pods.security_context(pod)
+    group = options.environment.get("SAFE_FILE_GROUP") or context.get("fsGroup", context.get("runAsGroup"))
+    group_reads = group is not None and bool(options.file_mode & 0o040)
+    all_in_group = str(group) in map(str, (context.get("fsGroup"), *(context.get("supplementalGroups") or ())))
 
     def can_read(container: Container) -> bool:
         user = pods.user(pod, container)
         if user is not None and (user == file_owner or (user == 0 and owner.overrides_permissions(container))):
             return True
-        return bool(options.file_mode & 0o040) and _is_in_file_group(pod, container, options)
+        return group_reads and (all_in_group or str(group) == str(pods.security_setting(pod, container, "runAsGroup")))
 
     return {container["name"] for container in pods.containers(pod) if can_read(container)}
-
-
-def _is_in_file_group(pod: Pod, container: Container, options: Options) -> bool:
-    context = pods.security_context(pod)
-    group = options.environment.get("SAFE_FILE_GROUP") or context.get("fsGroup", context.get("runAsGroup"))
-    primary = pods.security_setting(pod, container, "runAsGroup")
-    groups = (primary, context.get("fsGroup"), *(context.get("supplementalGroups") or ()))
-    return group is not None and str(group) in map(str, groups)

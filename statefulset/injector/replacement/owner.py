@@ -18,7 +18,6 @@ from sidecar.settings.replacement import Volume
 from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, Options
 from statefulset.injector.pods import Container, Pod
-from statefulset.injector.replacement import volumes
 
 _OWNER_READS, _GROUP_READS, _ALL_READ = 0o400, 0o040, 0o004
 _NEED_OWN_USER: Final = frozenset({"SAFE_FILE_MODE", "SAFE_FILE_GROUP"})
@@ -35,7 +34,7 @@ def choose(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Option
     """Return the options with the sidecar's user and group for a pod that has not been rewritten."""
     if not replaced or _NEED_OWN_USER & options.environment.keys() or any(rule.mode for rule in options.rules):
         return options
-    if any(mode & _GROUP_READS for _, _, mode in _restricted_files(pod, replaced)):
+    if any(mode & _GROUP_READS for _, modes in _restricted_files(pod, replaced) for mode in modes):
         options = replace(options, group=0)
     is_user_fixed = (
         options.user is not None
@@ -82,13 +81,7 @@ def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iter
             f"{PREFIX}replace-secrets: the sidecar runs as root so that root owns the files, as with a Secret, and a "
             f'policy may reject the pod; unless a program checks the owner, set {PREFIX}user: "{_unused_user(pod)}"'
         )
-    unreadable = {
-        (volume, container["name"], mode)
-        for volume, container, mode in _restricted_files(pod, replaced)
-        if (user != 0 and _reads_only_as_owner(pod, container, mode))
-        or (options.group != 0 and _reads_as_group_0(pod, container, mode) and pods.user(pod, container) != user)
-    }
-    for volume, name, mode in sorted(unreadable):
+    for volume, name, mode in sorted(set(_unreadable(pod, replaced, user, options.group))):
         yield (
             f"{PREFIX}replace-secrets: container {name} may be unable to read the volume {volume}: its files have mode "
             f"{mode:04o}, and belong to user {user} instead of root; set the pod's fsGroup"
@@ -101,14 +94,39 @@ def warnings(pod: Pod, replaced: Mapping[str, Volume], options: Options) -> Iter
             )
 
 
+def _unreadable(
+    pod: Pod, replaced: Mapping[str, Volume], user: int, group: int | None
+) -> Iterator[tuple[str, str, int]]:
+    """Yield each volume, container and mode for which it matters that the files get this user and group."""
+    shares_group_0 = 0 in (pods.security_context(pod).get("supplementalGroups") or ())
+    for container, modes in _restricted_files(pod, replaced):
+        container_user, overrides = pods.user(pod, container), overrides_permissions(container)
+        is_plain_root = _may_be_root(pod, container) and not overrides
+        # A user gets group 0 if the image does not list it.
+        is_in_group_0 = shares_group_0 or not pods.security_setting(pod, container, "runAsGroup")
+        needs_group_0 = is_in_group_0 and not (container_user == 0 and overrides)
+        for mode, names in modes.items():
+            if needs_group_0 and mode & _GROUP_READS:
+                is_lost = group != 0 and container_user != user
+            else:
+                is_lost = user != 0 and is_plain_root and bool(mode & _OWNER_READS)
+            yield from ((name, container["name"], mode) for name in names if is_lost)
+
+
 def _postgresql_key_volumes(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[str]:
     """Yield the volumes that PostgreSQL mounts, and that may have a key which it accepts only if root owns it."""
+    mounted = {
+        mount["name"]
+        for container in pods.containers(pod)
+        if replaced and container.get("volumeMounts") and _uses_postgresql(container)
+        for mount in container["volumeMounts"]
+    }
     for name, volume in replaced.items():
         # Without `items`, the files' names are unknown.
         modes = [source.mode for source in volume.sources if not source.items]
         modes += [item.mode for source in volume.sources for item in source.items if _KEY_FILE.search(item.path)]
         needs_root = any(mode & _GROUP_READS and not mode & _TOO_OPEN_FOR_POSTGRESQL for mode in modes)
-        if needs_root and any(_uses_postgresql(container) for container, _ in volumes.mounts_of(pod, name)):
+        if needs_root and name in mounted:
             yield name
 
 
@@ -118,13 +136,17 @@ def _uses_postgresql(container: Container) -> bool:
     return bool(_POSTGRESQL_IMAGE.search(image_name) or _POSTGRESQL_SETTING.search(settings))
 
 
-def _restricted_files(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[tuple[str, Container, int]]:
-    """Yield the volume, a container that mounts it, and a mode for which the files' owner or group matters."""
-    if pods.security_context(pod).get("fsGroup") is not None:
+def _restricted_files(pod: Pod, replaced: Mapping[str, Volume]) -> Iterator[tuple[Container, dict[int, list[str]]]]:
+    """Yield each container with the modes for which the files' owner or group matters, and the volumes of each."""
+    if not replaced or pods.security_context(pod).get("fsGroup") is not None:
         return  # every container is in this group, and the group can read every file
-    for name, volume in replaced.items():
-        for container, _ in volumes.mounts_of(pod, name):
-            yield from ((name, container, mode) for mode in _modes(volume) if not mode & _ALL_READ)
+    restricted = {name: [mode for mode in _modes(volume) if not mode & _ALL_READ] for name, volume in replaced.items()}
+    for container in pods.containers(pod):
+        modes: dict[int, list[str]] = {}
+        for name in {mount["name"] for mount in container.get("volumeMounts") or ()}:
+            for mode in restricted.get(name, ()):
+                modes.setdefault(mode, []).append(name)
+        yield container, modes
 
 
 def _modes(volume: Volume) -> set[int]:
@@ -145,19 +167,3 @@ def overrides_permissions(container: Container) -> bool:
     )
     is_added = added & {"ALL", "DAC_OVERRIDE", "DAC_READ_SEARCH"}
     return bool(context.get("privileged") or is_added or not dropped & {"ALL", "DAC_OVERRIDE"})
-
-
-def _reads_only_as_owner(pod: Pod, container: Container, mode: int) -> bool:
-    is_plain_root = _may_be_root(pod, container) and not overrides_permissions(container)
-    return is_plain_root and bool(mode & _OWNER_READS) and not _reads_as_group_0(pod, container, mode)
-
-
-def _reads_as_group_0(pod: Pod, container: Container, mode: int) -> bool:
-    """Return whether the container may depend on group 0, which a user gets if the image does not list it."""
-    if pods.user(pod, container) == 0 and overrides_permissions(container):
-        return False
-    groups = (
-        pods.security_setting(pod, container, "runAsGroup") or 0,
-        *(pods.security_context(pod).get("supplementalGroups") or ()),
-    )
-    return bool(mode & _GROUP_READS) and 0 in groups

@@ -62,7 +62,7 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
             raise PodDenied(f"annotation {ANNOTATION}: the pod declares a sidecar of its own; remove that container")
         return Rewritten(pod, options, warnings)
     _replace_volumes(draft, found, options)
-    shared = options.shared_secrets if options.only_referenced else options.secrets
+    shared = set(options.shared_secrets if options.only_referenced else options.secrets)
     private = tuple(secret for secret in replaced.values() if secret not in shared)
     plan = Replacement(pods.FILES_PATH, private, found, containers)
     warnings += differences.warnings(pod, plan, options, namespace)
@@ -189,12 +189,12 @@ def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
 def _restore(draft: Document, earlier: Replacement, options: Options) -> list[str]:
     """Give the draft the references that an earlier review has replaced, and return warnings. Raises PodDenied."""
     known = stand_ins.by_tag(source for sources in earlier.containers.values() for source in sources)
-    warnings = []
+    warnings, after_sidecar = [], {container["name"] for container in pods.targets(draft, ())}
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
             name, sources = container["name"], earlier.containers.get(container["name"], ())
             has_copies = name not in pods.INJECTED_CONTAINERS and environment.has_stand_ins(container, known)
-            if sources or (has_copies and _can_launch(draft, container, options)):
+            if sources or (has_copies and name in after_sidecar and _has_own_command(container, options)):
                 containers[position] = environment.restore(container, sources, known)
             else:
                 environment.check_no_placeholder(container)
@@ -208,6 +208,5 @@ def _restore(draft: Document, earlier: Replacement, options: Options) -> list[st
     return warnings
 
 
-def _can_launch(pod: Pod, added: pods.Container, options: Options) -> bool:
-    has_command = added.get("command") or added["name"] in options.entrypoint
-    return bool(has_command and pods.targets(pod, [added["name"]]))
+def _has_own_command(added: pods.Container, options: Options) -> bool:
+    return bool(added.get("command")) or added["name"] in options.entrypoint

@@ -12,9 +12,8 @@ A source's *anchor* says where its entry belongs if it has no stand-in, as in a 
 
 from __future__ import annotations
 
-import functools
 import hashlib
-from collections import Counter
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -25,7 +24,6 @@ _CONFIG_MAP: Final = {"name": "raftsafe-ca", "optional": True}
 Document = dict[str, Any]
 
 
-@functools.lru_cache(maxsize=256)
 def _tag(source: VariableSource) -> str:
     """Identify what a source refers to, in any container and namespace. The tag starts like a marker."""
     reference = f"{source.secret.partition('/')[2]} {source.key} {source.optional} {source.name}"
@@ -49,11 +47,12 @@ def stand_in(source: VariableSource) -> Document:
 
 def labels(entries: Sequence[Document]) -> list[str]:
     """Identify each entry by its name, and by how many earlier ones have that name."""
-    found, seen = [], Counter[str]()
+    found: list[str] = []
+    seen: dict[str, int] = {}
     for entry in entries:
         name = (entry.get("configMapRef") or entry.get("secretRef") or entry).get("name", "")
-        found.append(f"{name} {seen[name]}")
-        seen[name] += 1
+        seen[name] = earlier = seen.get(name, -1) + 1
+        found.append(f"{name} {earlier}")
     return found
 
 
@@ -69,9 +68,11 @@ def restore(
 ) -> list[Document]:
     """Return a list with its references again. `own` were replaced in this list, and `known` anywhere in the pod."""
     present = {known[tag_of(entry)] for entry in entries if tag_of(entry) in known}
-    whole_secrets = [_reference(source) for source in present if not source.key]
+    whole_secrets = {json.dumps(_reference(source), sort_keys=True) for source in present if not source.key}
     # A webhook that adds a whole Secret unless the container has it does not recognize the stand-in.
-    entries = [entry for entry in entries if entry not in whole_secrets]
+    entries = [
+        entry for entry in entries if "secretRef" not in entry or json.dumps(entry, sort_keys=True) not in whole_secrets
+    ]
     if lost := [source for source in own if known[_tag(source)] not in present]:
         entries = _insert_at_anchors(entries, lost, first_position)
     return [_resolve(entry, known[tag_of(entry)]) if tag_of(entry) in known else entry for entry in entries]
@@ -83,11 +84,12 @@ def _resolve(entry: Document, source: VariableSource) -> Document:
 
 def _insert_at_anchors(kept: Sequence[Document], lost: Sequence[VariableSource], first_position: int) -> list[Document]:
     """Return the list with each source's entry beside its anchor. Other webhooks may have shifted the positions."""
-    entries = []
+    anchored: dict[str, list[Document]] = {}
+    for source in lost:
+        anchored.setdefault(source.anchor, []).append(_reference(source))
+    entries: list[Document] = []
     for label, entry in zip(labels(kept), kept, strict=True):
-        entries += [_reference(source) for source in lost if source.anchor == f"before {label}"]
-        entries.append(entry)
-        entries += [_reference(source) for source in lost if source.anchor == f"after {label}"]
+        entries += (*anchored.get(f"before {label}", ()), entry, *anchored.get(f"after {label}", ()))
     anchors = {f"{side} {label}" for label in labels(kept) for side in ("before", "after")}
     for source in (source for source in lost if source.anchor not in anchors):
         is_removed_by_name = source.key and source.anchor.startswith(f"before {source.name} ")

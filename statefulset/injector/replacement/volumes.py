@@ -14,6 +14,7 @@ from sidecar.settings.replacement import VOLUMES, Item, Volume, VolumeSource
 from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
 from statefulset.injector.pods import REPLACED_VOLUME, Container, Pod
+from statefulset.injector.prefixes import Prefixes
 
 DEFAULT_MODE: Final = 0o644
 FS_GROUP_MODE: Final = 0o440
@@ -21,6 +22,7 @@ FS_GROUP_MODE: Final = 0o440
 _SUB_PATH_KEYS: Final = ("subPath", "subPathExpr")
 
 Document = dict[str, Any]
+_Mounts = list[tuple[Container, Mapping[str, Any]]]
 
 
 def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, Volume]:
@@ -28,24 +30,37 @@ def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, V
 
     `replaced` maps each Secret to the full name of the store's secret. Raises PodDenied.
     """
-    found = {}
+    found, mounted = {}, mounts_by_volume(pod)
+    paths = {
+        id(container): Prefixes(posixpath.normpath(mount["mountPath"]) for mount in container["volumeMounts"])
+        for container in pods.containers(pod)
+        if container.get("volumeMounts")
+    }
     for volume in pod["spec"].get("volumes") or ():
-        mounts = [mount for _, mount in mounts_of(pod, volume["name"])]
+        mounts = [mount for _, mount in mounted.get(volume["name"], ())]
         if mounts and (sources := _sources(pod, volume, replaced)):
             sub_paths = sorted({path for mount in mounts if (path := _path_in_volume(mount.get("subPath") or ""))})
             found[volume["name"]] = Volume(
                 sources,
                 pinned=bool(sub_paths) or any(mount.get("subPathExpr") for mount in mounts),
-                required_paths=tuple(path for path in sub_paths if _is_required(path, sources)),
-                mount_points=tuple(sorted(set(_mount_points(pod, volume["name"], options)))),
+                required_paths=tuple(_required(sub_paths, sources)) if sub_paths else (),
+                mount_points=tuple(sorted(set(_mount_points(mounted[volume["name"]], paths, options)))),
             )
     return found
 
 
 def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
     """Yield each mount of a volume, with its container."""
+    yield from mounts_by_volume(pod).get(volume, ())
+
+
+def mounts_by_volume(pod: Pod) -> dict[str, _Mounts]:
+    """Return the mounts of each volume that has any, with their containers."""
+    found: dict[str, _Mounts] = {}
     for container in pods.containers(pod):
-        yield from ((container, mount) for mount in container.get("volumeMounts") or () if mount["name"] == volume)
+        for mount in container.get("volumeMounts") or ():
+            found.setdefault(mount["name"], []).append((container, mount))
+    return found
 
 
 def _projections(volume: Mapping[str, Any]) -> list[Document]:
@@ -103,25 +118,32 @@ def _path_in_volume(sub_path: str) -> str:
     return "/".join(parts[1:] if parts[:1] == ["..data"] else parts)
 
 
-def _is_required(path: str, sources: Sequence[VolumeSource]) -> bool:
-    """Return whether a path must exist, because no optional Secret could be meant to provide it."""
-    listing = [source for source in sources if any(pods.is_within(item.path, path) for item in source.items)]
-    if listing:
-        return not all(source.optional for source in listing)
+def _required(paths: Iterable[str], sources: Sequence[VolumeSource]) -> Iterator[str]:
+    """Yield the paths that must exist, because no optional Secret could be meant to provide them."""
+    required, optional = (
+        Prefixes(f"{item.path}/" for source in sources if source.optional == is_optional for item in source.items)
+        for is_optional in (False, True)
+    )
     unlisted = [source for source in sources if not source.items]
-    return not any(source.optional for source in unlisted or sources)
+    is_rest_required = not any(source.optional for source in unlisted or sources)
+    for path in paths:
+        if required.any_starts_with(f"{path}/") or (is_rest_required and not optional.any_starts_with(f"{path}/")):
+            yield path
 
 
-def _mount_points(pod: Pod, volume: str, options: Options) -> Iterator[str]:
-    """Yield the directories in the volume on which other volumes are mounted, as the kubelet creates them."""
-    for container, mount in mounts_of(pod, volume):
+def _mount_points(mounts: _Mounts, paths: Mapping[int, Prefixes], options: Options) -> Iterator[str]:
+    """Yield the directories in a volume on which other volumes are mounted, as the kubelet creates them. `paths` has
+    the paths of all mounts of each container, by its id().
+    """
+    files_path = pods.resolve_path(options.path)
+    for container, mount in mounts:
         if any(_path_in_volume(mount.get(key) or "") for key in _SUB_PATH_KEYS):
             continue
         root = posixpath.normpath(mount["mountPath"])
-        nestings = [(posixpath.normpath(other["mountPath"]), root) for other in container["volumeMounts"]]
-        if not options.containers or container["name"] in options.containers:
+        nestings = [(other, root) for other in paths[id(container)].starting_with(f"{root.rstrip('/')}/")]
+        if options.has_files(container["name"]):
             # Injection adds this mount. In most images, it is also inside a volume at /var/run/secrets.
-            nestings.append((pods.resolve_path(options.path), pods.resolve_path(root)))
+            nestings.append((files_path, pods.resolve_path(root)))
         yield from (posixpath.relpath(*pair) for pair in nestings if pair[0] != pair[1] and pods.is_within(*pair))
 
 

@@ -145,7 +145,7 @@ async def test_waiting_reviews_share_one_read_that_starts_after_they_arrive(monk
         if not path.endswith("limitranges"):
             return ()
         listed.append(path)
-        found = [policy for policy in existing if f"/{policy['namespace']}/" in path]
+        found = [policy for policy in existing if f"/{policy['spec']['namespace']}/" in path]
         started.set()
         released.wait()
         return found
@@ -153,7 +153,7 @@ async def test_waiting_reviews_share_one_read_that_starts_after_they_arrive(monk
     read = policies.PolicyReader(SimpleNamespace(items=items))
     early = asyncio.create_task(read("shop"))
     await asyncio.to_thread(started.wait)
-    existing.append(limit_range := {"namespace": "shop"})
+    existing.append(limit_range := {"spec": {"namespace": "shop"}})
     given_up, *late = [asyncio.create_task(read(namespace)) for namespace in (*["shop"] * 20, "other")]
     await asyncio.sleep(0)
     given_up.cancel()
