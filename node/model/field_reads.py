@@ -6,6 +6,7 @@ others from the plain files that it may also have.
 
 from __future__ import annotations
 
+import bisect
 import functools
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -25,6 +26,13 @@ _LOOKUP: Final = re.compile(
 )
 """Matches each use of a secret in a template. The groups are set if it is a call with literal arguments."""
 _TAG: Final = re.compile(r"\{[{%](.*?)(?:[%}]\}|\Z)", re.DOTALL)
+_MAX_CACHED_CHARS: Final = 16 << 10
+_MAX_PAIRS: Final = 4096
+"""A subPath of a projected volume may be a field of any of its secrets. With more such pairs, a pod counts as getting
+all fields.
+"""
+_MAX_SIDECARS: Final = 8
+"""A pod with more sidecars counts as mounting its volumes whole. The webhook adds at most two."""
 
 _Reference = tuple[str, str]
 """A secret or EVERY, and one of its fields or ALL_FIELDS."""
@@ -48,7 +56,10 @@ class FieldReads:
 def parse(pod: Mapping[str, Any], store: str) -> FieldReads:
     """Return what a Pod object gets through its sidecars of this store."""
     settings = tuple(tuple(env.get(name, "") for name in _SETTINGS) for env in pods.environments(pod, store))
-    return _parse(pod["metadata"]["namespace"], settings, frozenset(_mounted_paths(pod)))
+    mounted = frozenset(_mounted_paths(pod) if len(settings) <= _MAX_SIDECARS else ())
+    size = sum(len(text) + 1 for texts in (*settings, mounted) for text in texts)
+    read = _parse if size <= _MAX_CACHED_CHARS else _parse.__wrapped__
+    return read(pod["metadata"]["namespace"], settings, mounted)
 
 
 @functools.lru_cache(maxsize=64)  # the replicas of a workload share one result
@@ -92,12 +103,14 @@ def _in_replacement(replaced: Replacement, mounted: frozenset[str]) -> Iterator[
 
 def _in_volume(volume: Volume, paths: set[str]) -> Iterator[_Reference]:
     """Yield the fields whose files are within the mounted `paths`, in which "" is the whole volume."""
+    unlisted = {source.secret for source in volume.sources if not source.items}
+    fields = paths if len(unlisted) == 1 or len(unlisted) * len(paths) <= _MAX_PAIRS else {""}
+    yield from ((secret, path or ALL_FIELDS) for secret in unlisted for path in fields)
+    lengths = sorted(set(map(len, paths)))
     for source in volume.sources:
-        if not source.items:
-            yield from ((source.secret, path or ALL_FIELDS) for path in paths)
         for item in source.items:
-            parts = item.path.split("/")
-            if any("/".join(parts[:depth]) in paths for depth in range(len(parts) + 1)):
+            ends = lengths[: bisect.bisect_right(lengths, len(item.path))]
+            if "" in paths or any(item.path[end : end + 1] in ("", "/") and item.path[:end] in paths for end in ends):
                 yield source.secret, item.key
 
 

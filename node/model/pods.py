@@ -102,10 +102,11 @@ def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
     The set also has other words from SAFE_ENV, so use it only for membership tests.
     """
     words: set[str] = set()
+    is_restarted = restarts(pod, store)
     for _, env in _sidecars(pod, store):
         words.update(_WORD.findall(env.get("SAFE_ENV", "")))
         if replaced := replacement_of(env):
-            words |= replaced.referenced() if restarts(pod, store) else replaced.pinned()
+            words |= replaced.referenced() if is_restarted else replaced.pinned()
     return frozenset(word if "/" in word else f"{pod['metadata']['namespace']}/{word}" for word in words)
 
 
@@ -173,8 +174,10 @@ def _target(container: Mapping[str, Any]) -> str | None:
 
 
 def _target_volumes(container: Mapping[str, Any]) -> list[str]:
-    target, mounts = _target(container), container.get("volumeMounts") or ()
-    return [mount["name"] for mount in mounts if target and PurePosixPath(target).is_relative_to(mount["mountPath"])]
+    if not (target := PurePosixPath(_target(container) or "").parts):
+        return []
+    mounts = ((each["name"], PurePosixPath(each["mountPath"]).parts) for each in container.get("volumeMounts") or ())
+    return [name for name, path in mounts if target[: len(path)] == path]
 
 
 def _mounts_any(container: Mapping[str, Any], volumes: set[str]) -> bool:

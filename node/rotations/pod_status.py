@@ -160,7 +160,8 @@ def _containers_by_role(spec: Object) -> tuple[list[Object], list[Object], list[
     """Return the application's main containers, its native sidecars, and its other init containers."""
     inits = _applications(spec.get("initContainers"))
     natives = [container for container in inits if container.get("restartPolicy") == "Always"]
-    return _applications(spec.get("containers")), natives, [each for each in inits if each not in natives]
+    others = [container for container in inits if container.get("restartPolicy") != "Always"]
+    return _applications(spec.get("containers")), natives, others
 
 
 def _applications(containers: Sequence[Object] | None) -> list[Object]:

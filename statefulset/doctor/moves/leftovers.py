@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -98,13 +99,19 @@ def _reference_finding(scene: Scene, source: Object, reference: Reference, *, is
     what += f"{', which does not exist,' if is_broken else ''} in {reference.field}"
     is_test = bool(source.hooks) and all(event.startswith("test") for event in source.hooks)
     # A workload that replaces other Secrets may keep this one on purpose.
-    is_kept = bool(Workload(source).replaced) and not is_replaced and not is_broken
+    is_kept = _replaces_any(source) and not is_replaced and not is_broken
     is_kept = is_kept or (not is_broken and _is_rotated_database(scene, source, reference))
     level: Level = "warn" if source.is_live or is_test or is_kept or reference.use == "possible" else "FAIL"
     remedy = _advice_for_database(source, reference, is_broken) + _reference_remedy(source, reference, name)
     return Finding("references", level, what, remedy)
 
 
+@functools.lru_cache(maxsize=1)  # asked for each of an object's references in turn
+def _replaces_any(source: Object) -> bool:
+    return bool(Workload(source).replaced)
+
+
+@functools.lru_cache(maxsize=1)
 def _runs_database_image(source: Object) -> bool:
     """Jobs and init containers do not count, because they use such an image for its client."""
     images = (str(container.get("image")) for container in source.template["spec"].get("containers") or ())
@@ -132,7 +139,7 @@ def _reference_remedy(source: Object, reference: Reference, name: str) -> str:
         return f"only variables and volumes are replaced: use another Secret here, or keep {name} out of {REPLACE}"
     if source.is_live and source.kind == "Pod":
         return f"keep the Secret until this pod is replaced by one with `{REPLACE}: {name}`"
-    if Workload(source).replaced:
+    if _replaces_any(source):
         return f"add {name} to {REPLACE}, or keep the Secret"
     place = ".".join(map(str, (*(source.template_path or ()), "metadata", "annotations")))
     return (
@@ -160,11 +167,11 @@ def _uses_store(scene: Scene, workload: Workload) -> bool:
 def _mistyped_names(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     used = {name for workload in workloads for name in workload.referenced}
     listed = {name: workload for workload in reversed(workloads) for name in workload.replaced}
-    is_idle = used.isdisjoint(listed)
+    is_idle, note = used.isdisjoint(listed), f"; the pods refer to {few(sorted(used))}" if used else ""
     for name in sorted(listed.keys() - used):
         if is_idle or not is_stored(scene, name):  # listing another release's secret hides it from these pods
             what = f"{listed[name].at_annotation(REPLACE)} replaces {name}, to which no pod template refers"
-            remedy = f"correct the name in {REPLACE}" + (f"; the pods refer to {few(sorted(used))}" if used else "")
+            remedy = f"correct the name in {REPLACE}{note}"
             remedy += "; a Secret that is read through the Kubernetes API must stay"
             yield Finding("references", "FAIL" if is_idle else "warn", what, remedy)
 

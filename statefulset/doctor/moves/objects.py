@@ -66,7 +66,7 @@ class Object:
     def template(self) -> dict[str, Any]:
         return {} if self.template_path is None else dig(self.body, *self.template_path)
 
-    @property
+    @functools.cached_property
     def hooks(self) -> set[str]:
         """The events on which Helm or Argo CD creates it."""
         return {event for key in _HOOKS for event in self.annotations.get(key, "").replace(",", " ").split()}

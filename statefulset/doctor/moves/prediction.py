@@ -91,6 +91,11 @@ class Workload:
         return {each.secret for each in references.find(self.source) if each.use == "replaceable"}
 
     @functools.cached_property
+    def first_references(self) -> dict[tuple[str, str | None], references.Reference]:
+        """Its first reference to each key of each Secret, and under the key None its first to that Secret."""
+        return {(each.secret, key): each for each in reversed(references.find(self.source)) for key in (each.key, None)}
+
+    @functools.cached_property
     def plan(self) -> replacement.Replacement | None:
         """What the sidecar would put in place of its references."""
         text = self.options.environment.get(replacement.VARIABLE) if self.options else None
@@ -102,6 +107,8 @@ class Workload:
 
     def at_annotation(self, message: str) -> str:
         """Name the workload, and the line of the first annotation that a message mentions."""
+        if self.source.is_live:  # it has no lines
+            return self.source.title
         mentioned = sorted((key for key in self.annotations if "/" in key and key in message), key=message.index)
         return self.at("metadata", "annotations", *mentioned[:1])
 

@@ -117,19 +117,24 @@ def _pod_labels(workload: Workload) -> dict[str, str]:
 
 def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report an annotated entrypoint that fails in a pod, or that was written for another image."""
-    failures = [(each, *failure) for each in scene.live if each.kind == "Pod" for failure in launch_failures(each)]
+    failing = [each for each in scene.live if each.kind == "Pod" and any(launch_failures(each))]
     remedy, unverified = f"{ENTRYPOINT} must be the output of {_INSPECT}", set()
     for workload in workloads:
-        for container, image in _annotated_images(workload).items():
-            subject = f"{workload.at_annotation(ENTRYPOINT)}: the entrypoint of container {container}"
-            codes = [code for pod, name, code in failures if name == container and _runs_like(pod, workload, name)]
-            earlier = scene.live_objects.get(workload.source.key)
-            if codes:
-                what = f"{subject} exits with code {codes[0]}: a command {_LAUNCH_FAILURES[codes[0]]} in {image}"
+        if not (images := _annotated_images(workload)):
+            continue
+        codes, place = _exit_codes(failing, workload, images), workload.at_annotation(ENTRYPOINT)
+        earlier = scene.live_objects.get(workload.source.key)
+        if earlier and Workload(earlier).annotations.get(ENTRYPOINT) != workload.annotations[ENTRYPOINT]:
+            earlier = None
+        earlier_images = _images(earlier) if earlier else {}
+        for container, image in images.items():
+            subject = f"{place}: the entrypoint of container {container}"
+            if code := codes.get(container):
+                what = f"{subject} exits with code {code}: a command {_LAUNCH_FAILURES[code]} in {image}"
                 yield Finding("entrypoints", "FAIL", what, remedy)
-            elif earlier is None or Workload(earlier).annotations.get(ENTRYPOINT) != workload.annotations[ENTRYPOINT]:
+            elif earlier is None:
                 unverified.add(image)
-            elif _images(earlier).get(container) != image:
+            elif earlier_images.get(container) != image:
                 yield Finding("entrypoints", "warn", f"{subject} stays, but its image changes to {image}", remedy)
     if unverified:
         what = f"images are not read, so the entrypoint is not verified for {few(sorted(unverified))}"
@@ -162,11 +167,21 @@ def launch_failures(pod: Object) -> Iterator[tuple[str, int]]:
             yield container["name"], ended["exitCode"]
 
 
-def _runs_like(pod: Object, workload: Workload, container: str) -> bool:
-    """Return whether a pod starts this container with the workload's image and annotation."""
+def _exit_codes(failing: Sequence[Object], workload: Workload, images: Mapping[str, str]) -> dict[str, int]:
+    """Return the first launch failure of each container, in the pods that start it as the workload would."""
+    codes: dict[str, int] = {}
+    for pod in (each for each in failing if _runs_like(each, workload)):
+        pod_images = _images(pod)
+        for name, code in launch_failures(pod):
+            if pod_images.get(name) == images.get(name):
+                codes.setdefault(name, code)
+    return codes
+
+
+def _runs_like(pod: Object, workload: Workload) -> bool:
+    """Return whether a pod seems to be the workload's, and has the same entrypoint annotation."""
     return (
         pod.namespace == workload.source.namespace
         and pod_health.workload_name(pod.body["metadata"]).partition(" ")[2].startswith(workload.source.name)
         and pod.annotations.get(ENTRYPOINT) == workload.annotations[ENTRYPOINT]
-        and _images(pod).get(container) == _images(workload.source)[container]
     )

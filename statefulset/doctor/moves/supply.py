@@ -15,12 +15,11 @@ from statefulset import output
 from statefulset.client import merge, unrequested
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, few
-from statefulset.doctor.moves import references
 from statefulset.doctor.moves.objects import Object
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
-from statefulset.injector import pods
 from statefulset.injector.annotations import qualified_name
+from statefulset.injector.prefixes import Prefixes
 
 
 @dataclass
@@ -55,7 +54,7 @@ def needs(workload: Workload) -> dict[str, _Need]:
     variable_rules = render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values()
     rules = [*variable_rules, *(rule for rule in options.rules if rule.path not in options.optional_files)]
     # The webhook adds even the optional replaced secrets to `options.secrets`.
-    private = workload.plan.private if workload.plan else ()
+    private = set(workload.plan.private if workload.plan else ())
     listed = (name for name in options.secrets if name not in private)
     for name in (*listed, *options.shared_secrets, *(name for rule in rules for name in rule.secrets)):
         found.setdefault(qualified_name(name, namespace), _Need()).is_required = True
@@ -220,11 +219,12 @@ def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offe
 def _missing_sub_paths(scene: Scene, workload: Workload, volume: Volume) -> Iterator[Finding]:
     """Report the subPaths that no source of a volume provides, for which the sidecar would wait."""
     missing = set(volume.required_paths)
+    directories = Prefixes(f"{path}/" for path in missing)
     for source in volume.sources:
         if not missing or (offer := _offer(scene, workload, source.secret)) is None:
             return
-        files = [item.path for item in source.items] or offer.keys
-        missing = {path for path in missing if not any(pods.is_within(file, path) for file in files)}
+        for file in [item.path for item in source.items] or offer.keys:
+            missing.difference_update(each[:-1] for each in directories.of(f"{file}/"))
     if missing and offer:
         yield _key_finding(scene, workload, source.secret, missing, offer)
 
@@ -249,8 +249,8 @@ def _hook_note(scene: Scene, workload: Workload, name: str) -> str:
 
 def _at_reference(workload: Workload, name: str, key: str = "") -> str:
     """Name the workload, and the line in which it asks for a secret or key."""
-    if found := [each for each in references.find(workload.source) if each.secret == name]:
-        return workload.source.at(*min(found, key=lambda each: each.key != key).path)
+    if found := workload.first_references.get((name, key)) or workload.first_references.get((name, None)):
+        return workload.source.at(*found.path)
     return workload.at("metadata", "annotations")
 
 
