@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from node.clock import Clock
-from node.model import kube_paths
+from node.model import kube_paths, paging
 from node.tokens import list_watch, metadata
 from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
 from node.tokens.list_watch import Query, error_for
@@ -122,9 +122,9 @@ class ObjectList(Generic[Item]):
 
         async def read_page(query: Query) -> tuple[str, str | None]:
             with self._expecting("list"):
-                page = await self._get(self._url(query))
-                items.update((_key(each), self._parse(each)) for each in page["items"] or ())
-                return page["metadata"].get("resourceVersion") or "", page["metadata"].get("continue")
+                page = await self._get(self._url(query), list_watch.max_bytes(query))
+                items.update((_key(each), self._parse(each)) for each in page.items())
+                return page.metadata.get("resourceVersion") or "", page.metadata.get("continue")
 
         self._version = await list_watch.read_pages(read_page, self._page_size)
         self._items = items
@@ -133,7 +133,7 @@ class ObjectList(Generic[Item]):
     async def _catch_up(self) -> bool:
         """Apply the changes since the last call, and return whether none can be missing. Raises ApiUnavailable."""
         with self._expecting("list"):
-            newest = (await self._get(self._empty_list_url))["metadata"]["resourceVersion"]
+            newest = (await self._get(self._empty_list_url, MAX_PAGE_BYTES)).metadata["resourceVersion"]
             if _is_older(newest, self._version):
                 return False  # etcd was restored from a backup
         for _ in range(_MAX_WATCHES_IN_A_ROW):
@@ -146,7 +146,7 @@ class ObjectList(Generic[Item]):
 
     async def _watch(self, newest: str) -> None:
         """Apply events until they reach a resourceVersion, or the watch's only bookmark. Raises ApiUnavailable."""
-        lines = metadata.EventLines()
+        lines = metadata.EventLines(paging.OBJECT_BYTES)
 
         def receive(chunk: bytes) -> None:
             with self._expecting("watch"):
@@ -174,13 +174,13 @@ class ObjectList(Generic[Item]):
             self._items[_key(changed)] = self._parse(changed)
         self._version = changed["metadata"]["resourceVersion"]
 
-    async def _get(self, url: str) -> Any:
-        status, headers, body = await self._api.request("GET", url, most=MAX_PAGE_BYTES)
+    async def _get(self, url: str, most: int) -> paging.Page:
+        status, headers, body = await self._api.request("GET", url, most=most)
         raise_if_throttled(status, headers)
         if status != 200:
             hint = f"; apply the manifests of this release, which let store nodes list {self._plural}"
             raise error_for(status, f"it returned {status}{hint if status == 403 else ''}")
-        return msgspec.json.decode(body)
+        return paging.Page(body, is_strict=True)
 
     def _url(self, query: Query) -> str:
         return f"{self._path}?{urlencode({**query, 'fieldSelector': self._selector})}"

@@ -47,6 +47,13 @@ class Throttled(ApiUnavailable):
     """The API server asked for the same request to be sent again later."""
 
 
+class TooLong(ApiUnavailable):
+    """The response was abandoned, because it exceeds a size limit."""
+
+    def __init__(self, max_bytes: int) -> None:
+        super().__init__(f"its response is invalid: it is longer than {max_bytes} bytes")
+
+
 class KubeApi:
     """A client for the API server at the https address `server`. Call `close` at the end.
 
@@ -118,8 +125,8 @@ class KubeApi:
     ) -> tuple[int, Mapping[str, str], bytes]:
         """Send a request, and return the status, headers and body of the response, whatever its status.
 
-        Raises ApiUnavailable if there is no response, or if its body exceeds `most` bytes. After a connection error the
-        session is recreated, because the CA file may have been replaced.
+        Raises ApiUnavailable if there is no response, and TooLong if its body exceeds `most` bytes. After a connection
+        error the session is recreated, because the CA file may have been replaced.
         """
         return await self._guard(self._send(method, path, document, most), REQUEST_TIMEOUT_SECONDS)
 
@@ -168,7 +175,7 @@ class KubeApi:
             async for chunk in response.content.iter_any():
                 body += chunk
                 if len(body) > max_bytes:
-                    raise reviews.Malformed(f"it is longer than {max_bytes} bytes")
+                    raise TooLong(max_bytes)
             is_compressed = may_be_large and response.headers.get("Content-Encoding") == "gzip"
             return response.status, response.headers, _decompress(body, max_bytes) if is_compressed else bytes(body)
 
@@ -209,13 +216,15 @@ def raise_if_throttled(status: int, headers: Mapping[str, str]) -> None:
 
 
 def _decompress(body: bytes | bytearray, max_bytes: int) -> bytes:
-    """Decompress a gzip body. Raises Malformed if it is damaged, or if the result would exceed `max_bytes`."""
+    """Decompress a gzip body. Raises Malformed if it is damaged, and TooLong if the result would exceed `max_bytes`."""
     decompressor = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)
     with contextlib.suppress(zlib.error):
         data = decompressor.decompress(body, max_bytes)
         if decompressor.eof:
             return data
-    raise reviews.Malformed(f"it is damaged, or longer than {max_bytes} bytes")
+        if len(data) == max_bytes:
+            raise TooLong(max_bytes)
+    raise reviews.Malformed("it is damaged")
 
 
 def _parse_response(status: int, headers: Mapping[str, str], body: bytes, parse: Callable[[bytes], Answer]) -> Answer:

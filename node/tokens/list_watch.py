@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from node.tokens.kube_api import ApiUnavailable, Throttled
+from node.model import paging
+from node.tokens.kube_api import ApiUnavailable, Throttled, TooLong
 
 MAX_PAGE_BYTES: Final = 32 << 20
-"""The size limit of one page. A pod usually has 10 to 20 KiB, and its metadata 2 to 5 KiB."""
+"""The size limit of a page with one object. For other pages, see max_bytes()."""
 
 Query = Mapping[str, object]
 
@@ -21,10 +22,23 @@ async def read_pages(read_page: Callable[[Query], Awaitable[tuple[str, str | Non
 
     The query names no resourceVersion, so the list is never older than an earlier list or event.
     """
-    version, token = await read_page({"limit": page_size})
-    while token:
-        version, token = await read_page({"limit": page_size, "continue": token})
-    return version
+    limit, token = page_size, None
+    while True:
+        try:
+            version, token = await read_page({"limit": limit, **({"continue": token} if token else {})})
+        except TooLong:
+            if limit == 1:
+                raise
+            limit = paging.after_failure(limit)
+            continue
+        if not token:
+            return version
+        limit = paging.after_success(limit, page_size)
+
+
+def max_bytes(query: Query) -> int:
+    """Return the length beyond which `read_page` must raise TooLong, to be asked for fewer objects."""
+    return min(MAX_PAGE_BYTES, paging.max_bytes(int(str(query["limit"]))))
 
 
 def watch_query(version: str, seconds: int) -> Query:

@@ -16,7 +16,7 @@ from node.tokens.reviews import Malformed, decode
 LIST_MEDIA_TYPE: Final = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 WATCH_MEDIA_TYPE: Final = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 MAX_EVENT_BYTES: Final = 4 << 20
-"""The size limit of one event. By default, etcd stores no object above 1.5 MiB."""
+"""The size limit of one event with metadata. By default, etcd stores no object above 1.5 MiB."""
 
 
 class ObjectMeta(msgspec.Struct, rename="camel", gc=False):
@@ -66,8 +66,8 @@ def parse_page(body: bytes) -> Page:
 class EventLines:
     """Splits the body of a watch into its events, of which each is one line."""
 
-    def __init__(self) -> None:
-        self._partial_line = bytearray()
+    def __init__(self, max_bytes: int = MAX_EVENT_BYTES) -> None:
+        self._partial_line, self._max_bytes = bytearray(), max_bytes
 
     @property
     def is_between_events(self) -> bool:
@@ -81,8 +81,8 @@ class EventLines:
             lines[0] = bytes(self._partial_line) + lines[0]
             self._partial_line.clear()
         self._partial_line += rest
-        if len(self._partial_line) > MAX_EVENT_BYTES:
-            raise Malformed(f"an event is longer than {MAX_EVENT_BYTES} bytes")
+        if len(self._partial_line) > self._max_bytes:
+            raise Malformed(f"an event is longer than {self._max_bytes} bytes")
         return [line for line in lines if line]
 
 

@@ -20,7 +20,7 @@ from urllib.parse import urlencode
 from node.clock import Clock
 from node.model import kube_paths
 from node.tokens import list_watch, metadata
-from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled
+from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled, TooLong
 from node.tokens.list_watch import Query, error_for
 from node.tokens.reviews import Malformed
 
@@ -173,12 +173,12 @@ class ResourceWatch:
             backoff = min(max_backoff, 2 * backoff)
 
     async def _get_page(self, query: Query) -> metadata.Page:
-        body = bytearray()
+        body, most = bytearray(), min(MAX_PAGE_BYTES, list_watch.max_bytes(query))
 
         def receive(chunk: bytes) -> None:
             body.extend(chunk)
-            if len(body) > MAX_PAGE_BYTES:
-                raise Malformed(f"it is longer than {MAX_PAGE_BYTES} bytes")
+            if len(body) > most:
+                raise TooLong(most)
 
         await self._get("list", query, metadata.LIST_MEDIA_TYPE, receive)
         try:

@@ -19,6 +19,7 @@ from sidecar.wire import reasons
 from statefulset import output
 from statefulset.client import merge
 from statefulset.injector.restart import NOTIFY, WORKLOADS, owner
+from statefulset.kube import pod_summary
 from statefulset.kube.pod_summary import pick
 
 RESTARTED_AT: Final = workload_rules.RESTARTED_AT
@@ -47,10 +48,9 @@ class Outdated:
 
 def summary(pod: Metadata) -> Metadata:
     """Reduce a pod's metadata to what restarts depend on, so that all pods fit in memory."""
-    annotations = pick(pod.get("annotations"), (NOTIFY, RESTARTED_AT))
-    return pick(pod, ("name", "uid", "creationTimestamp", "deletionTimestamp", "ownerReferences")) | {
-        "annotations": annotations
-    }
+    annotations = pod_summary.settings(pod, (NOTIFY,)) | pick(pod.get("annotations"), (RESTARTED_AT,))
+    identity = pick(pod, ("name", "uid", "creationTimestamp", "deletionTimestamp"))
+    return identity | pod_summary.controller(pod) | {"annotations": annotations}
 
 
 def without(pods: Iterable[Metadata], excluded: Iterable[Metadata]) -> list[Metadata]:

@@ -23,6 +23,7 @@ from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM_NAMESPACES
 from statefulset.injector.annotations import PREFIX, SKIPPED, STATUS, PodDenied, asks_for_injection
 from statefulset.injector.patch import INJECTED
+from statefulset.kube import pod_summary
 from statefulset.kube.pod_summary import pick
 
 SHORT_DELAY_SECONDS: Final = 45.0
@@ -84,9 +85,9 @@ def summary(metadata: Metadata) -> Metadata:
     """Reduce a pod's metadata to what `troubles_of_sidecars` and `cannot_follow` read, so that all pods fit in
     memory.
     """
-    annotations = pick(metadata.get("annotations"), (MODE, restart.NOTIFY, *vault.FETCH_ONCE_ANNOTATIONS))
-    owners = ("ownerReferences",) if _is_job(metadata) else ()
-    return pick(metadata, ("namespace", "name", "uid", "deletionTimestamp", *owners)) | {"annotations": annotations}
+    annotations = pod_summary.settings(metadata, (MODE, restart.NOTIFY, *vault.FETCH_ONCE_ANNOTATIONS))
+    owners = pod_summary.controller(metadata) if _is_job(metadata) else {}
+    return pick(metadata, ("namespace", "name", "uid", "deletionTimestamp")) | owners | {"annotations": annotations}
 
 
 def _is_job(metadata: Metadata) -> bool:

@@ -47,7 +47,7 @@ from statefulset.doctor.commands import default_manifests, has_kms
 from statefulset.doctor.facts import Facts, Installed, Node, Unknown
 from statefulset.doctor.finding import MAX_NAMED
 from statefulset.doctor.gather_machines import with_kubernetes_nodes
-from statefulset.doctor.gather_pods import list_objects
+from statefulset.doctor.gather_pods import list_objects, list_statuses
 from statefulset.doctor.gather_webhook import Handshakes
 from statefulset.doctor.target import Target, find_target
 from statefulset.installation import CONTROL_SELECTOR, IDENTITY, NODE_SELECTOR, STATEFULSET, webhook_name
@@ -356,7 +356,7 @@ def _read_installation(
         permissions=Unknown("the service account's permissions are not checked")
         if cluster.account
         else _user_permissions(api),
-        safesecrets=list_objects(api, kube_paths.SAFE_SECRETS.everywhere(), "SafeSecrets"),
+        safesecrets=list_statuses(api, kube_paths.SAFE_SECRETS.everywhere(), "SafeSecrets"),
         secrets=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY) if with_kms else (),
         identity=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(IDENTITY)),
     )

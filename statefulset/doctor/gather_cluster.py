@@ -13,7 +13,7 @@ from statefulset.injector.patch import INJECTED
 from statefulset.installation import delivery_address
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError, UnavailableError
-from statefulset.kube.pod_summary import pick
+from statefulset.kube.pod_summary import of_event
 
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
@@ -65,5 +65,4 @@ def _clients(api: Api, namespace: str) -> tuple[dict[str, int], set[unrequested.
 
 
 def _events(api: Api, path: str, reason: str) -> list[Document]:
-    fields = ("involvedObject", "reason", "message", "lastTimestamp", "eventTime")
-    return [pick(event, fields) for event in api.items(path, fieldSelector=kube_paths.fields({"reason": reason}))]
+    return [of_event(event) for event in api.items(path, fieldSelector=kube_paths.fields({"reason": reason}))]

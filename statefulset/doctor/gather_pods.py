@@ -178,6 +178,18 @@ def list_objects(api: Api, path: str, description: str, **query: str) -> Documen
         return Unknown(f"you may not list {description}")
 
 
+def list_statuses(api: Api, path: str, description: str) -> Documents:
+    """Like list_objects(), but keep only the name and status of each object, because the rest can be large."""
+    names = ("namespace", "name", "deletionTimestamp")
+    try:
+        return [
+            {"metadata": pod_summary.pick(each["metadata"], names), **pod_summary.pick(each, ("status",))}
+            for each in api.items(path)
+        ]
+    except ForbiddenError:
+        return Unknown(f"you may not list {description}")
+
+
 def verdicts(client: Client, sidecars: Iterable[Sidecar] | Unknown) -> dict[tuple[str, str], Verdict] | Unknown:
     """Ask the store why each workload does not receive the secrets that its pods wait for."""
     if isinstance(sidecars, Unknown):

@@ -12,13 +12,15 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import functools
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal
 
 from kubernetes.watch import Watch
 
-from node.model import kube_paths
+from node.model import kube_paths, paging
+from statefulset.kube import pages
 from statefulset.kube.api_client import TIMEOUTS_SECONDS, Client, translated
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError, error_for_status
@@ -55,22 +57,27 @@ class Api:
 
     def items(self, path: str, accept: str = JSON, **query: str) -> Iterator[Document]:
         """Yield every object of a list, page by page. A list that expires meanwhile (410) raises UnavailableError."""
-        for page in self._pages(path, accept, query):
-            yield from page.get("items") or ()
+        fetch = functools.partial(self._page, path, accept)
+        return pages.read(fetch, {"limit": str(PAGE_SIZE), **query}, paging.Page.items)
 
     def rows(self, path: str, **query: str) -> Iterator[Document]:
         """Yield only the columns that `kubectl get` prints for each object of a list, by their names."""
-        for page in self._pages(path, _TABLE, {"includeObject": "None", **query}):
-            columns = [column["name"] for column in page.get("columnDefinitions") or ()]
-            yield from (dict(zip(columns, row["cells"], strict=False)) for row in page.get("rows") or ())
+        fetch = functools.partial(self._page, path, _TABLE)
+        return pages.read(fetch, {"limit": str(PAGE_SIZE), "includeObject": "None", **query}, paging.Page.rows)
 
-    def _pages(self, path: str, accept: str, query: Mapping[str, str]) -> Iterator[Document]:
-        query = {"limit": str(PAGE_SIZE), **query}
-        while page := _document(*self._read("GET", path, query, accept=accept), absent=(404,)):
-            yield page
-            query["continue"] = page.get("metadata", {}).get("continue")
-            if not query["continue"]:
-                return
+    def _page(self, path: str, accept: str, query: Mapping[str, str], most: int) -> bytearray | None:
+        """Return one page of a list, or None if there is no such list. Raises PageTooLarge beyond `most` bytes."""
+        response = self._send("GET", path, query, None, {"Accept": accept}, TIMEOUTS_SECONDS[1])
+        with translated():
+            try:
+                body = paging.join(response.response.stream(), most)
+            except paging.PageTooLarge:
+                response.response.close()
+                response.response.release_conn()
+                raise
+        if response.status >= 300 and response.status != 404:
+            raise error_for_status(response.status)
+        return None if response.status == 404 else body
 
     def create(self, path: str, body: Mapping[str, Any]) -> Document | None:
         """Create an object and return it, or None if the name is taken. Status 409 can also mean a conflict over

@@ -13,11 +13,33 @@ Document = dict[str, Any]
 _METADATA: Final = ("name", "namespace", "uid", "labels", "creationTimestamp", "deletionTimestamp")
 _CONTAINER_STATUS: Final = ("name", "state", "lastState")
 _CONTAINER_RESOURCES: Final = ("resources", "restartPolicy")
+_MAX_SETTING_CHARS: Final = 256
+_MAX_MESSAGE_CHARS: Final = 4096
 
 
 def pick(document: Mapping[str, Any] | None, keys: Iterable[str]) -> Document:
     """Return those of the keys that the document has, with their values."""
     return {key: document[key] for key in keys if key in document} if document else {}
+
+
+def settings(metadata: Mapping[str, Any], keys: Iterable[str]) -> Document:
+    """Return these annotations, of which only the first words are read. Long ones are cut."""
+    return {
+        key: text if len(text) <= _MAX_SETTING_CHARS else " ".join(text.split())[:_MAX_SETTING_CHARS]
+        for key, text in pick(metadata.get("annotations"), keys).items()
+    }
+
+
+def controller(metadata: Mapping[str, Any]) -> Document:
+    """Return the field `ownerReferences` with only the controller, or {} if the object has no owners."""
+    controllers = [each for each in metadata.get("ownerReferences") or () if each.get("controller")]
+    return {"ownerReferences": controllers[:1]} if "ownerReferences" in metadata else {}
+
+
+def of_event(event: Mapping[str, Any]) -> Document:
+    """Keep what an Event says about which object, and when. The API server does not limit every Event's message."""
+    kept = pick(event, ("involvedObject", "reason", "message", "lastTimestamp", "eventTime"))
+    return kept | ({"message": kept["message"][:_MAX_MESSAGE_CHARS]} if kept.get("message") else {})
 
 
 def for_status(pod: Mapping[str, Any]) -> Document:

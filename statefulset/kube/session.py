@@ -9,12 +9,15 @@ Several threads may use a Session at once; each request has a connection to itse
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import ssl
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from node.model import paging
+from statefulset.kube import pages
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError, describe_connection_error, error_for_status
 from statefulset.transport.http import Headers, Link, ProtocolError, Response
@@ -47,12 +50,18 @@ class Session:
 
     def items(self, path: str, **query: str) -> Iterator[dict[str, Any]]:
         """Yield every object of a list, page by page."""
-        query = {"limit": str(PAGE_SIZE), **query}
-        while page := self.get(f"{path}?{urlencode(query)}"):
-            yield from page.get("items") or ()
-            query["continue"] = (page.get("metadata") or {}).get("continue") or ""
-            if not query["continue"]:
-                return
+        return pages.read(functools.partial(self._page, path), {"limit": str(PAGE_SIZE), **query}, paging.Page.items)
+
+    def _page(self, path: str, query: Mapping[str, str], most: int) -> bytearray | None:
+        """Return one page of a list, or None if there is no such list. Raises PageTooLarge beyond `most` bytes."""
+        try:
+            with self._request("GET", f"{path}?{urlencode(query)}", None, JSON) as response:
+                body = paging.join(response.pieces(), most)
+        except OSError as error:
+            raise UnavailableError(describe_connection_error(error)) from None
+        if response.status != 404 and not 200 <= response.status < 300:
+            raise error_for_status(response.status)
+        return None if response.status == 404 else body
 
     def create(self, path: str, body: Mapping[str, Any]) -> dict[str, Any] | None:
         """Create an object and return it, or None if the name is taken. Status 409 can also mean a conflict over
@@ -67,6 +76,15 @@ class Session:
         """Send a request, and return its status and parsed JSON body, or None for other content. `kind` is the content
         type of `body`. Raise OSError or ForbiddenError.
         """
+        with self._request(method, path, body, kind) as response:
+            try:
+                return response.status, json.loads(response.read())
+            except (ValueError, RecursionError):
+                return response.status, None
+
+    @contextlib.contextmanager
+    def _request(self, method: str, path: str, body: bytes | None, kind: str) -> Iterator[Response]:
+        """Send a request, and yield its unread response."""
         endpoint = self.endpoint
         base_headers = [("Host", endpoint.netloc), ("Accept", JSON), *([("Content-Type", kind)] if body else [])]
         tls_context: ssl.SSLContext | None = None
@@ -89,9 +107,7 @@ class Session:
 
         response = endpoint.exchange(send, method, endpoint.prefix + path, body)
         try:
-            return response.status, json.loads(response.read())
-        except (ValueError, RecursionError):
-            return response.status, None
+            yield response
         finally:
             # Keep the connection for reuse, with its TLS context, which `take` compares with the current one.
             if tls_context is not None and response.link.idle and len(self._idle) < MAX_IDLE:

@@ -225,5 +225,5 @@ async def test_a_large_response_may_be_compressed_but_not_beyond_its_limit(bent,
     assert (await bent.request("POST", reviews.TOKEN_REVIEWS_PATH, most=limit))[2] == b" " * limit
     for body in (gzip.compress(b" " * (limit + 1)), gzip.compress(GOOD)[:-9], GOOD):
         answer(issuer, body, **{"Content-Encoding": "gzip"})
-        with pytest.raises(ApiUnavailable, match="damaged, or longer"):
+        with pytest.raises(ApiUnavailable, match=r"damaged|longer than"):
             await bent.request("POST", reviews.TOKEN_REVIEWS_PATH, most=limit)
