@@ -1,0 +1,53 @@
+"""An API server on loopback with one list of large objects. It keeps only one of them in memory."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+from collections.abc import Iterator, Sequence
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlsplit
+
+
+@contextlib.contextmanager
+def serve(sizes: Sequence[int], limits: list[int] | None = None) -> Iterator[str]:
+    """Yield the URL of a server whose objects are named by their position, and have these sizes in bytes. The limit of
+    each request is added to `limits`.
+    """
+    padding = memoryview(b"x" * max(sizes))
+
+    class Handler(BaseHTTPRequestHandler):
+        wbufsize = 1 << 16
+
+        def do_GET(self) -> None:
+            query = dict(parse_qsl(urlsplit(self.path).query))
+            start = int(query.get("continue", 0))
+            # From its cache, the API server ignores the limit.
+            end = len(sizes) if query.get("resourceVersion") == "0" else min(len(sizes), start + int(query["limit"]))
+            if limits is not None:
+                limits.append(int(query["limit"]))
+            self.send_response(200)
+            self.end_headers()
+            metadata = json.dumps({"resourceVersion": "7", "continue": str(end) if end < len(sizes) else ""})
+            self.wfile.write(f'{{"kind": "PartialObjectMetadataList", "metadata": {metadata}, "items": ['.encode())
+            for number in range(start, end):
+                names = f'"namespace": "shop", "name": "{number:05}", "uid": "{number}"'
+                self.wfile.write(f'{"," * (number > start)}{{"metadata": {{{names}, "annotations": {{"a": "'.encode())
+                self.wfile.write(padding[: sizes[number]])
+                self.wfile.write(b'"}}}')
+            self.wfile.write(b"]}")
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    class Server(ThreadingHTTPServer):
+        def handle_error(self, *_: object) -> None:
+            """A client closes its connection when a page is too large."""
+
+    with Server(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
