@@ -11,6 +11,7 @@ from node.model import grants
 from node.model.answers import Secret
 from sidecar.settings import render_rules
 from sidecar.settings.replacement import Replacement, Volume
+from sidecar.wire import reasons
 from statefulset import output
 from statefulset.client import merge, unrequested
 from statefulset.doctor.facts import Unknown
@@ -142,7 +143,9 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         what = f"{workload.at('spec', 'serviceAccountName')}: {name} is not granted to {workload.account}"
         what += f", only to {few(offer.grants)}" if offer.grants else ""
         remedy = _command("safe", "grant", name, workload.account)
-        if offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
+        remedy = reasons.grant_remedy(name, workload.account, remedy)
+        is_own = name.startswith(f"{workload.source.namespace}/")
+        if is_own and offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
             remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
         yield Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
     if secret and (older := _older_version_for(secret, workload)):
@@ -166,6 +169,7 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
         remedy = f"`kubectl -n {namespace} get secret {short_name} -o yaml | safe apply -f -`, then {grant}"
     else:
         remedy = _command("safe", "put", name, *_field_options(need.keys), "--for", workload.account)
+        remedy = reasons.grant_remedy(name, workload.account, remedy)
     verb = "needs" if need.is_required else "would start without"
     what = f"{_at_reference(workload, name)} {verb} {name}, which is not in the store"
     remedy += _hook_note(scene, workload, name)

@@ -136,6 +136,7 @@ MISTAKES = [
     (WEB, {"secrets": []}, "FAIL secrets", "`safe put shop/db --field password --for shop/default`"),
     (OPTIONAL, {"secrets": [], **ORIGINAL}, "FAIL secrets", "would start without shop/db"),
     (OPTIONAL, {"secrets": [secret(grants=["shop/web"])]}, "FAIL secrets", "`safe grant shop/db shop/default`"),
+    (annotated(WEB, "secrets: pay/key"), {}, "FAIL secrets", "ask the owners of namespace pay"),
     (WEB, {"secrets": [secret(deleted=True)]}, "FAIL secrets", "`safe undelete shop/db`"),
     (WEB, {"secrets": [secret(expires_ms=4000)]}, "FAIL secrets", "has expired"),
     (WEB, {"secrets": [secret(keys=["pass"])]}, "FAIL secrets", "line 17) needs the key password"),
