@@ -18,6 +18,8 @@ from .scene import Scene
 WARNING: Final = f"{WEB} cannot try the value in one pod first"
 STALLED_SECONDS: Final = 15
 """A twin's update is over when no pod has started with the value for this long, and all that did have failed."""
+LATE_SECONDS: Final = 40
+"""As in server.c. Before that, a pod that is not Ready is still starting."""
 
 
 class Canary:
@@ -121,13 +123,14 @@ def twin(store: Store, row: Row, patience_seconds: float) -> Result:
     """Nothing undoes the twin's value, so it is measured until its update has ended or stalled."""
     scene = Scene(store, row, "twin", patience_seconds)
     reached, reached_at = 0, time.monotonic()
+    quiet_seconds = STALLED_SECONDS + (0 if row.value == Value.EXITS else LATE_SECONDS)
 
     def is_over() -> bool:
         nonlocal reached, reached_at
         if (count := len(scene.starts.pods(row.value))) != reached:
             reached, reached_at = count, time.monotonic()
         holders = scene.holders()
-        return bool(holders) and not any(map(is_ready, holders)) and time.monotonic() - reached_at > STALLED_SECONDS
+        return bool(holders) and not any(map(is_ready, holders)) and time.monotonic() - reached_at > quiet_seconds
 
     with scene.created():
         scene.kubectl("create", "secret", "generic", SECRET, f"--from-literal={FIELD}={Value.OLD}")
