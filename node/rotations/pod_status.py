@@ -92,8 +92,11 @@ class _StatusWithoutSidecar(PodStatus):
 
 
 def milliseconds(timestamp: str | None) -> int:
-    """Convert a Kubernetes timestamp to Unix milliseconds, or to 0 if it is missing."""
-    return round(datetime.fromisoformat(timestamp).timestamp() * 1000) if timestamp else 0
+    """Convert a Kubernetes timestamp to Unix milliseconds, or to 0 if it is missing or its year is out of range."""
+    try:
+        return round(datetime.fromisoformat(timestamp).timestamp() * 1000) if timestamp else 0
+    except ValueError:
+        return 0
 
 
 def workload(metadata: Object) -> str:

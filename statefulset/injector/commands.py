@@ -6,9 +6,9 @@ No registry is asked for an image's command: that would need its credentials, mi
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 
+from node.model import shell
 from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, Options, PodDenied, check_growth
 from statefulset.injector.entrypoint import ANY_CONTAINER
@@ -35,12 +35,12 @@ def has_command(container: Container, options: Options) -> bool:
 
 def missing_command(container: Container, annotation: str) -> str:
     """Return the message for a container that needs the launcher because of `annotation`, and has no command."""
-    name, image = container["name"], shlex.quote(container.get("image") or "IMAGE")
+    name, image = container["name"], container.get("image") or "IMAGE"
     return (
         f"annotation {PREFIX}{annotation}: container {name} has no `command` in the pod's spec. Add the annotation "
-        f"`{PREFIX}entrypoint: {name}=OUTPUT`, with the output of `docker inspect {image} -f "
-        f"'{{{{json .Config.Entrypoint}}}} {{{{json .Config.Cmd}}}}'` or of `crane config {image} | jq -c "
-        "'.config | .Entrypoint, .Cmd'`"
+        f"`{PREFIX}entrypoint: {name}=OUTPUT`, with the output of `docker inspect {shell.names(image)} -f "
+        f"'{{{{json .Config.Entrypoint}}}} {{{{json .Config.Cmd}}}}'` or of `crane config {shell.names(image)} "
+        "| jq -c '.config | .Entrypoint, .Cmd'`"
     )
 
 

@@ -182,7 +182,7 @@ class StoreWithoutSecrets:
         return {}
 
     def get(self, *_):
-        raise ClientError("there is no such secret", code="not_found")
+        raise ClientError("there is no such secret", code="not_found", exit_code=1)
 
 
 def commands_in(message):

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.model import shell
 from sidecar.settings import render_rules
 from statefulset import VERSION, output
 from statefulset.doctor import egress
@@ -57,7 +58,9 @@ def _other_obstacles(scene: Scene, workload: Workload) -> Iterator[Finding]:
             what = (
                 f"{source.title}: new pods are denied: {condition.get('message', '')[: pod_status.MAX_PROBLEM_LENGTH]}"
             )
-            yield Finding("admission", "FAIL", what, f"`kubectl -n {source.namespace} events` shows the attempts")
+            yield Finding(
+                "admission", "FAIL", what, f"`kubectl -n {shell.names(source.namespace)} events` shows the attempts"
+            )
     for name in scene.injector.pull_secrets if workload.options and not workload.is_ready else ():
         if scene.has_kubernetes_secret(f"{source.namespace}/{name}") is False:
             what = f"the Secret {source.namespace}/{name}, with which the sidecar's image is pulled, does not exist"

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from node.model import grants
+from node.model import grants, shell
 from node.model.answers import Secret
 from sidecar.settings import render_rules
 from sidecar.settings.replacement import Replacement, Volume
@@ -166,7 +165,8 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
     if scene.secret(name):
         remedy = _command("safe", "undelete", name)
     elif name in workload.replaced and (name in scene.live_secrets or scene.why_unread("Secret", namespace)):
-        remedy = f"`kubectl -n {namespace} get secret {short_name} -o yaml | safe apply -f -`, then {grant}"
+        export = shell.quoted("kubectl", "-n", namespace, "get", "secret", short_name, "-o", "yaml")
+        remedy = f"`{export} | safe apply -f -`, then {grant}"
     else:
         remedy = _command("safe", "put", name, *_field_options(need.keys), "--for", workload.account)
         remedy = reasons.grant_remedy(name, workload.account, remedy)
@@ -213,10 +213,8 @@ def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offe
             f"{_at_reference(workload, name)} may lose keys: the Kubernetes Secret has {live.key_count}, and {name} "
             f"has {len(offer.keys)}"
         )
-        remedy = (
-            f"`kubectl -n {namespace} describe secret {short_name}` lists them; add each missing one with "
-            f"`safe patch {name} --field KEY`"
-        )
+        describe = _command("kubectl", "-n", namespace, "describe", "secret", short_name)
+        remedy = f"{describe} lists them; add each missing one with {_command('safe', 'patch', name, '--field', 'KEY')}"
         yield Finding("secrets", "FAIL" if need.takes_all_keys and not original else "warn", what, remedy)
 
 
@@ -263,7 +261,7 @@ def _field_options(keys: set[str]) -> list[str]:
 
 
 def _command(*words: str) -> str:
-    return f"`{shlex.join(words)}`"
+    return f"`{shell.quoted(*words)}`"
 
 
 def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
