@@ -16,7 +16,7 @@ metadata:
 rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   # Permissions for the whole store apply only in a ClusterRoleBinding, as for any cluster-scoped resource.
   - apiGroups: [raftsafe.io]
     resources: [safeclusters]
@@ -35,7 +35,7 @@ metadata:
 rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get, list, create, update, patch, delete]
+    verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/grant]
     verbs: [update]
@@ -51,7 +51,7 @@ metadata:
 rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/value]
     verbs: [get]
@@ -67,7 +67,7 @@ metadata:
 rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get, list, create, update, patch, delete]
+    verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/grant]
     verbs: [update]
@@ -133,8 +133,9 @@ rules:
     resources: [certificatesigningrequests]
     verbs: [create]
 ---
-# Restarts workloads when their secrets change. It is bound only if the installation enables it (components/restarts),
-# because anyone who can patch a Deployment can run any pod in its namespace.
+# Restarts workloads when their secrets change. It is bound only if the installation enables it (components/restarts).
+# Bind it to nobody but safe-control, whose use of it control/limits.yaml restricts: anyone else who can patch a
+# Deployment can run any pod in its namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
