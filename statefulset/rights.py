@@ -59,4 +59,4 @@ def _rows(who: str, where: str, role: Document | None, name: str) -> Iterator[tu
             for group in rule["apiGroups"]
             for resource in rule["resources"]
         )
-        yield who, where, verbs, what, ",".join(rule.get("resourceNames", ())) or "any"
+        yield who, where, verbs, what, ",".join(name or '""' for name in rule.get("resourceNames", ())) or "any"

@@ -44,7 +44,7 @@ def right_of(need: Need, secret: str, namespace: str) -> Right:
     if need.scope == "secret":
         namespace, _, name = secret.partition("/")
         return Right(need.verb, need.resource, need.subresource, namespace, name)
-    return Right(need.verb, need.resource, need.subresource, namespace if need.scope == "namespace" else "", "")
+    return Right(need.verb, need.resource, need.subresource, namespace if need.scope == "namespace" else "", need.name)
 
 
 async def authenticate(request: web.BaseRequest, services: Services) -> None:

@@ -41,6 +41,8 @@ class Need(Struct, frozen=True):
     """Where the caller needs it: on the secret in the path, in the query's namespace (in all namespaces if the query
     names none), or on the whole store.
     """
+    name: str = ""
+    """The part of the store that a route changes, so that a role can be limited to it with `resourceNames`."""
 
 
 GET: Final = Need("get")
@@ -56,6 +58,12 @@ workload is in another.
 """
 GET_CLUSTER: Final = Need("get", CLUSTERS, scope="cluster")
 UPDATE_CLUSTER: Final = Need("update", CLUSTERS, scope="cluster")
+"""No route may rely on this alone, because safe-control has it (statefulset/base/control/rbac.yaml)."""
+_UPDATE_MEMBERS: Final = Need("update", CLUSTERS, scope="cluster", name="members")
+_UPDATE_QUOTAS: Final = Need("update", CLUSTERS, scope="cluster", name="quotas")
+_UPDATE_RECOVERY: Final = Need("update", CLUSTERS, scope="cluster", name="recovery")
+_UPDATE_KEYS: Final = Need("update", CLUSTERS, scope="cluster", name="keys")
+_UPDATE_KMS: Final = Need("update", CLUSTERS, scope="cluster", name="kms")
 GET_BACKUP: Final = Need("get", CLUSTERS, "backup", "cluster")
 """Allows taking and verifying backups. That reveals only names and counts, and no key that decrypts a backup."""
 UPDATE_BACKUP: Final = Need("update", CLUSTERS, "backup", "cluster")
@@ -228,7 +236,7 @@ QUOTAS: Final = Route(
 )
 SET_QUOTA: Final = Route(
     "PATCH", "/v1/quotas", r.QuotaChange, Nothing, c.Quota,
-    action="quota.set", operation="setQuota", needs=(UPDATE_CLUSTER,), errors=("too_large", "key_reused", *_RETRY),
+    action="quota.set", operation="setQuota", needs=(_UPDATE_QUOTAS,), errors=("too_large", "key_reused", *_RETRY),
     doc="Set or remove the limits of a namespace, or the default limits.\n\nA limit below the current usage removes "
     "nothing, but changes that would make the namespace grow are rejected.",
 )
@@ -244,7 +252,7 @@ METRICS: Final = Route(
 )
 RESIZE: Final = Route(
     "PUT", "/v1/members", r.Size, Nothing, c.Sized,
-    action="cluster.resize", operation="resize", needs=(UPDATE_CLUSTER,), errors=("too_large", *_RETRY),
+    action="cluster.resize", operation="resize", needs=(_UPDATE_MEMBERS,), errors=("too_large", *_RETRY),
     doc="Set the number of members. They are the nodes with the lowest ordinals.\n\nThe response is sent when the "
     "decision is durable on a majority. Nodes then join as learners and become voters when they have caught up, "
     "or leave from the highest ordinal down, one at a time. The status shows the progress.",
@@ -256,7 +264,7 @@ SURVIVOR: Final = Route(
 )
 RECOVER: Final = Route(
     "POST", "/v1/recovery", r.Recover, Nothing, c.Recovering,
-    action="recovery.form", operation="formAnew", needs=(UPDATE_CLUSTER,), errors=("conflict", *_RETRY),
+    action="recovery.form", operation="formAnew", needs=(_UPDATE_RECOVERY,), errors=("conflict", *_RETRY),
     doc="Recover the store from this node, after the disks of the majority are permanently lost.\n\nIt is rejected "
     "(409) while a majority may exist. The response is sent before the node restarts as the only member. The "
     "others join with empty disks, and older volumes are rejected.",
@@ -268,14 +276,14 @@ KEYS: Final = Route(
 )
 CHANGE_KEY: Final = Route(
     "POST", "/v1/keys", r.KeyChange, Nothing, c.Keys,
-    action="keys.turn", operation="turnKey", needs=(UPDATE_CLUSTER,), cost=100,
+    action="keys.turn", operation="turnKey", needs=(_UPDATE_KEYS,), cost=100,
     errors=("conflict", "too_large", *_RETRY),
     doc="Start to rotate a key, or retire an old one that is no longer needed.\n\nThe response is sent when the "
     "rotation has started. It continues automatically, and GET shows the progress.",
 )
 SET_KMS: Final = Route(
     "PUT", "/v1/keys/kms", r.KmsChange, Nothing, c.Keys,
-    action="keys.kms", operation="setKms", needs=(UPDATE_CLUSTER,), cost=100,
+    action="keys.kms", operation="setKms", needs=(_UPDATE_KMS,), cost=100,
     errors=("conflict", "too_large", *_RETRY),
     doc="Encrypt the identity with the nodes' KMS plugin, or store it in plaintext again.\n\nEnabling is rejected "
     "(409) unless the plugin of every node works. Disabling needs no KMS and no quorum.",

@@ -19,6 +19,7 @@ from typing import Final, TypeVar
 
 from node.clock import Clock
 from node.errors import DOCS, Rejected, Retry
+from node.model.routes import CLUSTERS
 from node.settings import MAX_TOKEN
 from node.tokens.answer_cache import AnswerCache
 from node.tokens.api_queue import ApiQueue
@@ -150,8 +151,10 @@ class Authorizer:
 
         The whole namespace is checked first, because that answer covers every secret in it. A second review finds roles
         that are limited to resourceNames. So an authorizer that denies individual names, which RBAC cannot do, has no
-        effect.
+        effect. A part of the store is checked only by its name, because safe-control's role lists the empty name.
         """
+        if right.resource == CLUSTERS:
+            return await self._look_up(self._rights, (user, right))
         whole_namespace = _namespace_wide_right(right.verb, right.resource, right.subresource, right.namespace)
         if self._rights.peek((user, whole_namespace)):
             return True

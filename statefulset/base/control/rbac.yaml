@@ -1,7 +1,7 @@
 # The permissions of safe-control: read SafeSecrets and update their status, publish the CA bundle to namespaces with
 # injected pods, maintain its own webhook, certificate and lease, record Events, follow the size and template of the
 # StatefulSet, and replace members on failed Kubernetes nodes. It reads no Secret but its own, and cannot decrypt the
-# sealed values that it forwards.
+# sealed values that it forwards. limits.yaml and webhook-limits.yaml narrow what RBAC cannot.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -111,7 +111,14 @@ rules:
     verbs: [update]
   - apiGroups: [raftsafe.io]
     resources: [safeclusters]
-    verbs: [get, update]
+    verbs: [get]
+  # The number of members, but not keys, the KMS, quotas or recovery, for which nodes ask by other names. The empty name
+  # is for the priority of its requests, and for nodes before 0.7.0, which ask by no name and may need a resize to finish
+  # their upgrade.
+  - apiGroups: [raftsafe.io]
+    resources: [safeclusters]
+    resourceNames: [members, ""]
+    verbs: [update]
   - apiGroups: [raftsafe.io]
     resources: [safeclusters/sidecars]
     verbs: [list]

@@ -152,6 +152,12 @@ async def test_forbidden_signing_request_lookup_does_not_delay_token_users(autho
         await real.close()
 
 
+async def test_a_right_without_a_name_covers_no_named_part_of_the_store(authorizer, api):
+    unnamed, members, keys = (Right("update", "safeclusters", "", "", name) for name in ("", "members", "keys"))
+    api.rights |= {(SA.name, unnamed), (SA.name, members)}
+    assert [await authorizer.may(SA, right) for right in (unnamed, members, keys)] == [True, True, False]
+
+
 async def test_unknown_tokens_are_rate_limited(authorizer, api, clock):
     api.tokens["alice", None] = TokenReview(ALICE, ())
     assert await authorizer.authenticate("alice") == ALICE
