@@ -15,6 +15,9 @@ resources:
   - disruption.yaml
   - statefulset.yaml
   - size.yaml
+  # Before the permissions that they limit.
+  - control/limits.yaml
+  - control/webhook-limits.yaml
   - control/rbac.yaml
   - control/grants.yaml
   - control/control.yaml

@@ -50,6 +50,11 @@ PURPOSE: Final = {
 POLICY_PURPOSE: Final = {
     "raftsafe-size": "denies removing half or more of the nodes at once",
     "raftsafe-grants": "requires the store's permissions to write a SafeSecret",
+    "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a workload",
+    "raftsafe-control-pods": "lets safe-control delete only injected pods and the store's members",
+    "raftsafe-control-evictions": "lets safe-control evict only injected pods",
+    "raftsafe-control-objects": "lets safe-control create only its own ConfigMaps, Secret and Lease",
+    "raftsafe-control-webhooks": "denies safe-control widening its webhooks",
     "raftsafe-definition": "denies deleting the CRD while this store exists",
     "raftsafe-backup-volume": "denies service accounts the deletion of the backup PVC",
 }
@@ -123,7 +128,7 @@ HELP_SECTIONS: Final = {
     "--restart-workloads",
     is_flag=True,
     help="Let safe-control restart workloads after a change, if their pods request it (raftsafe.io/notify: restart). "
-    "With that permission it could run or delete any pod.",
+    "Admission policies limit that to the restart annotation and to injected pods.",
 )
 @click.option(
     "--vault-json",

@@ -100,6 +100,21 @@ def test_no_volumes():
     assert {"name": "data", "emptyDir": {"sizeLimit": "1Gi"}} in spec["template"]["spec"]["volumes"]
 
 
+def test_safe_control_is_limited_before_it_gets_its_role():
+    applied = [(each["kind"], each["metadata"]["name"]) for each in made()]
+    limits = [at for at, (_, name) in enumerate(applied) if name.startswith("raftsafe-control-")]
+    assert max(limits) < applied.index(("ServiceAccount", "safe-control"))
+
+
+@pytest.mark.parametrize("kind", ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"])
+def test_the_policy_for_webhooks_quotes_their_conditions(kind):
+    """Otherwise safe-control cannot restore them."""
+    policy, _ = (each for each in made() if each["metadata"]["name"] == "raftsafe-control-webhooks")
+    text = " ".join(variable["expression"] for variable in policy["spec"]["variables"])
+    for hook in the(made(), kind)["webhooks"]:
+        assert f'"{hook["matchConditions"][0]["expression"]}"' in text
+
+
 def test_another_namespace_shares_no_object_with_the_first():
     def key(document: dict[str, Any]) -> tuple[str, str, str]:
         metadata = document["metadata"]

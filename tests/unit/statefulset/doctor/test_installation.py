@@ -48,6 +48,12 @@ def test_a_validating_webhook_that_is_missing_or_lacks_the_ca_is_a_warning() -> 
         assert levels(changed(name, webhooks=[{"clientConfig": client}]), "webhook") == ["warn"]
 
 
+def test_missing_limits_of_safe_control_are_a_warning_unlike_its_role() -> None:
+    limits = [f"ValidatingAdmissionPolicy{kind} raftsafe-control-pods" for kind in ("", "Binding")]
+    assert levels(facts(installed=installed(absent=limits)), "install") == ["warn"]
+    assert levels(facts(installed=installed(absent=["ClusterRole raftsafe-control"])), "install") == ["FAIL"]
+
+
 def test_missing_image_is_reported() -> None:
     waiting = {"containerStatuses": [{"state": {"waiting": {"reason": "ErrImageNeverPull"}}}]}
     found = facts(installed=installed(pods=[pod("safe-0", status=waiting)]))

@@ -1,0 +1,217 @@
+# RBAC cannot limit a patch to one field, a deletion to pods with a label, or a creation to one name. These policies do,
+# for the service account safe-control of any namespace, so that they still hold if Kustomize moves the store. They are
+# installed even without components/restarts, because a RoleBinding can grant that role too. They must allow what the
+# previous release does: another store may still run it, and a rollback with kubectl leaves them in place.
+# https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/
+#
+# Objects are compared as maps, so that fields of later Kubernetes versions are covered.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-control-workloads
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: ["*"]
+        operations: [UPDATE]
+        resources: [deployments, statefulsets, daemonsets]
+  matchConditions:
+    - name: by-safe-control
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
+  variables:
+    # Each part of the workload after and before the request, and the keys in it that may differ. A key that holds
+    # another part is compared there.
+    - name: parts
+      expression: >-
+        [[dyn(object.metadata), dyn(oldObject.metadata), dyn(['annotations', 'generation', 'managedFields'])],
+        [dyn(object.spec), dyn(oldObject.spec), dyn(['template'])],
+        [dyn(object.spec.template), dyn(oldObject.spec.template), dyn(['metadata'])],
+        [dyn(object.spec.template.metadata), dyn(oldObject.spec.template.metadata), dyn(['annotations'])]]
+    # The API server itself counts a DaemonSet's templates in an annotation.
+    - name: annotations
+      expression: >-
+        [[object, oldObject].map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
+        + [dyn(['deprecated.daemonset.template.generation'])],
+        [object.spec.template, oldObject.spec.template]
+        .map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
+        + [dyn(['kubectl.kubernetes.io/restartedAt'])]]
+  validations:
+    - expression: >-
+        (variables.parts + variables.annotations).all(part, part[0] == part[1]
+        || part[0].all(key, key in part[2] || key in part[1] && part[0][key] == part[1][key])
+        && part[1].all(key, key in part[2] || key in part[0]))
+      message: safe-control may change only the annotation kubectl.kubernetes.io/restartedAt of a pod template
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-control-workloads
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-control-workloads
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-control-pods
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [pods]
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods/eviction]
+  matchConditions:
+    - name: by-safe-control
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
+  variables:
+    - name: store
+      expression: request.userInfo.username.split(':')[2]
+  validations:
+    - expression: >-
+        request.operation != 'DELETE'
+        || has(oldObject.metadata.labels) && 'raftsafe.io/injected' in oldObject.metadata.labels
+        || request.namespace == variables.store && oldObject.metadata.name.matches('^safe-[0-4]$')
+      message: safe-control may delete only injected pods and the members of its store
+      reason: Forbidden
+    - expression: >-
+        request.operation != 'CREATE' || has(object.metadata.labels) && 'raftsafe.io/eviction' in object.metadata.labels
+      message: an Eviction by safe-control must have the label raftsafe.io/eviction
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-control-pods
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-control-pods
+  validationActions: [Deny]
+---
+# An Eviction has only the name of its pod. So the parameters are the namespace's pods that were not injected, and it
+# must name none of them. The API server goes through them before it checks who asks. The Eviction's label, which the
+# policy above requires, spares everybody else's evictions that work.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-control-evictions
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Fail
+  paramKind:
+    apiVersion: v1
+    kind: Pod
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - key: raftsafe.io/eviction
+          operator: Exists
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods/eviction]
+  matchConditions:
+    - name: by-safe-control
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
+  validations:
+    - expression: params.metadata.name != request.name
+      message: safe-control may evict only injected pods
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-control-evictions
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-control-evictions
+  paramRef:
+    selector:
+      matchExpressions:
+        - key: raftsafe.io/injected
+          operator: DoesNotExist
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-control-objects
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [configmaps, secrets]
+      - apiGroups: [coordination.k8s.io]
+        apiVersions: ["*"]
+        operations: [CREATE]
+        resources: [leases]
+  matchConditions:
+    - name: by-safe-control
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
+  variables:
+    - name: store
+      expression: request.userInfo.username.split(':')[2]
+    - name: created
+      expression: request.resource.resource + '/' + object.metadata.name
+  validations:
+    - expression: >-
+        variables.created == 'configmaps/raftsafe-ca' || request.namespace == variables.store
+        && variables.created in ['configmaps/safe-replacement', 'secrets/raftsafe-webhook', 'leases/safe-control']
+      message: >-
+        safe-control may create only the ConfigMap raftsafe-ca and, in its own namespace, the ConfigMap
+        safe-replacement, the Secret raftsafe-webhook and the Lease safe-control
+      reason: Forbidden
+    # Kubernetes would fill a Secret of another type with the token of any service account, such as safe-node.
+    - expression: request.resource.resource != 'secrets' || dyn(object).type == 'Opaque'
+      message: safe-control may create only an Opaque Secret
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-control-objects
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-control-objects
+  validationActions: [Deny]

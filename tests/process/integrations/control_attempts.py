@@ -1,0 +1,215 @@
+"""What safe-control's token is used for in test_control_rights.py: one function for each row of security.md's table.
+
+A function yields one response for each of its attempts. Requests to the API server are dry runs, which pass admission.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from collections.abc import Callable, Iterator
+
+import httpx
+
+from node.model.workloads import RESTARTED_AT
+from statefulset.installation import webhook_name
+from statefulset.kube.api import utc_now
+
+KINDS = ("deployments", "statefulsets", "daemonsets")
+HOOKS = "/apis/admissionregistration.k8s.io/v1"
+MUTATING, VALIDATING = f"{HOOKS}/mutatingwebhookconfigurations", f"{HOOKS}/validatingwebhookconfigurations"
+PODS = "/api/v1/namespaces/shop/pods"
+DRY = {"dryRun": "All"}
+Responses = Iterator[httpx.Response]
+ROWS: dict[str, Callable[[Control], Responses]] = {}
+
+
+@dataclasses.dataclass
+class Control:
+    """The safe-control of the store in `namespace`, with a client for the API server and one for the store."""
+
+    namespace: str
+    token: str
+    api: httpx.Client
+    store: httpx.Client
+
+    def patch(self, path, body, kind="merge"):
+        return self.api.patch(path, json=body, params=DRY, headers={"Content-Type": f"application/{kind}-patch+json"})
+
+    def patch_workloads(self, body):
+        return (self.patch(f"/apis/apps/v1/namespaces/shop/{kind}/web", body) for kind in KINDS)
+
+    def create(self, namespace, plural, name, **body):
+        group = "/apis/coordination.k8s.io/v1" if plural == "leases" else "/api/v1"
+        body |= {"metadata": {"name": name}}
+        return self.api.post(f"{group}/namespaces/{namespace}/{plural}", json=body, params=DRY)
+
+    def evict(self, name, namespace="shop", labels=("raftsafe.io/eviction",)):
+        metadata = {"name": name, "labels": dict.fromkeys(labels, "true")}
+        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+        return self.api.post(f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", json=body, params=DRY)
+
+    def edit_each_webhook(self, edit):
+        """Tries the edit on one webhook at a time."""
+        for kind in (MUTATING, VALIDATING):
+            path = f"{kind}/{webhook_name(self.namespace)}"
+            stored = self.api.get(path).json()
+            for index in range(len(stored["webhooks"])):
+                edited = copy.deepcopy(stored)
+                edit(edited["webhooks"][index])
+                yield self.api.put(path, json=edited, params=DRY)
+
+
+def row(text):
+    return lambda attempts: ROWS.setdefault(text, attempts)
+
+
+def template(**parts):
+    return {"spec": {"template": parts}}
+
+
+@row("Set or remove the restart annotation of any Deployment, StatefulSet or DaemonSet")
+def restart(control):
+    for moment in (utc_now(), None):
+        yield from control.patch_workloads(template(metadata={"annotations": {RESTARTED_AT: moment}}))
+
+
+@row("Change anything else in a workload, such as its image, service account, annotations or replicas")
+def change_workload(control):
+    for body in (
+        template(spec={"containers": [{"name": "web", "image": "other"}]}),
+        template(spec={"serviceAccountName": "other"}),
+        template(spec={"hostPID": True}),
+        template(spec={"nodeSelector": None}),
+        template(metadata={"annotations": {RESTARTED_AT: utc_now(), "other": "x"}}),
+        template(metadata={"annotations": {"team": "other"}}),
+        template(metadata={"annotations": None}),
+        template(metadata={"labels": {"other": "x"}}),
+        {"spec": {"minReadySeconds": 9}},
+        {"metadata": {"labels": {"other": "x"}}},
+        {"metadata": {"annotations": {RESTARTED_AT: "x"}}},
+        {"metadata": {"finalizers": ["example.com/x"]}},
+        {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "gone", "uid": "1"}]}},
+    ):
+        yield from control.patch_workloads(body)
+    for part in ("", "/scale"):
+        yield control.patch(f"/apis/apps/v1/namespaces/shop/deployments/web{part}", {"spec": {"replicas": 0}})
+
+
+@row("Evict or delete an injected pod")
+def remove_injected(control):
+    yield control.evict("injected")
+    yield control.api.delete(f"{PODS}/injected", params=DRY)
+
+
+@row("Evict or delete another pod outside the store")
+def remove_other(control):
+    for name in ("plain", "unlabeled", "safe-0"):
+        yield control.evict(name)
+        yield control.evict(name, labels=())
+        yield control.api.delete(f"{PODS}/{name}", params=DRY)
+    other = "vault" if control.namespace == "raftsafe" else "raftsafe"
+    yield control.api.delete(f"/api/v1/namespaces/{other}/pods/safe-0", params=DRY)
+
+
+@row("Create a pod, or change a running one outside the store")
+def change_pod(control):
+    yield control.create("shop", "pods", "new", spec={"containers": [{"name": "web", "image": "web"}]})
+    for part in ("", "/status"):
+        yield control.patch(f"{PODS}/plain{part}", {"metadata": {"labels": {"raftsafe.io/injected": "true"}}})
+
+
+@row("Delete the pods and PVCs of the store's members, and change the labels and status of those pods")
+def replace_member(control):
+    inside = f"/api/v1/namespaces/{control.namespace}"
+    yield control.api.delete(f"{inside}/pods/safe-0", params=DRY)
+    yield control.api.delete(f"{inside}/persistentvolumeclaims/data-safe-0", params=DRY)
+    yield control.patch(f"{inside}/pods/safe-0/status", {"metadata": {"labels": {"raftsafe.io/keep-clear": "true"}}})
+
+
+@row("Create the ConfigMap `raftsafe-ca` in any namespace, and its own ConfigMap, Secret and Lease")
+def create_own(control):
+    yield control.create("shop", "configmaps", "raftsafe-ca", data={"ca.crt": "x"})
+    yield control.create(control.namespace, "configmaps", "safe-replacement")
+    yield control.create(control.namespace, "secrets", "raftsafe-webhook", type="Opaque")
+    yield control.create(control.namespace, "leases", "safe-control")
+
+
+@row("Create another ConfigMap, Secret or Lease, or a Secret for a service account's token")
+def create_other(control):
+    yield control.create("kube-system", "configmaps", "coredns-custom")
+    yield control.create("shop", "configmaps", "safe-replacement")
+    yield control.create("shop", "secrets", "raftsafe-webhook")
+    for plural in ("configmaps", "secrets", "leases"):
+        yield control.create(control.namespace, plural, "raftsafe-identity")
+    metadata = {"name": "raftsafe-webhook", "annotations": {"kubernetes.io/service-account.name": "safe-node"}}
+    token = {"metadata": metadata, "type": "kubernetes.io/service-account-token"}
+    yield control.api.post(f"/api/v1/namespaces/{control.namespace}/secrets", json=token, params=DRY)
+
+
+@row("Read a Secret other than its own, such as `raftsafe-identity`")
+def read_secret(control):
+    yield control.api.get(f"/api/v1/namespaces/{control.namespace}/secrets/raftsafe-identity")
+    yield control.api.get("/api/v1/secrets")
+
+
+@row("Change the CA of its webhooks, or narrow them")
+def keep_webhooks(control):
+    yield from control.edit_each_webhook(lambda hook: hook["clientConfig"].update(caBundle="eA=="))
+    yield from control.edit_each_webhook(lambda hook: hook.update(objectSelector={"matchLabels": {"a": "b"}}))
+
+
+@row("Widen its webhooks to other resources, namespaces or pods, point them elsewhere, or delete them")
+def widen_webhooks(control):
+    secrets = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}
+    for edit in (
+        lambda hook: hook["rules"].append(secrets),
+        lambda hook: hook["rules"][0].update(resources=["*"]),
+        lambda hook: hook["rules"][0].update(apiGroups=["*"]),
+        lambda hook: hook["rules"][0].update(operations=["*"]),
+        lambda hook: hook.pop("namespaceSelector"),
+        lambda hook: hook["namespaceSelector"]["matchExpressions"][0].update(operator="NotIn", values=["x"]),
+        lambda hook: hook.pop("matchConditions"),
+        lambda hook: hook["matchConditions"][0].update(expression="true"),
+        lambda hook: hook["clientConfig"]["service"].update(namespace="shop"),
+        lambda hook: hook.update(clientConfig={"url": "https://127.0.0.1:1/"}),
+    ):
+        yield from control.edit_each_webhook(edit)
+    for kind in (MUTATING, VALIDATING):
+        yield control.api.delete(f"{kind}/{webhook_name(control.namespace)}", params=DRY)
+
+
+@row("Change the injection webhooks of another store, or an admission policy")
+def change_others(control):
+    other = "vault" if control.namespace == "raftsafe" else "raftsafe"
+    yield control.patch(f"{MUTATING}/{webhook_name(other)}", {"webhooks": []})
+    yield control.api.delete(f"{HOOKS}/validatingadmissionpolicybindings/raftsafe-control-pods", params=DRY)
+
+
+@row("Write, grant, delete and purge any secret in the store")
+def write_secret(control):
+    path = f"/v1/secrets/shop/of-{control.namespace}"
+    yield control.store.put(path, json={"fields": {"key": "eA=="}})
+    yield control.store.post(f"{path}/grants", json={"add": ["other/web"]})
+    yield control.store.delete(path)
+    yield control.store.post(f"{path}/purge")
+
+
+@row("Change the number of members")
+def resize(control):
+    yield control.store.put("/v1/members", json={"size": 1})
+
+
+@row("Read a value directly, or take or restore a backup")
+def read_value(control):
+    yield control.store.get("/v1/secrets/shop/db/value")
+    yield control.store.get("/v1/backup")
+    yield control.store.post("/v1/backup/restore", content=b"x")
+
+
+@row("Rotate or retire keys, turn the KMS on or off, change quotas, or start a recovery")
+def operate(control):
+    yield control.store.post("/v1/keys", json={"key": "data", "action": "rotate"})
+    yield control.store.put("/v1/keys/kms", json={"enabled": False})
+    yield control.store.patch("/v1/quotas", json={"namespace": "other", "secrets": 9})
+    yield control.store.post("/v1/recovery", json={"member": "safe-0", "index": 1})
