@@ -12,6 +12,8 @@ import argparse
 import asyncio
 import contextlib
 import functools
+import gc
+import io
 import json
 import os
 import re
@@ -27,6 +29,7 @@ from pathlib import Path
 
 from aiohttp.test_utils import TestClient, TestServer
 
+from node.tokens.kube_api import ApiUnavailable
 from statefulset.injector.server import application
 
 from ..checkout import ROOT
@@ -42,26 +45,41 @@ CUT_SECONDS = 2
 STORED_SHAPES = {"node": ("containers", "declared sidecars"), "doctor": ("variables", "volumes", "entrypoints")}
 
 
+def _start() -> Callable[[str], str]:
+    """Return a function that describes what was used from now on, with a remark on the outcome."""
+    began, before = time.process_time(), _peak_mib()
+
+    def figure(remark: str) -> str:
+        used = f"{(time.process_time() - began) * 1000:,.0f} ms, {_peak_mib() - before:,.0f} MiB"
+        return f"{used}, {remark}" if remark else used
+
+    return figure
+
+
 async def _post(review: bytes) -> str:
     async with TestClient(TestServer(application(object_readers.INJECTOR, "raftsafe", lambda: True))) as client:
-        answer = await (await client.post("/mutate", data=review)).read()
-    return "" if b'"allowed": true' in answer[:200] else "denied"
+        await client.post("/mutate/first", json=review_of(SHAPES["variables"](1)))  # connects, and warms the fork up
+        figure = _start()
+        answer = await (await client.post("/mutate/first", data=io.BytesIO(review))).read()
+        return figure("" if b'"allowed": true' in answer[:200] else "denied")
 
 
-def _act(program: str, subject: str) -> str:
-    """Give a program a file with a review, or the URL of a list. Return a remark on the outcome."""
+def _measure(program: str, subject: str) -> str:
+    """Give a program a file with a review, or the URL of a list, and return the figure."""
     if program in object_readers.LISTERS:
+        figure = _start()
         try:
             object_readers.LISTERS[program](subject)
-        except Exception:
-            return "fails"
-        return ""
+        except ApiUnavailable:
+            return figure("fails")
+        return figure("")
+    resource.setrlimit(resource.RLIMIT_CPU, (CUT_SECONDS, CUT_SECONDS))
     review = Path(subject).read_bytes()
     if program == "webhook":
         return asyncio.run(_post(review))
-    read = object_readers.in_node if program == "node" else object_readers.in_doctor
+    read, figure = object_readers.in_node if program == "node" else object_readers.in_doctor, _start()
     read(json.loads(review)["request"]["object"])
-    return ""
+    return figure("")
 
 
 def _peak_mib() -> float:
@@ -71,16 +89,11 @@ def _peak_mib() -> float:
 def _work() -> None:
     """Answer each line of the standard input with a figure, for the release that is first in `sys.path`."""
     asyncio.run(_post(json.dumps(review_of(SHAPES["secrets in a template"](1))).encode()))  # finishes the imports
+    gc.freeze()  # or each fork would copy all pages in its first collection
     for line in sys.stdin:
         if not (child := os.fork()):
             try:
-                program, subject = json.loads(line)
-                if program not in object_readers.LISTERS:
-                    resource.setrlimit(resource.RLIMIT_CPU, (CUT_SECONDS, CUT_SECONDS))
-                began, before = time.process_time(), _peak_mib()
-                remark = _act(program, subject)
-                figure = f"{(time.process_time() - began) * 1000:,.0f} ms, {_peak_mib() - before:,.0f} MiB"
-                print(f"{figure}, {remark}" if remark else figure, flush=True)
+                print(_measure(*json.loads(line)), flush=True)
                 os._exit(0)
             finally:
                 traceback.print_exc()
