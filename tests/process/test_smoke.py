@@ -36,6 +36,7 @@ RUNS = {  # Each worker starts with two entries, so each of the longest is follo
     "tests.bench.audit": "--quick --only rotation",
     "tests.bench.footprint": "--quick --only node --only version",
     "tests.bench.aged_node": "--quick",
+    "tests.bench.large_objects": "--quick --only volumes|sidecars|list --release=",
     "tests.process.product": "--seeds 1 --first 3 --steps 5",
 }
 
