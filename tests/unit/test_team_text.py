@@ -3,6 +3,7 @@
 Kubernetes validates the names and namespaces of objects, so those stay valid. A sidecar's own reports need not be.
 """
 
+import io
 import json
 import logging
 import re
@@ -13,6 +14,8 @@ import msgspec
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
+from kubernetes.client.rest import RESTResponse
+from urllib3 import HTTPResponse
 
 from node.model import pods, shell
 from node.model.answers import Secret, Sidecar
@@ -135,8 +138,12 @@ class ApiWithoutNetwork(Api):
         self.pods = [pod_of(texts, kind), pod_of({}, "Deployment", "zoo")]
         self.refuses = lambda method, path: 0
 
-    def _read(self, method, path, query=None, body=None, **_):
+    def _send(self, method, path, _query, body, *_):
         self.requests.append((method, path, body))
+        status, data = self._respond(method, path)
+        return RESTResponse(HTTPResponse(io.BytesIO(data), status=status, preload_content=False))
+
+    def _respond(self, method, path):
         if status := self.refuses(method, path):
             return status, b"{}"
         if path.endswith("/log"):

@@ -5,12 +5,12 @@ It contacts no cluster, so its output can be reviewed, committed to Git and comp
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
+from node.model import shell
 from statefulset import output, released
 from statefulset.cli import global_options, parsing
 from statefulset.client.errors import usage
@@ -291,7 +291,7 @@ def _write_chart(folder: str, options: Options, release_namespace: str) -> None:
         write(Path(folder), options)
     except (ManifestError, OSError) as error:
         raise usage(f"--chart: {error}", "specify a new directory") from None
-    output.say(f"next: helm install raftsafe {shlex.quote(folder)} --namespace {release_namespace} --create-namespace")
+    output.say(f"next: helm install raftsafe {shell.quoted(folder)} --namespace {release_namespace} --create-namespace")
 
 
 def _purpose(document: Document) -> str:
