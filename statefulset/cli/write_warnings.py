@@ -105,6 +105,8 @@ def _warn_of_whole_restarts(name: str, consumers: Consumers) -> None:
 
     for warning in whole_restarts.describe(consumers):
         output.note(f"warning: {name}: {warning}")
+    if consumers.error:
+        output.note(f"warning: {name}: it is unknown whether one pod can go first in each workload: {consumers.error}")
 
 
 def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> None:

@@ -162,6 +162,13 @@ def test_whole_restart_is_announced_before_the_write_and_in_a_dry_run(safe, kube
     assert refused.code != 0 and warning in refused.error
 
 
+def test_unknown_workloads_are_announced_before_the_write(safe, kubernetes):
+    kubernetes.add(notify="restart")
+    kubernetes.status = 500
+    refused = safe("put", NAME, "--canary", "--if-version", "7", stdin=b"two")
+    assert refused.code != 0 and "it is unknown whether one pod can go first" in refused.error
+
+
 def test_workload_that_is_not_restarted_leaves_the_value_untried(safe, kubernetes):
     kubernetes.add(notify="restart")
     kubernetes.spec = {"paused": True}
@@ -212,7 +219,7 @@ def test_put_says_when_the_canary_starts(safe, kubernetes):
 def test_put_says_that_it_could_not_check(safe, kubernetes):
     kubernetes.add(notify="signal")
     kubernetes.status = 503
-    _, gap, unchecked = put(safe)
+    _, _, gap, unchecked = put(safe)
     assert "Pod payments/web-0 may not notice" in gap and "not all workloads were checked" in unchecked
 
 
