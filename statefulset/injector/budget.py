@@ -16,7 +16,7 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Final, TypeVar
 
-_CPU_SECONDS: Final = 0.7
+_CPU_SECONDS: Final = 0.6
 """The rest of a second is for decoding the largest request, and for encoding the response."""
 _MEMORY_BYTES: Final = 64 << 20
 _TICK_SECONDS: Final = 0.01
