@@ -16,6 +16,8 @@ from statefulset.cli.group import COMMANDS
 
 from ...lab import images
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).parents[3]
 SCRIPTS = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
 SIDECAR = ("sidecar.__main__", "sidecar.render.template")
