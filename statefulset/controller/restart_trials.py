@@ -1,0 +1,134 @@
+"""Evicts the pods and restarts the workloads that a canary waits for. restarts.py explains the terms."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+
+from node.model.answers import Canary, FirstPod, Sidecar
+from statefulset.client import merge
+from statefulset.controller import restart_canary, restart_evictions, restart_plan
+from statefulset.controller.restart_api import Namespace
+from statefulset.controller.restart_canary import Candidate
+from statefulset.controller.restart_foreign import BACKS_OFF
+from statefulset.controller.restart_pauses import SecretVersion
+from statefulset.controller.restart_plan import Metadata, Workload
+from statefulset.controller.restart_steps import Receipts, RestartSteps, TrialRestart
+from statefulset.controller.restart_versions import Versions
+from statefulset.injector.restart import WORKLOADS, wants_restart
+
+
+class CanaryRestarts:
+    """Carries out the store's decisions. `clock` returns monotonic seconds."""
+
+    def __init__(self, steps: RestartSteps, versions: Versions, clock: Callable[[], float]) -> None:
+        self._steps, self._versions, self._clock = steps, versions, clock
+
+    def follow(
+        self, namespace: Namespace, admitted: Mapping[str, Set[str]], receipts: Receipts, secret: str, canary: Canary
+    ) -> None:
+        """Evict and restart what a canary waits for in one namespace. `admitted` has service accounts by namespace."""
+        evictions = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
+        accounts = admitted.get(namespace.name)
+        # A version is held, and cannot be tried, until it has been applied to the secret's external system.
+        if not (evictions or accounts) or self._versions.is_held(secret):
+            return
+        for first in evictions:
+            self._make_room(namespace, receipts, first, secret, canary)
+        if accounts:
+            candidates = list(self._candidates(namespace, accounts, receipts, secret, canary))
+            self._try_version(namespace, receipts, candidates, secret, canary)
+
+    def _make_room(
+        self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary
+    ) -> None:
+        """Evict the pod that the store has named, so that its replacement can try the canary's version."""
+        pod = next((pod for pod in namespace.pods if pod["uid"] == first.evict_uid), None)
+        if pod is None or pod.get("deletionTimestamp") or not wants_restart(pod.get("annotations")):
+            return
+        workload, receipt = namespace.workload_of(pod), receipts.get(pod["name"])
+        # If the secret was deleted before the canary, the old pods lack what a new one gets.
+        cannot_start = "" if receipt is None or canary.absent else restart_plan.cannot_start(receipt)
+        if self._steps.is_prevented(namespace, workload, [pod], cannot_start):
+            return
+        path, now = namespace.path(workload), self._clock()
+        is_foreign = merge.is_foreign(receipt, secret) if receipt else not secret.startswith(f"{namespace.name}/")
+        if is_foreign and not (
+            self._steps.pauses.is_over(path, now) and self._steps.foreign.admit(path, "evict", pod["uid"], now)
+        ):
+            self._steps.obstacles.report(namespace.name, workload, [pod], BACKS_OFF.format(secret=secret))
+            return
+        cause = f"so that one new pod tries version {canary.version} of {secret}"
+        restart_evictions.evict(namespace, workload, pod, cause, self._steps.obstacles)
+
+    def admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:
+        """Return the names of the service accounts whose workloads may be due for a canary, by namespace."""
+        waiting = {
+            f"{receipt.namespace}/{receipt.serviceaccount}"
+            for receipt in receipts
+            if receipt.connected and restart_canary.waits_for(receipt, secret, canary.version)
+        }
+        accounts: dict[str, set[str]] = {}
+        for account in waiting | {canary.restarting}:
+            if self._versions.is_admitted(secret, canary, account):
+                namespace, _, name = account.partition("/")
+                accounts.setdefault(namespace, set()).add(name)
+        return accounts
+
+    def _try_version(
+        self, namespace: Namespace, receipts: Receipts, candidates: list[Candidate], secret: str, canary: Canary
+    ) -> None:
+        """Restart the workloads that are due to try the canary's version, and remember those restarts."""
+        trial, cause = (secret, canary.version), f"to try version {canary.version} of {secret}"
+        for chosen in restart_canary.due(candidates, canary):
+            is_foreign = all(merge.is_foreign(receipts[pod["name"]], secret) for pod in chosen.waiting)
+            if is_foreign and not self._steps.pauses.is_over(namespace.path(chosen.workload), self._clock()):
+                self._steps.obstacles.report(
+                    namespace.name, chosen.workload, chosen.waiting, BACKS_OFF.format(secret=secret)
+                )
+                continue
+            paced, previous = set() if is_foreign else {trial}, restart_plan.restarted_at(chosen.document["spec"])
+            if moment := self._steps.restart(
+                namespace, chosen.workload, chosen.document, chosen.waiting, paced, cause, {trial}
+            ):
+                restart = TrialRestart(namespace.name, chosen.workload, trial, moment, previous)
+                self._steps.trials[namespace.path(chosen.workload)] = restart
+
+    def _candidates(
+        self, namespace: Namespace, accounts: Set[str], receipts: Receipts, secret: str, canary: Canary
+    ) -> Iterator[Candidate]:
+        """Yield the workloads of these service accounts, each with the pods that a restart would replace."""
+        skipped = self._versions.skipped(secret) | dict.fromkeys(canary.last, "last")
+        started = {
+            pod for pod, receipt in receipts.items() if restart_canary.started_with(receipt, secret, canary.version)
+        }
+        waiting = {
+            pod for pod, receipt in receipts.items() if restart_canary.waits_for(receipt, secret, canary.version)
+        }
+        listed_first = {pod["uid"] for pod in namespace.pods}  # only these pods are older than the receipts
+        for workload, owned in self._workloads_of(namespace, accounts, (secret, canary.version)).items():
+            pods = [pod for pod in owned if pod["name"] in waiting and pod["uid"] in listed_first]
+            # If the secret was deleted before the canary, the old pods lack what a new one gets.
+            obstacles = [restart_plan.cannot_start(receipts[pod["name"]]) for pod in pods if not canary.absent]
+            prevented = self._steps.is_prevented(namespace, workload, pods, max(obstacles, default=""))
+            if workload[0] in WORKLOADS and (document := self._steps.read(namespace, workload, pods)) is not None:
+                replaceable = [] if prevented else self._steps.replaceable(namespace, workload, document, pods)
+                has_new_pods = any(pod["name"] in started for pod in owned)
+                skipped_as = skipped.get("/".join((namespace.name, *workload)), "")
+                yield Candidate(workload, document, replaceable, has_new_pods, skipped_as)
+
+    def _workloads_of(
+        self, namespace: Namespace, accounts: Set[str], trial: SecretVersion
+    ) -> dict[Workload, list[Metadata]]:
+        """Return the workloads of these service accounts that ask for restarts, without their terminating pods."""
+        # In the middle of its restart, a workload may have no pod at all.
+        workloads: dict[Workload, list[Metadata]] = {
+            restart.workload: []
+            for restart in self._steps.trials.values()
+            if (restart.namespace, restart.trial) == (namespace.name, trial)
+        }
+        for pod in (pod for account in sorted(accounts) for pod in namespace.pods_of_account(account)):
+            if wants_restart(pod.get("annotations")):
+                pods = workloads.setdefault(namespace.workload_of(pod), [])
+                if not pod.get("deletionTimestamp"):
+                    pods.append(pod)
+        return workloads
