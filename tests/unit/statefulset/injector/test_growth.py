@@ -26,18 +26,19 @@ ALL_OF_DB = [{"secretRef": {"name": "db"}}]
 
 
 def steps(action: Callable[[], object]) -> int:
-    """Count the calls of Python and C functions, and the items that generators yield."""
-    count, earlier = 0, sys.getprofile()
+    """Count the calls and the lines that run. Calls alone would miss a loop that makes none."""
+    count, earlier = 0, sys.gettrace()
 
-    def note(*_: object) -> None:
+    def note(*_: object) -> Callable[..., object]:
         nonlocal count
         count += 1
+        return note
 
-    sys.setprofile(note)
+    sys.settrace(note)
     try:
         action()
     finally:
-        sys.setprofile(earlier)
+        sys.settrace(earlier)
     return count
 
 
