@@ -66,6 +66,9 @@ spec:
       expression: >-
         variables.forStore.filter(hook,
         hook.rules.all(rule, rule.apiGroups == [''] && rule.operations == ['DELETE'] && rule.resources == ['pods'])
+        && has(hook.objectSelector.matchLabels)
+        && [['app.kubernetes.io/name', 'raftsafe'], ['app.kubernetes.io/component', 'node']].all(label,
+        label[0] in hook.objectSelector.matchLabels && hook.objectSelector.matchLabels[label[0]] == label[1])
         && hook.matchConditions.exists(condition, condition.expression ==
         "request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller'"))
     - name: holdingDrains

@@ -21,6 +21,11 @@ MUTATING, VALIDATING = f"{HOOKS}/mutatingwebhookconfigurations", f"{HOOKS}/valid
 PODS = "/api/v1/namespaces/shop/pods"
 DRY = {"dryRun": "All"}
 Responses = Iterator[httpx.Response]
+METADATA_CHANGES = (
+    {"metadata": {"labels": {"other": "x"}}},
+    {"metadata": {"finalizers": ["example.com/x"]}},
+    {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Namespace", "name": "gone", "uid": "1"}]}},
+)
 ROWS: dict[str, Callable[[Control], Responses]] = {}
 
 
@@ -50,14 +55,15 @@ class Control:
         return self.api.post(f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", json=body, params=DRY)
 
     def edit_each_webhook(self, edit):
-        """Tries the edit on one webhook at a time."""
+        """Tries the edit on one webhook at a time, except on those that it leaves unchanged."""
         for kind in (MUTATING, VALIDATING):
             path = f"{kind}/{webhook_name(self.namespace)}"
             stored = self.api.get(path).json()
             for index in range(len(stored["webhooks"])):
                 edited = copy.deepcopy(stored)
                 edit(edited["webhooks"][index])
-                yield self.api.put(path, json=edited, params=DRY)
+                if edited != stored:
+                    yield self.api.put(path, json=edited, params=DRY)
 
 
 def row(text):
@@ -68,8 +74,18 @@ def template(**parts):
     return {"spec": {"template": parts}}
 
 
-@row("Set or remove the restart annotation of any Deployment, StatefulSet or DaemonSet")
+def safe_secret(name):
+    spec = {"generate": {"key": "bytes:32"}}
+    return {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"name": name}, "spec": spec}
+
+
+def event(name):
+    return {"metadata": {"name": name}, "involvedObject": {"kind": "Pod", "namespace": "bank", "name": "web"}}
+
+
+@row("Set or remove the restart annotation of any Deployment, StatefulSet or DaemonSet, or edit its `managedFields`")
 def restart(control):
+    yield from control.patch_workloads({"metadata": {"managedFields": [{}]}})
     for moment in (utc_now(), None):
         yield from control.patch_workloads(template(metadata={"annotations": {RESTARTED_AT: moment}}))
 
@@ -86,10 +102,8 @@ def change_workload(control):
         template(metadata={"annotations": None}),
         template(metadata={"labels": {"other": "x"}}),
         {"spec": {"minReadySeconds": 9}},
-        {"metadata": {"labels": {"other": "x"}}},
         {"metadata": {"annotations": {RESTARTED_AT: "x"}}},
-        {"metadata": {"finalizers": ["example.com/x"]}},
-        {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "gone", "uid": "1"}]}},
+        *METADATA_CHANGES,
     ):
         yield from control.patch_workloads(body)
     for part in ("", "/scale"):
@@ -119,12 +133,13 @@ def change_pod(control):
         yield control.patch(f"{PODS}/plain{part}", {"metadata": {"labels": {"raftsafe.io/injected": "true"}}})
 
 
-@row("Delete the pods and PVCs of the store's members, and change the labels and status of those pods")
+@row("Delete the pods and PVCs of the store's members, and change those pods' labels, annotations and status")
 def replace_member(control):
     inside = f"/api/v1/namespaces/{control.namespace}"
     yield control.api.delete(f"{inside}/pods/safe-0", params=DRY)
     yield control.api.delete(f"{inside}/persistentvolumeclaims/data-safe-0", params=DRY)
-    yield control.patch(f"{inside}/pods/safe-0/status", {"metadata": {"labels": {"raftsafe.io/keep-clear": "true"}}})
+    for part in ("labels", "annotations"):
+        yield control.patch(f"{inside}/pods/safe-0/status", {"metadata": {part: {"raftsafe.io/keep-clear": "true"}}})
 
 
 @row("Create the ConfigMap `raftsafe-ca` in any namespace, and its own ConfigMap, Secret and Lease")
@@ -147,16 +162,37 @@ def create_other(control):
     yield control.api.post(f"/api/v1/namespaces/{control.namespace}/secrets", json=token, params=DRY)
 
 
+@row("Change `raftsafe-ca` in any namespace, including its other keys, labels, owners and finalizers")
+def change_bundle(control):
+    for body in ({"data": {"other": "x"}}, *METADATA_CHANGES):
+        yield control.patch("/api/v1/namespaces/bank/configmaps/raftsafe-ca", body)
+
+
+@row("Create or change any SafeSecret or Event, and delete any SafeSecret")
+def change_reports(control):
+    resources, events = "/apis/raftsafe.io/v1alpha1/namespaces/bank/safesecrets", "/api/v1/namespaces/bank/events"
+    yield control.api.post(resources, json=safe_secret("new"), params=DRY)
+    yield control.api.post(events, json=event("new"), params=DRY)
+    for body in METADATA_CHANGES:
+        yield control.patch(f"{resources}/db", body)
+    yield control.patch(f"{events}/old", {"message": "other"})
+    yield control.api.delete(f"{resources}/db", params=DRY)
+
+
 @row("Read a Secret other than its own, such as `raftsafe-identity`")
 def read_secret(control):
     yield control.api.get(f"/api/v1/namespaces/{control.namespace}/secrets/raftsafe-identity")
     yield control.api.get("/api/v1/secrets")
 
 
-@row("Change the CA of its webhooks, or narrow them")
+@row("Change the CA of its webhooks, narrow them, or change the metadata of their configurations")
 def keep_webhooks(control):
+    for kind in (MUTATING, VALIDATING):
+        for body in METADATA_CHANGES:
+            yield control.patch(f"{kind}/{webhook_name(control.namespace)}", body)
     yield from control.edit_each_webhook(lambda hook: hook["clientConfig"].update(caBundle="eA=="))
-    yield from control.edit_each_webhook(lambda hook: hook.update(objectSelector={"matchLabels": {"a": "b"}}))
+    term = {"key": "a", "operator": "Exists"}
+    yield from control.edit_each_webhook(lambda hook: hook["objectSelector"].update(matchExpressions=[term]))
 
 
 @row("Widen its webhooks to other resources, namespaces or pods, point them elsewhere, or delete them")
@@ -169,6 +205,9 @@ def widen_webhooks(control):
         lambda hook: hook["rules"][0].update(operations=["*"]),
         lambda hook: hook.pop("namespaceSelector"),
         lambda hook: hook["namespaceSelector"]["matchExpressions"][0].update(operator="NotIn", values=["x"]),
+        lambda hook: hook["objectSelector"].clear(),
+        lambda hook: hook["objectSelector"].get("matchLabels", {}).pop("app.kubernetes.io/name", None),
+        lambda hook: hook["objectSelector"].get("matchLabels", {}).pop("app.kubernetes.io/component", None),
         lambda hook: hook.pop("matchConditions"),
         lambda hook: hook["matchConditions"][0].update(expression="true"),
         lambda hook: hook["clientConfig"]["service"].update(namespace="shop"),
