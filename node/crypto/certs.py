@@ -26,8 +26,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from node import tls_key
 from node.errors import Fatal, Rejected
 
-# A CA outlives its cluster, so that rotating it is a planned operation and never an emergency.
+# Rotating a CA's key is a planned operation and never an emergency. Only its certificate ends, and that is extended.
 AUTHORITY_LIFETIME = datetime.timedelta(days=3650)
+# How long before its end a CA's certificate is extended. Clients have this long to get the new one.
+_EXTEND_BEFORE = datetime.timedelta(days=365)
 # A stolen leaf is valid for a day at most. node.app renews it after a third of its lifetime, which leaves time to
 # retry.
 LEAF_LIFETIME = datetime.timedelta(hours=24)
@@ -105,6 +107,32 @@ def new_authority(name: str, now_ms: int | None = None) -> tuple[bytes, bytes]:
         .sign(key, hashes.SHA256())
     )
     return _key_pem(key), certificate.public_bytes(serialization.Encoding.PEM)
+
+
+def extended_authority(key_pem: bytes, cert_pem: bytes, now_ms: int) -> bytes:
+    """Return a CA's certificate, or a new one for the same key and name if it ends within a year or has ended.
+
+    Both certificates verify the same leaves, so nobody has to switch at the same moment (RFC 4210, 4.4, is needed only
+    for a new key). The start stays as it was, so that a clock that is ahead cannot make the CA invalid for others.
+    """
+    old, now = x509.load_pem_x509_certificate(cert_pem), datetime.datetime.fromtimestamp(now_ms / 1000, datetime.UTC)
+    if old.not_valid_after_utc - now > _EXTEND_BEFORE or old.issuer != old.subject:
+        return cert_pem  # Only its issuer can extend an intermediate CA.
+    key = serialization.load_pem_private_key(key_pem, None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)  # `Authority` accepts no other
+    builder = (
+        x509.CertificateBuilder()
+        .subject_name(old.subject)
+        .issuer_name(old.subject)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(old.not_valid_before_utc)
+        .not_valid_after(now + AUTHORITY_LIFETIME)
+    )
+    for extension in old.extensions:
+        if not isinstance(extension.value, x509.AuthorityKeyIdentifier):  # It may name the old serial number.
+            builder = builder.add_extension(extension.value, extension.critical)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 def authority_created_ms(authority: x509.Certificate) -> int:
@@ -248,8 +276,9 @@ WEBHOOK_CA_ROLE = "server"
 def serving_certificate(request: Mapping[str, Any]) -> dict[str, Any]:
     """Issue a server certificate for `request["names"]`, signed by `request["authority"]` or by a new CA.
 
-    The result has the CA, the key and the certificate as PEM, and `not_after` in seconds since the epoch. Raises
-    Rejected for an invalid request, and Fatal if the CA's key does not match its certificate.
+    The result has the CA, the key and the certificate as PEM, and `not_after` in seconds since the epoch. The CA's
+    certificate is extended if that is due. Raises Rejected for an invalid request, and Fatal if the CA's key does not
+    match its certificate.
     """
     names, ca_pems = request.get("names"), request.get("authority")
     if not isinstance(names, list) or not names or not all(isinstance(name, str) and name for name in names):
@@ -263,8 +292,9 @@ def serving_certificate(request: Mapping[str, Any]) -> dict[str, Any]:
     except (ValueError, TypeError, KeyError, AttributeError):
         raise Rejected("authority does not contain a PEM key and certificate") from None
     leaf = authority.issue(names)
+    extended = extended_authority(ca_pems["key"].encode(), authority.cert_pem, int(time.time() * 1000))
     return {
-        "authority": dict(ca_pems),
+        "authority": {**ca_pems, "certificate": extended.decode()},
         "key": leaf.key_pem.decode(),
         "certificate": leaf.cert_pem.decode(),
         "not_after": int(leaf.not_after.timestamp()),

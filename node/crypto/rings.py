@@ -161,6 +161,24 @@ class Rings:
         """Finish a rotation: return the identity without the older keys of this kind."""
         return self._with_ring(kind, dataclasses.replace(self[kind], older=())) if self[kind].older else self
 
+    def with_extended_authorities(self, now_ms: int) -> Rings:
+        """Return the identity with a new certificate for each current CA that ends soon, or unchanged if none does.
+
+        The keys and their dates stay. A CA that was rotated and is not retired yet is left to end.
+        """
+        rings, new_ids = dict(self.rings), {}
+        for kind in (PEER_CA, SERVER_CA):
+            old = self[kind].current
+            certificate = certs.extended_authority(old.private, old.certificate, now_ms)
+            if certificate != old.certificate:
+                new = _validated_key(kind, old.private, certificate, old.made_ms, old.since_ms)
+                rings[kind], new_ids[old.id] = dataclasses.replace(self[kind], current=new), new.id
+        if not new_ids:
+            return self
+        # A CA's ID is that of its certificate, and its key is as exposed as before.
+        kms = self.kms and KmsUse(self.kms.since_ms, tuple(new_ids.get(each, each) for each in self.kms.exposed))
+        return dataclasses.replace(self, revision=self.revision + 1, rings=rings, kms=kms)
+
     # Turning the KMS on or off creates a revision, so that a copy in the other form is recognized as outdated.
     def with_kms(self, now_ms: int, *, ever_stored: bool = True) -> Rings:
         """Return the identity with the KMS turned on. If it was `ever_stored` in plaintext, its keys count as

@@ -19,7 +19,7 @@ from typing import Final, Protocol
 
 from node.clock import Clock
 from node.crypto import identity, rings
-from node.crypto.certs import Authority, client_context, renew, server_context
+from node.crypto.certs import Authority, client_context, extended_authority, renew, server_context
 from node.crypto.rings import PEER_CA, ROOT, SEALING, SERVER_CA, Ring, Rings
 from node.crypto.rootkey import RootKey
 from node.crypto.sealing import SealKey
@@ -56,8 +56,11 @@ class TlsContexts:
         """Create the peer contexts. They are replaced, not updated, because a context cannot stop trusting a CA."""
         self._peer_ca = _authority("peer", ring)
         leaf = self._peer_ca.issue(self._peer_names, now_ms=self._wall_ms())
-        self._peer_server = server_context(leaf, ring.certificates)
-        self._peer_client = client_context(ring.certificates, leaf)
+        # After the CA has ended, members must connect before they can store its extension with a KMS.
+        current = extended_authority(ring.current.private, ring.current.certificate, self._wall_ms())
+        trusted = current + b"".join(key.certificate for key in ring.keys[1:])
+        self._peer_server = server_context(leaf, trusted)
+        self._peer_client = client_context(trusted, leaf)
 
     def peer_contexts(self) -> tuple[ssl.SSLContext, ssl.SSLContext]:
         """Return the contexts for incoming and for outgoing peer connections."""

@@ -90,6 +90,8 @@ class KeyRotator:
         self._status = KeyStatus(keys, raft, store, data_keys, clock, retire_after)
         self._logged_problem: str | None = None
         """The problem with the shared identity that was logged last."""
+        self._extension_failed = False
+        """Whether the last attempt to extend the CAs failed, so that a lasting failure is logged once."""
         self._files_revision = 0
         """The revision of the identity whose root key wraps the keys of all of this node's files."""
         self._resealer = Resealer(
@@ -170,6 +172,7 @@ class KeyRotator:
         if problem and problem != self._logged_problem:
             log.error("%s", problem)
         self._logged_problem = problem
+        await self._extend_authorities()
         self._keys.save()
         if self._store.level < Level.KEY_ROTATION:
             return
@@ -179,6 +182,28 @@ class KeyRotator:
         self._status.view()  # Records the retirements that all members have confirmed, while they are connected.
         if self._raft.leading:
             await self._take_leader_steps()
+
+    async def _extend_authorities(self) -> None:
+        """Extend the certificates of the CAs if they end soon or have ended.
+
+        Every node tries, and the first one succeeds. Nodes that do not share their directory thus stay at the same
+        revision.
+        """
+        before = self._keys.rings
+        extend = functools.partial(Rings.with_extended_authorities, now_ms=self._clock.wall_ms())
+        if extend(before) is before:
+            self._extension_failed = False
+            return
+        try:
+            await self._keeper.change(extend)
+        except (Retry, OSError) as error:
+            if not self._extension_failed:
+                log.warning("the certificate of a CA ends within a year, and cannot be extended yet: %s", error)
+            self._extension_failed = True
+            return
+        for kind in KINDS:
+            if (old_id := before[kind].current.id) != (new_id := self._keys.rings[kind].current.id):
+                log.warning("the certificate of the %s was extended, and its ID %s is now %s", kind, old_id, new_id)
 
     async def _rewrap_files(self) -> None:
         """Rewrap the keys of this node's log and snapshot files with the current root key.

@@ -145,7 +145,11 @@ def _ca_finding(days_left: float) -> Finding:
     """Build the finding for a CA that expires soon."""
     level: Level = "FAIL" if days_left < CA_FAIL_DAYS else "warn"
     what = f"the store's CA expires in {output.counted(round(days_left), 'day')}"
-    return Finding("certificates", level, what, f"`safe keys rotate server-ca` creates a new one; see {DOCS}/keys.md")
+    remedy = (
+        "nodes extend both CAs a year ahead, or log why they cannot; replace your own copy of ca.crt, or remove a "
+        f"rotated CA with `safe keys retire server-ca`; see {DOCS}/reference/lifetimes.md"
+    )
+    return Finding("certificates", level, what, remedy)
 
 
 def _check_node_certificates(facts: Facts, nodes: Sequence[Node], left_ms: Mapping[str, int]) -> Iterator[Finding]:
