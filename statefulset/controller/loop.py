@@ -27,6 +27,8 @@ FROM_START: Final = "0"
 """The resourceVersion with which a watch starts over."""
 PAUSE_SECONDS: Final = 2.0
 """The delay before a failed watch is retried, and the longest sleep of the worker."""
+_STUCK_AFTER_SECONDS: Final = 120.0
+"""How long the Lease is renewed during one task. On a starved host, a task can outlast the Lease's duration."""
 
 
 class Watch(threading.Thread):
@@ -79,27 +81,43 @@ class Watch(threading.Thread):
 
 
 class Loop:
-    """The controller's worker. It renews the Lease between tasks, so a worker that is stuck loses it."""
+    """The controller's worker. It keeps the Lease during a slow task, and loses it if it is stuck in one."""
 
     def __init__(self, api: Api, name: str, namespace: str, tasks: Tasks, stop: threading.Event) -> None:
         self._api, self._tasks, self._stop_event = api, tasks, stop
         self._lease = Lease(api, namespace, name)
+        self._lease_lock = threading.Lock()
+        self._task_began: float | None = None
+        """When the running task began, in monotonic seconds, or None between tasks."""
 
     def run(self) -> None:
         """Run due tasks while this replica holds the Lease. To end it, set `stop` and call `Tasks.wake`."""
         for path, on_event, query in self._tasks.watches():
             Watch(self._api, path, on_event, self._stop_event, **query).start()
+        threading.Thread(target=self._renew_during_tasks, name="lease", daemon=True).start()
         while not self._stop_event.is_set():
-            if not self._lease.acquire_or_renew():
+            with self._lease_lock:
+                leading = self._lease.acquire_or_renew()
+            if not leading:
                 self._stop_event.wait(PAUSE_SECONDS)
             elif (task := self._tasks.due()) is not None:
                 self._run_task(task)
             else:
                 self._tasks.wait_for_work(PAUSE_SECONDS)
-        self._lease.release()
+        with self._lease_lock:
+            self._lease.release()
+
+    def _renew_during_tasks(self) -> None:
+        """Renew the Lease while the worker is busy with a task."""
+        while not self._stop_event.wait(PAUSE_SECONDS):
+            with self._lease_lock:
+                began = self._task_began
+                if began is not None and time.monotonic() - began < _STUCK_AFTER_SECONDS:
+                    self._lease.acquire_or_renew()
 
     def _run_task(self, task: Task) -> None:
         """Run one task. If it fails, log the error and schedule a retry."""
+        self._task_began = time.monotonic()
         try:
             self._tasks.do(task)
         except (UnavailableError, ForbiddenError) as error:
@@ -108,3 +126,5 @@ class Loop:
         except Exception as error:  # one resource must not block the others
             log.error("%s could not be handled: internal error: %s", task, describe_unexpected(error))
             self._tasks.retry(task)
+        finally:
+            self._task_began = None

@@ -21,6 +21,7 @@ from typing import Final
 import uvloop
 
 from node import unhandled
+from node.errors import describe_unexpected
 from node.model import kube_paths
 from statefulset.client.connection import Connection
 from statefulset.controller import unreachable
@@ -51,6 +52,10 @@ REFUSED: Final = 70  # EX_SOFTWARE: an operator must act
 STORE_TIMEOUT_SECONDS: Final = 10.0
 """How long one request to the store may take, including a change of its leader."""
 CERTIFICATE_RETRY_SECONDS: Final = 2.0
+_CLOCK_CHECK_SECONDS: Final = 1.0
+"""How soon a jump of the wall clock is noticed, as when a suspended machine wakes up."""
+_EXPIRED_PATIENCE_SECONDS: Final = 300.0
+"""How long a replica tries to replace an expired certificate before it exits: ten attempts that time out."""
 
 
 def run(environ: Mapping[str, str] = os.environ) -> int:
@@ -95,9 +100,8 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     disruptions = DisruptionCheck(api, member_store, settings.namespace)
     authority = functools.partial(_read_store_ca, api, settings)
     bundles = BundleCreator(api, authority)
-    webhook = WebhookServer(
-        injector, settings.namespace, lambda: certificate.authority, PolicyReader(api), disruptions.obstacles, bundles
-    )
+    ready = functools.partial(_is_valid, certificate)
+    webhook = WebhookServer(injector, settings.namespace, ready, PolicyReader(api), disruptions.obstacles, bundles)
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)
     with Store(connection, settings.each_server, STORE_TIMEOUT_SECONDS, pod_ips) as store:
@@ -115,12 +119,19 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         threading.Thread(target=unreachable.watch_members, args=watch_arguments, name="members", daemon=True).start()
         loop = Loop(api, settings.name, settings.namespace, tasks, stop_threads)
         worker = asyncio.create_task(asyncio.to_thread(loop.run))
-        await asyncio.wait({asyncio.create_task(stop.wait()), worker}, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({asyncio.create_task(stop.wait()), worker, renewing}, return_when=asyncio.FIRST_COMPLETED)
         stop_threads.set()
         tasks.wake()
         await webhook.stop()
         await worker
+    if renewing.done():
+        renewing.result()
     renewing.cancel()
+
+
+def _is_valid(certificate: Certificate) -> bool:
+    """Return whether the replica has a certificate that the API server can trust."""
+    return bool(certificate.authority) and not certificate.has_expired(time.time())
 
 
 async def renew(certificate: Certificate, tasks: Tasks) -> None:
@@ -128,10 +139,14 @@ async def renew(certificate: Certificate, tasks: Tasks) -> None:
 
     The server is already listening, and handshakes and probes fail until it has a certificate. If the API server is
     unavailable, an untrusted placeholder is loaded so that the probes succeed.
+
+    Raises OSError if an expired certificate cannot be replaced for minutes, so that the container is restarted. The API
+    server cannot cause that, because a renewal does not need it.
     """
+    unexpired_at = time.monotonic()
     while True:
         try:
-            if await asyncio.to_thread(certificate.refresh, time.monotonic()):
+            if await asyncio.to_thread(certificate.refresh, time.time()):
                 log.info("certificate renewed")
                 # This replica is ready now, and pods are denied until the API server has the CA.
                 tasks.add(PeriodicTask.WEBHOOK)
@@ -139,7 +154,25 @@ async def renew(certificate: Certificate, tasks: Tasks) -> None:
             log.warning("certificate: %s", error)
             with contextlib.suppress(UnavailableError):
                 await asyncio.to_thread(certificate.load_placeholder)
-        await asyncio.sleep(CHECK_INTERVAL_SECONDS if certificate.authority else CERTIFICATE_RETRY_SECONDS)
+        except Exception as error:  # a damaged Secret, for example, must not end the renewals
+            log.error("certificate: internal error: %s", describe_unexpected(error))
+        if not certificate.has_expired(time.time()):
+            unexpired_at = time.monotonic()
+        elif time.monotonic() - unexpired_at > _EXPIRED_PATIENCE_SECONDS:
+            raise OSError("the webhook's certificate has expired and cannot be renewed, so this replica restarts")
+        await _wait_for_next_check(certificate)
+
+
+async def _wait_for_next_check(certificate: Certificate) -> None:
+    """Sleep until the Secret must be read again, or until the certificate becomes due."""
+    if not certificate.authority or certificate.is_due(time.time()):
+        await asyncio.sleep(CERTIFICATE_RETRY_SECONDS)
+        return
+    deadline = time.monotonic() + CHECK_INTERVAL_SECONDS
+    while (left := deadline - time.monotonic()) > 0:
+        await asyncio.sleep(min(left, _CLOCK_CHECK_SECONDS))
+        if certificate.is_due(time.time()):
+            return
 
 
 def read_pod_ips(api: Api, settings: Settings) -> dict[str, str]:

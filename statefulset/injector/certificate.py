@@ -3,6 +3,9 @@
 All replicas share one CA, which is stored in a Secret and which the API server trusts only for this webhook. Each
 replica gets its own leaf certificate from `safe-node serving-certificate`, and renews it in the live TLS context. No
 key is written to disk.
+
+The Secret is never updated. When the CA's certificate in it nears its end, each replica gets a longer one for the same
+key. Any of those verifies the leaves of all replicas, so it does not matter whose the API server has.
 """
 
 from __future__ import annotations
@@ -55,9 +58,11 @@ class Certificate:
 
     def __init__(self, api: Api, namespace: str, names: list[str]) -> None:
         self._api, self._namespace, self._names = api, namespace, names
-        # The CA certificate that issued the current certificate, the monotonic time of the next renewal, and whether
-        # `load_placeholder` has loaded a certificate.
-        self._issuer, self._renew_at, self._has_placeholder = "", 0.0, False
+        self._stored_ca: dict[str, str] = {}
+        """The CA that issued the current certificate, as it was in the Secret."""
+        # When the current certificate was issued and when it ends, in seconds since the epoch.
+        self._issued_at = self._ends_at = 0.0
+        self._has_placeholder = False
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.minimum_version = ssl.TLSVersion.TLSv1_2  # what API servers speak at least
         self.authority = ""
@@ -66,17 +71,35 @@ class Certificate:
     def refresh(self, now: float) -> bool:
         """Issue a certificate if there is none, if it is due for renewal or if the Secret has another CA.
 
-        Return whether one was issued; it applies from the next handshake. `now` is in monotonic seconds. Raises
+        Return whether one was issued; it applies from the next handshake. `now` is in seconds since the epoch: the API
+        server verifies by the wall clock, and the monotonic one stops while a machine is suspended. Raises
         UnavailableError or ForbiddenError.
         """
-        stored_ca = self._load_or_create_ca()
-        if stored_ca["certificate"] == self._issuer and now < self._renew_at:
-            return False
-        issued = issue(self._names, stored_ca)
+        # A renewal does not wait for the API server, which may be down for longer than a certificate lasts.
+        if renewed := self.is_due(now):
+            self._issue(self._stored_ca, now)
+        if (stored_ca := self._load_or_create_ca()) == self._stored_ca:
+            return renewed
+        self._issue(stored_ca, now)
+        return True
+
+    def is_due(self, now: float) -> bool:
+        """Return whether there is a certificate that must be renewed, also because the clock was set back."""
+        return bool(self._stored_ca) and not 0 <= now - self._issued_at < RENEW_AFTER_SECONDS
+
+    def has_expired(self, now: float) -> bool:
+        """Return whether there is a certificate, and it has ended."""
+        return bool(self._stored_ca) and now >= self._ends_at
+
+    def _issue(self, stored_ca: dict[str, str], now: float) -> None:
+        """Issue and load a certificate. The CA's certificate is kept once it is extended, so that the webhook
+        configurations do not change with each renewal.
+        """
+        extended = {"certificate": self.authority} if stored_ca == self._stored_ca else {}
+        issued = issue(self._names, stored_ca | extended)
         tls_key.load(self.context, (issued["key"] + issued["certificate"]).encode())
         self.authority = issued["authority"]["certificate"]
-        self._issuer, self._renew_at = stored_ca["certificate"], now + RENEW_AFTER_SECONDS
-        return True
+        self._issued_at, self._ends_at, self._stored_ca = now, issued["not_after"], stored_ca
 
     def load_placeholder(self) -> None:
         """Load an untrusted certificate if there is none yet, so that probes succeed while the API server is

@@ -121,7 +121,7 @@ def application(
         return web.Response(text="ok\n")
 
     async def readyz(_: web.Request) -> web.Response:
-        return web.Response(text="ok\n") if ready() else web.Response(status=503, text="no certificate yet\n")
+        return web.Response(text="ok\n") if ready() else web.Response(status=503, text="no valid certificate\n")
 
     app = web.Application(client_max_size=MAX_BODY_BYTES)
     app.router.add_post("/mutate/first", mutate)

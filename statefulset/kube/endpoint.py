@@ -90,6 +90,7 @@ class Endpoint:
     - `name` is verified in the server's certificate. The default is the host.
     - `proxy` is a URL, or "" to use the environment.
     - `headers` are sent with every request.
+    - `authority_file` is where `authority` came from, if it may change. It is read again before each request.
     """
 
     def __init__(
@@ -103,6 +104,7 @@ class Endpoint:
         proxy: str = "",
         headers: Sequence[tuple[str, str]] = (),
         refused: Callable[[], None] = lambda: None,
+        authority_file: Path | None = None,
     ) -> None:
         parts, self.host, self.port = _address(url, "the address of the server")
         self.secure = parts.scheme == "https"
@@ -116,6 +118,7 @@ class Endpoint:
         self.warn: Callable[[str], None] = warn
         """Prints a Warning header of the server."""
         self._authority, self._verify, self._headers = authority, verify, headers
+        self._authority_file = authority_file
         # `_userinfo` is the Authorization header for a user and password in the URL, or "".
         self._login, self._refused, self._userinfo = login, refused, _userinfo(parts)
         proxy_setting = "proxy-url" if proxy else f"{parts.scheme.upper()}_PROXY"
@@ -126,16 +129,24 @@ class Endpoint:
         self._lock = threading.Lock()
 
     def tls(self) -> ssl.SSLContext | None:
-        """Return the TLS context, or None for plain HTTP. A new client certificate gives a new context, and connections
-        made with the previous one must not be reused.
+        """Return the TLS context, or None for plain HTTP. A new client certificate or CA gives a new context, and
+        connections made with the previous one must not be reused.
         """
         if not self.secure:
             return None
         login = self._login()
         with self._lock:
+            self._reread_authority()
             if self._context is None or self._context[0] != login.certificate:
                 self._context = login.certificate, self._new_context(login, system=not self._authority)
             return self._context[1]
+
+    def _reread_authority(self) -> None:
+        """Drop the TLS context if the CA file has changed. While the file is missing or empty, the last CAs stay."""
+        if self._authority_file is not None:
+            with contextlib.suppress(ForbiddenError):
+                if (authority := _read(self._authority_file)) != self._authority:
+                    self._authority, self._context = authority, None
 
     def exchange(
         self,
@@ -238,7 +249,7 @@ class Endpoint:
 
 def in_cluster(account: Path = ACCOUNT, environ: Mapping[str, str] = os.environ) -> Endpoint:
     """Return the API server as seen from a pod, or raise ForbiddenError outside one. `account` is the directory with
-    `token` and `ca.crt`. The token is read for each request, because the kubelet renews it.
+    `token` and `ca.crt`. Both are read for each request, because the kubelet replaces them.
     """
     host, port = (environ.get(f"KUBERNETES_SERVICE_{part}") for part in ("HOST", "PORT"))
     if not host or not port:
@@ -248,7 +259,8 @@ def in_cluster(account: Path = ACCOUNT, environ: Mapping[str, str] = os.environ)
         return Login(f"Bearer {_read(account / 'token')}")
 
     login()  # raise now if the token is missing, and not at the first request
-    return Endpoint(f"https://{_joined(host, None)}:{port}", login, authority=_read(account / "ca.crt"))
+    ca_file = account / "ca.crt"
+    return Endpoint(f"https://{_joined(host, None)}:{port}", login, authority=_read(ca_file), authority_file=ca_file)
 
 
 @functools.lru_cache(1000)
