@@ -90,8 +90,8 @@ class KeyRotator:
         self._status = KeyStatus(keys, raft, store, data_keys, clock, retire_after)
         self._logged_problem: str | None = None
         """The problem with the shared identity that was logged last."""
-        self._extension_failed = False
-        """Whether the last attempt to extend the CAs failed, so that a lasting failure is logged once."""
+        self._extension_failures = 0
+        """How many attempts to extend the CAs have failed in a row."""
         self._files_revision = 0
         """The revision of the identity whose root key wraps the keys of all of this node's files."""
         self._resealer = Resealer(
@@ -192,14 +192,14 @@ class KeyRotator:
         before = self._keys.rings
         extend = functools.partial(Rings.with_extended_authorities, now_ms=self._clock.wall_ms())
         if extend(before) is before:
-            self._extension_failed = False
+            self._extension_failures = 0
             return
         try:
             await self._keeper.change(extend)
         except (Retry, OSError) as error:
-            if not self._extension_failed:
+            self._extension_failures += 1
+            if self._extension_failures == 2:  # A single failure usually means that another node was first.
                 log.warning("the certificate of a CA ends within a year, and cannot be extended yet: %s", error)
-            self._extension_failed = True
             return
         for kind in KINDS:
             if (old_id := before[kind].current.id) != (new_id := self._keys.rings[kind].current.id):

@@ -98,6 +98,8 @@ async def test_the_extension_is_published_and_a_failure_is_logged_once_and_retri
     try:
         place.server.away = True
         await node._reconcile()
+        assert "cannot be extended yet" not in caplog.text
+        await node._reconcile()
         await node._reconcile()
         assert caplog.text.count("cannot be extended yet") == 1 and keys.rings.revision == 0
         place.server.away = False
