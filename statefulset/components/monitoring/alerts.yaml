@@ -242,7 +242,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} expires in {{ $value | humanizeDuration }}.
-            remedy: For a node certificate, the pod's log shows why renewal failed. For a CA, run safe keys rotate.
+            remedy: The pod's log shows why renewal failed. A CA is renewed a year before it expires.
         - alert: RaftsafeWritesSlow
           expr: >-
             histogram_quantile(0.99, sum by (namespace, le) (rate(raftsafe_write_seconds_bucket[10m]))) > 1
