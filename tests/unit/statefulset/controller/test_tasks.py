@@ -227,6 +227,7 @@ def test_failed_watch_is_retried_and_logged_without_the_exception_message(
     api: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loop, "PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(loop, "WATCH_SECONDS", 1)  # the object comes again with the next resync
     api.cluster.put(*PODS, WEB)
     stop, values = threading.Event(), ["hunter2", "1"]
 
