@@ -76,15 +76,16 @@ def parse_keys(data: bytes) -> dict[str, PublicKey]:
     if len(entries) > MAX_KEYS:
         raise UnusableResponse(f"the key set has more than {MAX_KEYS} keys")
     keys: dict[str, PublicKey] = {}
-    duplicates: set[str] = set()
+    ambiguous: set[str] = set()
     for entry in entries:
         key = _parse_key(entry) if isinstance(entry, dict) else None
         if key is None:
             continue
-        if key.kid in keys:
-            duplicates.add(key.kid)
+        # An API server lists a key twice if two of its key files contain it.
+        if keys.get(key.kid, key) != key:
+            ambiguous.add(key.kid)
         keys[key.kid] = key
-    for kid in duplicates:  # An ambiguous ID selects no key.
+    for kid in ambiguous:  # An ID that names different keys selects none.
         del keys[kid]
     if not keys:
         raise UnusableResponse("the key set has no RSA or NIST curve signing key with a unique key ID")

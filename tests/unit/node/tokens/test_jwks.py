@@ -117,6 +117,12 @@ def test_private_key_parts_are_not_loaded(rsa_signer: Any) -> None:
     assert parse_keys(key_set(entry))["rsa-1"].public == rsa_signer.private.public_key()
 
 
+def test_a_key_that_is_listed_twice_is_one_key(rsa_signer: Any, ec_signer: Any) -> None:
+    for signer in (rsa_signer, ec_signer):
+        (key,) = parse_keys(key_set(signer.jwk(), signer.jwk(), signer.jwk(key_ops=["verify"]))).values()
+        assert key.public == signer.private.public_key()
+
+
 def test_duplicate_key_id_selects_no_key(rsa_signer: Any, ec_signer: Any) -> None:
     twice = rsa_signer.jwk(kid="ec-1")
     assert list(parse_keys(key_set(twice, ec_signer.jwk(), rsa_signer.jwk(), twice))) == ["rsa-1"]
