@@ -243,6 +243,8 @@ def _describe_error_status(status: int, headers: Mapping[str, str]) -> tuple[str
     after = 0.0
     with contextlib.suppress(ValueError):  # The header may also be a date, which is ignored.
         after = min(60.0, max(0.0, float(headers.get("Retry-After", 0))))
-    if status in (401, 403):
+    if status == 401:  # `safe doctor` looks for the words before the colon.
+        return "it returned 401: it rejects this node's own token, as after a change of issuer or signing key", after
+    if status == 403:
         return f"it returned {status}: this node is not authorized; bind system:auth-delegator to it", after
     return f"it returned {status}", after

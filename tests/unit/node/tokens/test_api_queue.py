@@ -144,3 +144,10 @@ async def test_busy_team_delays_another_by_only_a_few_requests(clock):
     hold.set()
     assert [number for number, each in enumerate(await answers) if each is not None] == [20]
     assert order.index("shop") == MAX_QUEUED_PER_TEAM and not line._team_slots
+
+
+async def test_a_request_during_the_backoff_gets_the_cause_of_the_failure(clock):
+    its = queue(clock)
+    for request in (nobody, yes):
+        with pytest.raises(ApiUnavailable, match="gone"):
+            await its.ask(request)

@@ -75,13 +75,14 @@ async def test_access_review_follows_role_bindings(kube, server):
     assert not await kube.access(ALICE, READ)
 
 
-async def test_unauthorized_node_gets_a_hint_about_auth_delegator(kube, server, tmp_path):
+async def test_a_rejected_token_and_a_missing_role_get_different_hints(kube, server, tmp_path):
     file = tmp_path / "token"
     for token, status in (("nonsense", 401), (server.token("shop", "web", audience=dev_reviews.AUDIENCE), 403)):
         file.write_text(token)
         other = KubeApi(server.url, server.ca_file, file)
         error = await away(other)
-        assert f"it returned {status}" in error.reason and "system:auth-delegator" in error.reason
+        assert f"it returned {status}" in error.reason
+        assert ("own token" in error.reason, "system:auth-delegator" in error.reason) == (status == 401, status == 403)
         await other.close()
 
 
