@@ -111,7 +111,7 @@ class App:
         )
         self._committer = committer = Committer(self.raft, self.store, self._audit)
         self.tokens = TokenChecks(settings, clock)
-        self._rotator, self._kms = self._create_key_management()
+        self._rotator, self._kms, self._secret_keeper = self._create_key_management()
         self.hub = Hub(self.store, self._decryptor, settings.name)
         self.delivery = self._create_delivery_server()
         self._members = Members(self.raft, self.store, self.hub, self.delivery, clock, settings.name)
@@ -155,8 +155,8 @@ class App:
         """Return the creation time to record in a new data key, or 0 if the store's level does not record one."""
         return self.clock.wall_ms() if self.store.level >= Level.KEY_ROTATION else 0
 
-    def _create_key_management(self) -> tuple[KeyRotator, KmsSwitch | None]:
-        """Create the key rotator, and the KMS switch if the identity is kept in a Kubernetes Secret."""
+    def _create_key_management(self) -> tuple[KeyRotator, KmsSwitch | None, IdentityKeeper | None]:
+        """Create the key rotator. If the identity is in a Kubernetes Secret, also create the KMS switch and keeper."""
         settings, keys, monitor, secret_keeper = self.settings, self.keys, None, None
         if settings.kms_socket is not None:
             from node.keys.kms_grpc import GrpcPlugin
@@ -180,7 +180,8 @@ class App:
             monitor,
         )
         parts = self.raft, self.store, self._key_metadata, self.clock
-        return rotator, KmsSwitch(keys, secret_keeper, monitor, *parts, rotator.news) if secret_keeper else None
+        switch = KmsSwitch(keys, secret_keeper, monitor, *parts, rotator.news) if secret_keeper else None
+        return rotator, switch, secret_keeper
 
     def _create_delivery_server(self) -> DeliveryServer:
         return DeliveryServer(
@@ -233,6 +234,7 @@ class App:
                 self.tokens.kube_api, self.settings.namespace, self.clock, lambda: self.store.level
             ).find,
             logins=self._logins,
+            restart_trouble=lambda: self._secret_keeper.restart_trouble if self._secret_keeper else "",
         )
 
     async def run(self, stop: asyncio.Event) -> bool:

@@ -11,6 +11,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
 from aiohttp import web
+from msgspec import UNSET
 
 from node import json_line
 from node.api import context, openapi, verified_backup
@@ -52,6 +53,7 @@ async def status(api: AdminApi, call: Call[Nothing, Nothing]) -> Status:
         last_exposure_ms=audit_log.last_exposure_ms(),
         proven_backup=verified_backup.newest(services),
         kms=services.kms_view(),
+        restart_trouble=services.restart_trouble() or UNSET,
     )
 
 

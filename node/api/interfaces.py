@@ -180,6 +180,8 @@ class Services:
     find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
     """Asks the API server about the workloads that use a secret."""
     logins: Logins | None = None
+    restart_trouble: Callable[[], str] = lambda: ""
+    """Returns why a new pod would not get this node's keys from Kubernetes, or "" if no reason is known."""
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

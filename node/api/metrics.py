@@ -67,6 +67,7 @@ class Metrics(Collector):
         yield from self._latencies()
         yield from self._timestamps()
         yield from self._kms()
+        yield self._restart_trouble()
         yield from self._delivery()
         yield self._token_watch()
         yield from _audit_metrics()
@@ -241,6 +242,10 @@ class Metrics(Collector):
         if kms := self._services.kms_view():
             yield _unlabeled_gauge("kms_enabled", "whether the identity is stored encrypted by a KMS", kms.enabled)
             yield _unlabeled_gauge("kms_healthy", "whether the plugin works and decrypts the identity", not kms.trouble)
+
+    def _restart_trouble(self) -> Metric:
+        help_ = "whether a new pod would not get this node's keys, and this node cannot repair that"
+        return _unlabeled_gauge("restart_trouble", help_, bool(self._services.restart_trouble()))
 
     def _token_watch(self) -> Metric:
         current = self._services.token_watch()

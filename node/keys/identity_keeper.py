@@ -72,6 +72,11 @@ class IdentityKeeper:
         """The last encrypted identity of this store that was in the Secret."""
         self._verified: EncryptedIdentity | None = None
         """The last encrypted identity that this node decrypted or wrote."""
+        self.restart_trouble = ""
+        """Why a new pod would not get this node's keys from the two objects, as they were last read, or "" if it would.
+
+        Whether a KMS can decrypt an intact Secret is reported by `kms_problem`.
+        """
 
     def next_interval(self) -> float:
         """Return the seconds to wait before the next call of `reconcile`."""
@@ -218,7 +223,18 @@ class IdentityKeeper:
         """Load a newer identity, and then restore the Secret and the ConfigMap. Return any problem that remains."""
         secret, configmap = await self._objects.get("secrets"), await self._objects.get("configmaps")
         await self._load(data_of(secret))
-        own, observation = self._keys.rings, self._observe(data_of(secret))
+        observation = self._observe(data_of(secret))
+        problem = await self._repair(secret, configmap, observation)
+        recorded_id = self._normalize_root_key_id(data_of(configmap).get("root-key", ""))
+        blocks_start = observation.content is SecretContent.OTHER or recorded_id != self._keys.root.id
+        self.restart_trouble = problem if problem and blocks_start else ""
+        return problem
+
+    async def _repair(
+        self, secret: Document | None, configmap: Document | None, observation: Observation
+    ) -> str | None:
+        """Write whichever of the two objects needs it. Return any problem that remains."""
+        own = self._keys.rings
         action, expected = decide(observation), stored.configmap_data(own)
         configmap_is_due = data_of(configmap) != expected and not observation.behind
         if action is SecretAction.NOTHING and not configmap_is_due:

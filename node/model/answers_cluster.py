@@ -111,6 +111,7 @@ class Status(Replica, frozen=True, kw_only=True):
     ] = 0
     proven_backup: ProvenBackup | UnsetType | None = UNSET
     kms: Kms | UnsetType = UNSET
+    restart_trouble: Annotated[str, doc("Why a new pod would not get this node's keys.")] | UnsetType = UNSET
 
 
 class Sized(Answer, frozen=True, kw_only=True):

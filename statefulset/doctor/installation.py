@@ -9,6 +9,7 @@ from statefulset import output
 from statefulset.doctor import applied, commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, node_statuses
+from statefulset.doctor.restart import DO_NOT_RESTART
 from statefulset.installation import IDENTITY, MUTATING, VALIDATING, webhook_name
 
 OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy", VALIDATING)
@@ -48,8 +49,8 @@ def install(facts: Facts, installed: Installed) -> Iterator[Finding]:
         exist = output.counted(len(installed.documents), "object exists", "objects exist")
         yield Finding("install", "skipped", f"{exist}; cannot read: {few(installed.unread)}")
     if not installed.identity:
-        restore = f"restore it from your copy: {commands.kubectl(facts, 'apply -f COPY')}"
-        wait_or_restore = f"a running node restores it within seconds. If it does not, {restore}"
+        restore = f"restore it from your copy: {commands.kubectl(facts, 'create -f COPY')}"
+        wait_or_restore = f"{DO_NOT_RESTART}: a running node restores it within seconds. If it does not, {restore}"
         what = f"the Secret {IDENTITY} with the root key is missing: no node can start"
         yield Finding("install", "FAIL", what, wait_or_restore if node_statuses(facts) else restore)
     changed = applied.changed_objects(installed.documents)
@@ -124,7 +125,9 @@ def rights(facts: Facts) -> Iterator[Finding]:
     """Report whether the store nodes may review tokens ("rights"), and what the user may do ("access")."""
     remedy = "the ClusterRoleBinding raftsafe-review grants this; `safe install` creates it"
     installed = facts.installed
-    if facts.reviewed:
+    if rejected := _with_rejected_token(facts):
+        yield _rejected_token_finding(facts, rejected)
+    elif facts.reviewed:
         yield Finding("rights", "ok", "nodes can review tokens and permissions")
     elif isinstance(installed, Unknown):
         yield Finding("rights", "skipped", installed.why)
@@ -150,6 +153,26 @@ def rights(facts: Facts) -> Iterator[Finding]:
         )
     else:
         yield Finding("access", "ok", description)
+
+
+def _with_rejected_token(facts: Facts) -> list[str]:
+    """Return the store nodes that cannot review the user's token because the API server rejects their own."""
+    nodes = () if isinstance(facts.nodes, Unknown) else facts.nodes
+    return sorted(node.server for node in nodes if "cannot check permissions: it returned 401" in node.failure)
+
+
+def _rejected_token_finding(facts: Facts, names: list[str]) -> Finding:
+    what = (
+        f"the API server rejects the own token of {few(names)}, as after a change of the cluster's issuer or signing "
+        "key: requests fail, and new pods may wait"
+    )
+    pod = names[0] if isinstance(facts.installed, Installed) else "NAME"
+    remedy = (
+        "the kubelet renews tokens within about 50 minutes. For new ones now, delete these pods one at a time, each "
+        f"when the last is ready ({commands.kubectl(facts, f'delete pod {pod}')}), and run "
+        f"{commands.kubectl(facts, 'rollout restart deployment/safe-control')}"
+    )
+    return Finding("rights", "FAIL", what, remedy)
 
 
 @installation_check("services")

@@ -12,7 +12,8 @@ from __future__ import annotations
 import dataclasses
 from typing import Final
 
-from statefulset.installation import IDENTITY, NODE_SELECTOR
+from statefulset import DOCS
+from statefulset.installation import IDENTITY
 
 FILES: Final = ("root.key", "seal.key", "peer-ca.key", "peer-ca.crt", "server-ca.key", "server-ca.crt")
 """The keys of the Secret, which are also the files in a node's identity directory."""
@@ -20,6 +21,8 @@ ROTATED_KEYS_FILE: Final = "keys.json"
 """An additional file that exists after a key rotation, and holds both the old and the new keys."""
 ENCRYPTED_FILE: Final = "kms.json"
 """The Secret's only key when a KMS encrypts the identity."""
+_LOST_KEY_URL: Final = f"{DOCS}/recovery.md#the-root-key"
+_WRONG_KEY_URL: Final = f"{DOCS}/etcd-restore.md#if-no-store-node-is-running"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -68,24 +71,21 @@ Step = Create | RecordKeyId | Use | Refuse
 
 def decide(observed: Observation, namespace: str) -> Step:
     """Return the next step for a pod in `namespace`."""
-    restore = (
-        "a running node restores it within seconds. If no node is running, restore the Secret from your copy "
-        f"(kubectl -n {namespace} apply -f COPY); nothing was changed or deleted"
-    )
-    delete_pvcs = f"kubectl -n {namespace} delete pvc,pod -l {NODE_SELECTOR} --force --wait=false"
-    discard_hint = f"{restore}. To discard every secret in the store instead: "
-    remove_all = f"{discard_hint}kubectl -n {namespace} delete configmap {IDENTITY}; {delete_pvcs}"
+    wait = "nothing was changed or deleted, and a running node restores the Secret within seconds. If none is running"
+    # `kubectl apply` would fail on an existing Secret, and print the copy's keys in its error.
+    create = f"{wait}, run kubectl -n {namespace} create -f COPY. If you have no copy, see {_LOST_KEY_URL}"
+    replace = f"{wait}, see {_WRONG_KEY_URL}"
     if observed.locked:
         hint = "run `safe keys kms off` before you remove the plugin, or install with --kms again"
         return Refuse(f"the Secret {IDENTITY} is encrypted by a KMS, and this pod has no KMS plugin", hint)
     if observed.defect:
-        return Refuse(f"the Secret {IDENTITY} is not a complete identity: {observed.defect}", restore)
+        return Refuse(f"the Secret {IDENTITY} is not a complete identity: {observed.defect}", replace)
     if not observed.secret_key_id:
         missing = f"the Secret {IDENTITY} is missing"
         if observed.recorded_key_id:
-            return Refuse(f"{missing}; the store was created with root key {observed.recorded_key_id}", remove_all)
+            return Refuse(f"{missing}; the store was created with root key {observed.recorded_key_id}", create)
         if observed.has_data:
-            return Refuse(f"{missing}, and this pod's volume contains data that needs it", discard_hint + delete_pvcs)
+            return Refuse(f"{missing}, and this pod's volume contains data that needs it", create)
         return Create()
     if not observed.recorded_key_id:
         return RecordKeyId()
@@ -94,5 +94,5 @@ def decide(observed: Observation, namespace: str) -> Step:
             f"the Secret {IDENTITY} has root key {observed.secret_key_id}; "
             f"the store was created with root key {observed.recorded_key_id}"
         )
-        return Refuse(message, remove_all)
+        return Refuse(message, replace)
     return Use()

@@ -266,6 +266,13 @@ spec:
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot use its KMS. The store works, but a new pod cannot start."
             remedy: Do not restart the store's pods. safe doctor gives the plugin's error.
+        - alert: RaftsafeCannotRestart
+          expr: max by (namespace) (raftsafe_restart_trouble) == 1
+          for: 2m
+          labels: {severity: critical}
+          annotations:
+            summary: The keys of the store in {{ $labels.namespace }} may exist only in its running pods. A new pod cannot start.
+            remedy: Do not restart the store's pods. safe -n {{ $labels.namespace }} doctor shows how to store the keys again.
         - alert: RaftsafeAuditNotWritten
           expr: raftsafe_audit_stuck == 1 or increase(raftsafe_audit_dropped_total[15m]) > 0
           for: 1m

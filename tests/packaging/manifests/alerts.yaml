@@ -27,6 +27,7 @@ tests:
       - {series: 'raftsafe_refusals_total{namespace="raftsafe", pod="safe-0", event="e", code="c"}', values: '0+6x400'}
       - {series: 'raftsafe_kms_enabled{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_kms_healthy{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
+      - {series: 'raftsafe_restart_trouble{namespace="raftsafe", pod="safe-0"}', values: '0x400'}
       - {series: 'raftsafe_audit_stuck{namespace="raftsafe", pod="safe-0", to="file"}', values: '0x400'}
       - {series: 'raftsafe_audit_dropped_total{namespace="raftsafe", pod="safe-0", to="file"}', values: '0x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="running"}', values: '1x400'}
@@ -76,6 +77,7 @@ tests:
       - {series: 'raftsafe_refusals_total{namespace="raftsafe", pod="safe-0", event="e", code="c"}', values: '0+600x400'}
       - {series: 'raftsafe_kms_enabled{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_kms_healthy{namespace="raftsafe", pod="safe-0"}', values: '0x400'}
+      - {series: 'raftsafe_restart_trouble{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_audit_dropped_total{namespace="raftsafe", pod="safe-0", to="file"}', values: '0+1x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="undone"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="failed"}', values: '1x400'}
@@ -103,6 +105,7 @@ tests:
           - {labels: '{alertname="RaftsafeVolumesFull"}', value: 1}
           - {labels: '{alertname="RaftsafeAuditNotWritten"}', value: 1}
           - {labels: '{alertname="RaftsafeKmsUnavailable"}', value: 1}
+          - {labels: '{alertname="RaftsafeCannotRestart"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing", severity="warning"})
         eval_time: 2h
         exp_samples:

@@ -61,7 +61,7 @@ class Kubectl:
                 self.renew(names)
             case ["rollout", "status", "statefulset/safe", "--timeout=5m"]:
                 self.cluster.wait_ready(names, 120.0)
-            case ["apply", "-f", name]:
+            case ["create", "-f", name]:
                 shutil.copytree(self.folder / name, identity)
                 self.cluster.restart(*names)  # the pods were waiting for it
             case ["delete", "configmap", "raftsafe-identity"]:

@@ -88,6 +88,12 @@ def test_zone_majority_is_one_while_the_report_file_exists(node, tmp_path) -> No
     assert parsed(metrics.text().decode())["raftsafe_zone_majority",] == 1
 
 
+def test_restart_trouble_is_one_while_the_node_reports_it(node) -> None:
+    for trouble, value in (("", 0), ("the Secret has another root key", 1)):
+        metrics = Metrics(dataclasses.replace(node.services, restart_trouble=lambda trouble=trouble: trouble))
+        assert parsed(metrics.text().decode())["raftsafe_restart_trouble",] == value
+
+
 async def test_metrics_report_latency_histograms(api) -> None:
     for seconds in (0.0001, 0.3, 0.3, 60):
         api.node.raft.write_seconds.observe(seconds)

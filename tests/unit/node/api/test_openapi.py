@@ -97,7 +97,8 @@ async def test_responses_have_the_documented_keys(api):
         "skipped",
     }
     assert set((await api.call("GET", "/v1/secrets")).json) == set(schemas["Page"]["properties"])
-    assert set((await api.call("GET", "/v1/status")).json) == set(schemas["Status"]["properties"]) - {"kms"}
+    optional = {"kms", "restart_trouble"}
+    assert set((await api.call("GET", "/v1/status")).json) == set(schemas["Status"]["properties"]) - optional
     rings = (await api.call("GET", "/v1/keys")).json
     assert set(rings) == set(schemas["Keys"]["properties"]) - {"kms"}
     assert set(rings["keys"][0]) == set(schemas["KeyRing"]["properties"])

@@ -106,13 +106,31 @@ async def test_identity_of_another_store_is_reported_and_not_overwritten(place):
         assert place.cluster.get(SECRET)["metadata"]["resourceVersion"] == version
 
 
+async def test_objects_from_before_a_retirement_prevent_a_restart_until_they_are_deleted(place):
+    old = {key: place.held(key) for key in (SECRET, MARK)}
+    await place.keeper.change(
+        lambda found: found.with_next_key("root", 1).with_next_key_current("root", 2).retired("root")
+    )
+    place.cluster.patch(SECRET, {"data": old[SECRET] | {"keys.json": None}})
+    await place.keeper.reconcile()
+    assert place.keeper.restart_trouble == "", "it has repaired the Secret"
+    place.cluster.patch(SECRET, {"data": old[SECRET] | {"keys.json": None}})
+    place.cluster.patch(MARK, {"data": old[MARK]})
+    await place.keeper.reconcile()
+    assert f"this node uses {place.keys.root.id}" in place.keeper.restart_trouble
+    for key in old:
+        place.cluster.delete(key)
+    await place.keeper.reconcile()
+    assert place.keeper.restart_trouble == ""
+
+
 async def test_refused_restore_is_reported(place):
     place.cluster.delete(SECRET)
     place.cluster.rights = [each for each in manifests.load() if "Role" in each["kind"]]
     for rule in next(each for each in place.cluster.rights if each["metadata"]["name"] == "safe-node")["rules"]:
         rule["verbs"] = [verb for verb in rule["verbs"] if verb != "create"]
     assert "is gone, and the API server refused to restore it: 403" in await place.keeper.reconcile()
-    assert place.cluster.read(*SECRET) is None
+    assert place.cluster.read(*SECRET) is None and "is gone" in place.keeper.restart_trouble
 
 
 def other(place, folder):

@@ -48,7 +48,10 @@ def test_every_refusal_names_the_loss_and_the_remedy():
     assert len(refused) == 9
     for seen, refusal in refused:
         assert isinstance(refusal, Refuse)
-        assert "raftsafe-identity" in refusal.message and "kubectl -n team-a apply -f COPY" in refusal.hint
+        assert "raftsafe-identity" in refusal.message
+        exists = seen.secret_key_id or seen.defect
+        assert ("etcd-restore.md#" if exists else "kubectl -n team-a create -f COPY") in refusal.hint
+        assert "delete " not in refusal.hint and "apply" not in refusal.hint
         assert "nothing was changed" in refusal.hint
         if seen.recorded_key_id and not seen.defect:
             assert seen.recorded_key_id in refusal.message

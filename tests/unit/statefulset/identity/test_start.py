@@ -89,7 +89,7 @@ def test_lost_secret_stops_every_pod_until_it_is_restored(api, pods):
     for pod in pods:  # also those whose volume is new
         code, err = pod.start()
         assert code == start.REFUSED
-        assert "the Secret raftsafe-identity is missing" in err and "kubectl -n raftsafe apply -f COPY" in err
+        assert "the Secret raftsafe-identity is missing" in err and "kubectl -n raftsafe create -f COPY" in err
     assert ("secrets", "raftsafe-identity") not in api.objects
     api.objects["secrets", "raftsafe-identity"] = copy
     assert [pod.start()[0] for pod in pods] == [0, 0, 0]
@@ -160,7 +160,7 @@ def test_a_damaged_encrypted_identity_is_refused_with_the_remedy(api, pods, capl
     api.objects["secrets", "raftsafe-identity"] = secret | {"data": {"kms.json": "e30="}}
     env = pods[0].env | {"SAFE_KMS_SOCKET": str(pods[0].run_dir / "kms.sock")}
     assert start.run(env, lambda _: None) == start.REFUSED
-    assert "kms.json of the identity is damaged" in caplog.text and "apply -f COPY" in caplog.text
+    assert "kms.json of the identity is damaged" in caplog.text and "etcd-restore.md#" in caplog.text
 
 
 @pytest.mark.parametrize("plugin", [False, True])

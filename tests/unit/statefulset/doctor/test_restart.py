@@ -1,0 +1,64 @@
+"""What `safe doctor` says if a running store could not start again, or if its nodes' own tokens are rejected."""
+
+from __future__ import annotations
+
+from node.tokens.kube_api import _describe_error_status
+from statefulset.doctor.facts import Facts, Node, Unknown
+from statefulset.doctor.findings import examine
+
+from .healthy import facts, installed, levels, node, said
+
+
+def with_deleted_claims(*numbers: int, **more: object) -> Facts:
+    deleted = {"deletionTimestamp": "2027-01-01T00:00:00Z"}
+    claims = [
+        {"metadata": {"name": f"data-safe-{i}", **(deleted if i in numbers else {})}, "status": {"phase": "Bound"}}
+        for i in range(4)
+    ]
+    return facts(installed=installed(claims=claims), **more)
+
+
+def test_a_healthy_store_has_no_finding() -> None:
+    assert levels(facts(), "restart") == []
+    assert levels(facts(installed=installed(claims=Unknown("forbidden"))), "restart") == []
+
+
+def test_keys_that_only_running_nodes_have_fail_first_also_without_the_api_server() -> None:
+    nodes = [node("safe-0"), node("safe-1", restart_trouble="the Secret has root key aa"), node("safe-2")]
+    for found in (facts(nodes=nodes), facts(nodes=nodes, installed=Unknown("no kubeconfig"))):
+        first = examine(found)[0]
+        assert (first.check, first.level) == ("restart", "FAIL")
+        assert "safe-1: the Secret has root key aa" in first.what and first.remedy.startswith("do not restart")
+
+
+def test_a_missing_secret_is_created_from_the_copy_and_no_pod_is_restarted() -> None:
+    text = said(facts(installed=installed(identity=())), "install")
+    assert "do not restart" in text and "create -f COPY" in text
+
+
+def test_deleted_claims_fail_if_the_other_voters_are_no_majority() -> None:
+    assert levels(with_deleted_claims(1), "restart") == ["warn"]
+    assert levels(with_deleted_claims(1, 2), "restart") == ["FAIL"]
+    text = said(with_deleted_claims(0, 1, 2), "restart")
+    assert "do not restart" in text and text.index("safe backup save") < text.index("`safe replace safe-0`")
+
+
+def test_the_only_voter_is_not_told_to_replace_itself() -> None:
+    text = said(with_deleted_claims(0, nodes=[node(voters=["safe-0"])]), "restart")
+    assert "safe backup save" in text and "safe replace" not in text
+
+
+def test_claims_of_former_and_stopped_members_are_left_to_other_checks() -> None:
+    assert levels(with_deleted_claims(3), "restart") == []
+    assert levels(with_deleted_claims(0, 1, nodes=[node("safe-2")]), "restart") == []
+
+
+def test_a_rejected_token_of_a_node_is_named_before_the_quorum() -> None:
+    def refusing(status: int) -> Facts:
+        failure = f"the API server cannot check permissions: {_describe_error_status(status, {})[0]}"
+        return facts(nodes=[Node(f"safe-{i}", None, failure) for i in range(3)])
+
+    first = examine(refusing(401))[0]
+    assert (first.check, first.level) == ("rights", "FAIL") and "issuer" in first.what
+    assert "delete pod safe-0" in first.remedy and "rollout restart deployment/safe-control" in first.remedy
+    assert "issuer" not in said(refusing(403), "rights")
