@@ -98,8 +98,9 @@ class Installed:
     """When the kubelet of each Kubernetes node last renewed its Lease, in ms since the epoch."""
     replacement: Mapping[str, str] | Unknown = field(default_factory=dict)
     """For each member, what safe-control reports about replacing it."""
-    free_nodes: Sequence[str] | Unknown = ()
-    """Kubernetes nodes that could take a member. Gathered only if members share one."""
+    free_nodes: Sequence[str] | Unknown | None = ()
+    """Kubernetes nodes that could take a member. Gathered only if members share one. None if the cluster is a single
+    machine outside a cloud, as on a laptop."""
     imbalance: Imbalance | Unknown | None = None
     """A zone that holds a majority while another is available."""
     backup: Sequence[Document] | Unknown = ()

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from statefulset.kube.api import Api
 
 LEASES_PATH: Final = kube_paths.LEASES.within("kube-node-lease")
+_LOCAL_PROVIDERS: Final = ("kind", "k3s")
+"""The distributions that set a Node's `providerID` without a cloud."""
 
 
 def with_kubernetes_nodes(
@@ -81,18 +83,30 @@ def _replacement_reports(api: Api, namespace: str) -> Mapping[str, str] | Unknow
     return (config_map or {}).get("data") or {}
 
 
-def _free_nodes(api: Api, pods: Sequence[Any]) -> list[str] | Unknown:
-    """Return a few Kubernetes nodes that have no member and could run one. List nodes only if members share one."""
+def _free_nodes(api: Api, pods: Sequence[Any]) -> list[str] | Unknown | None:
+    """Return a few Kubernetes nodes that have no member and could run one, or None if the cluster is a single machine
+    outside a cloud. List nodes only if members share one.
+    """
     if not machines.shared_nodes(pods):
         return []
     taken = set(map(pod_status.machine, pods))
     spec = next(pod["spec"] for pod in pods if pod_status.machine(pod))
-    nodes = (node for node in api.items(kube_paths.NODES.everywhere()) if node["metadata"]["name"] not in taken)
-    suitable = (node["metadata"]["name"] for node in nodes if not scheduling.why_not(spec, scheduling.Machine.of(node)))
     try:
+        listed = iter(api.items(kube_paths.NODES.everywhere()))
+        first_two = list(itertools.islice(listed, 2))
+        if len(first_two) == 1 and not _is_in_a_cloud(first_two[0]):
+            return None
+        vacant = (node for node in itertools.chain(first_two, listed) if node["metadata"]["name"] not in taken)
+        suitable = (node.name for node in map(scheduling.Machine.of, vacant) if not scheduling.why_not(spec, node))
         return list(itertools.islice(suitable, MAX_NAMED))
     except ForbiddenError:
         return Unknown("you may not list nodes", refused=True)
+
+
+def _is_in_a_cloud(node: Document) -> bool:
+    """Return whether a cloud provider manages the Node, so that an autoscaler or the provider may take it away."""
+    provider = ((node.get("spec") or {}).get("providerID") or "").partition(":")[0]
+    return bool(provider) and provider not in _LOCAL_PROVIDERS
 
 
 def read_imbalance(

@@ -160,29 +160,43 @@ def shared_nodes(pods: Sequence[Any]) -> dict[str, list[str]]:
 
 @installation_check("spread")
 def spread(facts: Facts, installed: Installed) -> Iterator[Finding]:
-    """Warn if voters share a Kubernetes node or a zone although they could be spread out."""
+    """Warn if the quorum depends on one Kubernetes node, or voters share a node or a zone without need."""
     if isinstance(pods := installed.pods, Unknown):
         yield Finding("spread", "skipped", pods.why)
         return
     with_quorum = [status for status in node_statuses(facts) if status.quorum]
     voters = [pod for pod in pods if not with_quorum or pod["metadata"]["name"] in with_quorum[0].voters]
-    yield from _check_zones(facts, installed, with_quorum[0].leader if with_quorum else None)
-    shared = shared_nodes(voters)
+    leader = with_quorum[0].leader if with_quorum else None
+    yield from _check_zones(facts, installed, leader)
+    yield _check_sharing(facts, installed, voters, leader)
+
+
+def _check_sharing(facts: Facts, installed: Installed, voters: Sequence[Any], leader: str | None) -> Finding:
+    """Judge the voters that share a Kubernetes node, by what its loss would cost and whether another is free."""
+    if not (shared := shared_nodes(voters)):
+        return Finding("spread", "ok", "no two voters share a Kubernetes node")
     sharing = few([f"{' and '.join(names)} share Kubernetes node {machine}" for machine, names in shared.items()])
-    if not shared:
-        yield Finding("spread", "ok", "no two voters share a Kubernetes node")
-    elif isinstance(installed.free_nodes, Unknown):
-        yield Finding("spread", "skipped", f"{sharing}; whether another is free: {installed.free_nodes.why}")
-    elif not installed.free_nodes:
-        yield Finding("spread", "ok", f"{sharing}; no other is free")
-    else:
-        names = max(shared.values(), key=len)
-        cost = "the quorum" if 2 * len(names) >= len(voters) else f"{len(names)} voters"
-        # Suggest the last of these members that is not the leader.
-        member_to_move = next(name for name in reversed(names) if not with_quorum or name != with_quorum[0].leader)
-        free = f"{few(installed.free_nodes)} {'is' if len(installed.free_nodes) == 1 else 'are'} free"
-        what = f"{sharing} while {free}: losing that node would cost {cost}"
-        yield Finding("spread", "warn", what, f"{_replace_command(facts, member_to_move)} moves one", sharing)
+    names, free = max(shared.values(), key=len), installed.free_nodes
+    holds_quorum = 2 * len(names) >= len(voters)
+    cost = "losing that node would cost " + ("the quorum" if holds_quorum else f"{len(names)} voters")
+    if len(names) == len(voters):
+        cost += ", and all data if the volumes are local"
+    if free is None:
+        return Finding("spread", "ok", f"{sharing}, the only one of this cluster: {cost}")
+    if isinstance(free, Unknown):
+        return Finding("spread", "skipped", f"{sharing}: {cost}; whether another is free: {free.why}")
+    if not free:
+        if not holds_quorum:
+            return Finding("spread", "ok", f"{sharing}; no other is free")
+        remedy = (
+            "add a Kubernetes node, and this check names the voter to move. An autoscaler adds none by itself: see "
+            f"{DOCS}/clusters.md#autoscalers-and-spot-machines"
+        )
+        return Finding("spread", "warn", f"{sharing}; no other is free: {cost}", remedy, sharing)
+    # Suggest the last of these members that is not the leader.
+    member_to_move = next(name for name in reversed(names) if name != leader)
+    what = f"{sharing} while {few(free)} {'is' if len(free) == 1 else 'are'} free: {cost}"
+    return Finding("spread", "warn", what, f"{_replace_command(facts, member_to_move)} moves one", sharing)
 
 
 def _check_zones(facts: Facts, installed: Installed, leader: str | None) -> Iterator[Finding]:

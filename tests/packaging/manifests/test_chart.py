@@ -366,6 +366,18 @@ def test_values_for_all_pods_reach_each_and_keep_what_is_built_in(template: Temp
     assert all(nodes[key] == plain[key] for key in ("selector", "volumeClaimTemplates")), "they are immutable"
 
 
+def test_recipe_for_autoscalers_requires_a_machine_for_each_member(template: Template) -> None:
+    recipe = (Path(__file__).parents[3] / "docs" / "clusters.md").read_text("utf-8").partition("## Autoscalers")[2]
+    values = yaml.safe_load(recipe.partition("```yaml")[2].partition("```")[0])
+    found = pods(template("raftsafe", values))
+    assert all(found[kind]["spec"]["nodeSelector"] == values["nodeSelector"] for kind in ("StatefulSet", "Deployment"))
+    member = found["StatefulSet"]
+    terms = member["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    selected = [term["labelSelector"]["matchLabels"] for term in terms if term["topologyKey"].endswith("/hostname")]
+    assert any(labels.items() <= member["metadata"]["labels"].items() for labels in selected)
+    assert any(KEEP_CLEAR in labels for labels in selected)
+
+
 @pytest.mark.parametrize(("name", "kind"), [("node", "StatefulSet"), ("control", "Deployment"), ("backup", "CronJob")])
 def test_values_of_one_workload_reach_no_other(template: Template, name: str, kind: str) -> None:
     mount, spread = {"name": "more", "mountPath": "/more"}, {"maxSkew": 2, "topologyKey": "rack"}

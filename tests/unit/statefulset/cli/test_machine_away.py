@@ -130,6 +130,30 @@ def test_doctor_finds_voters_that_share_a_kubernetes_node(safe: Any, api: ApiSer
     assert "share Kubernetes node m1; no other is free" in safe("doctor", "--json").text
 
 
+@pytest.mark.parametrize(
+    ("provider", "others", "level"),
+    [
+        ("", False, "ok"),
+        ("kind://docker/kind/m1", False, "ok"),
+        ("aws:///eu-west-1a/i-1", False, "warn"),
+        ("", True, "warn"),
+    ],
+)
+def test_only_a_single_machine_outside_a_cloud_may_hold_all_voters(
+    safe: Any, api: ApiServer, provider: str, others: bool, level: str
+) -> None:
+    api.silent = set()
+    for pod in PLACES:
+        api.cluster.patch(("", "pods", "raftsafe", pod), {"spec": {"nodeName": "m1"}})
+    placed(api.cluster, machines.machine("m1", providerID=provider))
+    for name in ("m2", "m3"):
+        placed(api.cluster, machines.machine(name, unschedulable=True))
+        if not others:
+            api.cluster.delete(("", "nodes", "", name))
+    (found,) = (each for each in json.loads(safe("doctor", "--json").text)["checks"] if each["check"] == "spread")
+    assert found["level"] == level and "all data if the volumes are local" in found["what"]
+
+
 def test_status_has_a_row_for_every_member(safe: Any, api: ApiServer) -> None:
     not_ready(api)
     done = safe("status")

@@ -143,9 +143,33 @@ def test_voters_on_one_kubernetes_node_are_reported() -> None:
     assert "while m2 is free: losing that node would cost the quorum -> `safe replace safe-1`" in said, "not the leader"
     dead = cluster(**healthy, free_nodes=["m2"], control=[pod("c", "m0"), pod("d", "m3", lost=True)])
     assert "m3 is NotReady), spread (safe-1 and safe-2 share" in summary(examine(dead)), "as after a replacement"
-    assert first(cluster(**healthy, free_nodes=Unknown("you may not list nodes"))).startswith(
-        "skipped spread safe-1 and"
-    )
+
+
+@pytest.mark.parametrize(
+    ("places", "free", "level", "ending"),
+    [
+        ("aaa", [], "warn", "would cost the quorum, and all data if the volumes are local"),
+        ("aaa", ["b"], "warn", "would cost the quorum, and all data if the volumes are local"),
+        ("aaa", None, "ok", "would cost the quorum, and all data if the volumes are local"),
+        ("aab", [], "warn", "would cost the quorum"),
+        (
+            "aab",
+            Unknown("you may not list nodes"),
+            "skipped",
+            "the quorum; whether another is free: you may not list nodes",
+        ),
+        ("aaabc", [], "warn", "would cost the quorum"),
+        ("aabbc", [], "ok", "no other is free"),
+        ("aabbc", ["d"], "warn", "would cost 2 voters"),
+        ("aabbc", Unknown("you may not list nodes"), "skipped", "you may not list nodes"),
+        ("abc", [], "ok", "no two voters share a Kubernetes node"),
+    ],
+)
+def test_cost_of_losing_one_kubernetes_node_is_reported(places: str, free: Any, level: str, ending: str) -> None:
+    pods = [pod(f"safe-{number}", place) for number, place in enumerate(places)]
+    found = cluster([node(voters=[each["metadata"]["name"] for each in pods])], pods=pods, free_nodes=free)
+    (finding,) = (each for each in examine(found) if each.check == "spread")
+    assert finding.level == level and finding.what.endswith(ending) and bool(finding.remedy) == (level == "warn")
 
 
 def test_without_a_kubeconfig_the_member_is_named() -> None:
