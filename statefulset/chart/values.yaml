@@ -25,7 +25,7 @@ storageSize: $storage_size
 # No volumes, for evaluation: a pod that is deleted loses its data. storageClass and storageSize are then ignored.
 ephemeral: $ephemeral
 
-# How long a Kubernetes node must be down before its member gets a new pod and volume, such as "90s" or "2h", or "off".
+# How long a Kubernetes node must be down or drained before its member is replaced, such as "90s" or "2h", or "off".
 replaceAfter: $replace_after
 # The default limits of a namespace, such as "secrets=500,bytes=64Mi". "": unlimited. `safe quota` makes exceptions.
 quota: $quota

@@ -146,8 +146,8 @@ HELP_SECTIONS: Final = {
 @click.option(
     "--replace-after",
     metavar="TIME",
-    help="How long a Kubernetes node must be down before safe-control gives its member a new pod and volume, "
-    f"for example 90s or 2h; `off` for never. Default: {REPLACE_AFTER}.",
+    help="How long a Kubernetes node must be down or drained before safe-control gives its member a new pod and "
+    f"volume, for example 90s or 2h; `off` for never. Default: {REPLACE_AFTER}.",
 )
 @click.option(
     "--quota",

@@ -33,6 +33,8 @@ SHARE_NODE_AFTER_SECONDS: Final = 40.0
 """After this long without a free Kubernetes node, `safe replace` lets the new pod share one with another member."""
 STALLED_AFTER_SECONDS: Final = 600.0
 """After this long, a replacement no longer prevents `safe replace` from starting another."""
+CORDONED: Final = "has been cordoned"
+"""The words in a member's note by which `safe doctor` recognizes that it waits for a drained Kubernetes node."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,7 +90,7 @@ class _Step:
 def automatically(facts: Facts, after: float | None) -> Decision:
     """Decide safe-control's next step: continue the recorded replacement, or consider members, longest outage first.
 
-    `after` is how many seconds a Kubernetes node must have been down. None disables new replacements.
+    `after` is how many seconds a Kubernetes node must have been down or drained. None disables new replacements.
     """
     outages, current = _outages(facts), _current_replacement(facts)
     steps: dict[str, _Step] = {}
@@ -161,13 +163,13 @@ def _outage_start(outages: dict[str, Outage], member: Member) -> float:
 
 
 def _outages(facts: Facts) -> dict[str, Outage]:
-    """Return the outage of each member that is disconnected and whose Kubernetes node has failed. An outage starts when
-    it is first observed, and again whenever the Node's readiness changes.
+    """Return the outage of each member that is disconnected and whose Kubernetes node has failed or was drained. An
+    outage starts when it is first observed, and again whenever the Node's readiness changes or it is drained anew.
     """
     outages = {}
     for member in facts.members.values():
         absent = absence(facts, member)
-        if absent is not None and not absent.drained and not rules.is_connected(facts, member):
+        if absent is not None and not rules.is_connected(facts, member):
             recorded = facts.record.outages.get(member.name)
             continues = recorded is not None and recorded.machine == absent.machine and absent.since <= recorded.since
             outages[member.name] = (
@@ -195,13 +197,11 @@ def _consider(facts: Facts, member: Member, outage: Outage | None, after: float 
         f"Kubernetes node {absent.machine}" if absent.machine else "its Kubernetes node",
         f"`safe replace {member.name}`",
     )
-    if absent.drained:
-        return _Step(f"{member.name} is not replaced: {machine} is cordoned, and a drain is not a failure")
     if outage is None:
-        return _Step(f"{member.name} is not replaced: {machine} is not ready, but the member is still connected")
-    down = (
-        f"{machine} has been {'gone' if _is_node_deleted(facts, absent) else 'down'} since {_format_time(outage.since)}"
-    )
+        state = "cordoned" if absent.drained else "not ready"
+        return _Step(f"{member.name} is not replaced: {machine} is {state}, but the member is still connected")
+    state = CORDONED if absent.drained else f"has been {'gone' if _is_node_deleted(facts, absent) else 'down'}"
+    down = f"{machine} {state} since {_format_time(outage.since)}"
     prefix = f"{member.name} is not replaced yet ({down}): "
     if after is None:
         return _Step(f"{member.name} is not replaced ({down}): automatic replacement is off; run {command}")
@@ -209,8 +209,9 @@ def _consider(facts: Facts, member: Member, outage: Outage | None, after: float 
         return _Step(f"{prefix}{in_progress} is replaced first")
     plan = rules.automatic(facts, member, absent)
     if not isinstance(plan, str) and facts.now < outage.since + after:
+        awaited = "be uncordoned" if absent.drained else "come back"
         plan = (
-            f"the Kubernetes node has until {_format_time(outage.since + after)} to come back; {command} does not wait"
+            f"the Kubernetes node has until {_format_time(outage.since + after)} to {awaited}; {command} does not wait"
         )
     return _begin(facts, member, plan, prefix)
 

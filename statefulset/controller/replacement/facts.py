@@ -121,7 +121,7 @@ class Absence:
 
     machine: str
     since: float = 0.0
-    """When the Node stopped being ready, or 0 if that is unknown."""
+    """When the Node's readiness last changed, or when it was drained if that is later. 0 if that is unknown."""
     fenced: bool = False
     """Whether the Node is deleted or has the out-of-service taint."""
     drained: bool = False
@@ -161,8 +161,8 @@ def _unscheduled_absence(
         _absence(machine.name, machine) for machine in eligible if not machine.ready or machine.cordoned_at is not None
     ]
     if absences:
-        # Prefer a drained node, because a drain prevents replacement, and then the most recent failure.
-        return max(absences, key=lambda absent: (absent.drained, absent.since, absent.machine))
+        # The wait counts from the most recent change, because that node is the likeliest to come back.
+        return max(absences, key=lambda absent: (absent.since, absent.machine))
     # No eligible node has failed. The member is still absent if the Node of its recorded outage has been deleted, or if
     # no Node is left that can use its volume.
     outage = facts.record.outages.get(member.name)
@@ -177,4 +177,5 @@ def _absence(name: str, machine: Machine | None) -> Absence:
         return Absence(name, fenced=True)
     # The node was drained if it was cordoned while it was still ready.
     was_drained = machine.cordoned_at is not None and (machine.ready or machine.cordoned_at <= machine.since)
-    return Absence(name, machine.since, machine.out_of_service, was_drained and not machine.out_of_service)
+    since = max(machine.since, machine.cordoned_at or 0.0) if was_drained else machine.since
+    return Absence(name, since, machine.out_of_service, was_drained and not machine.out_of_service)

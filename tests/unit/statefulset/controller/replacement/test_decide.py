@@ -156,20 +156,6 @@ def test_disabled_replacement_replaces_nothing() -> None:
     assert not world.deleted and "is off; run `safe replace safe-1`" in world.note("safe-1")
 
 
-def test_drained_node_counts_as_failed_only_once_deleted() -> None:
-    world = World()
-    world.drain("m1")
-    world.run(10 * WAIT, rounds=1)
-    world.off("m1")
-    world.run(10 * WAIT, rounds=1)
-    assert not world.deleted and "m1 is cordoned" in world.note("safe-1")
-    del world.all("nodes")["m1"]
-    world.run(WAIT - 60)
-    assert not world.deleted
-    world.run(60)
-    assert world.deleted == BOTH and is_replaced(world)
-
-
 @pytest.mark.parametrize("volumes", ["network", "zonal"])
 @pytest.mark.parametrize("fence", [lambda w: w.taint("m1", OUT_OF_SERVICE), lambda w: w.all("nodes").pop("m1")])
 def test_volume_moves_only_after_fencing(volumes: str, fence: Callable[[World], Any]) -> None:

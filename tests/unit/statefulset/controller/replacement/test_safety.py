@@ -15,19 +15,20 @@ from statefulset.kube.scheduling import OUT_OF_SERVICE
 from .world import WAIT, World
 
 KINDS = ["off"] * 4 + ["wait"] * 4 + ["crash"] * 3 + ["round"] * 3
-KINDS += ["on", "kubelet", "drain", "fence", "remove", "stale", "unbound", "stall", "command"]
+KINDS += ["on", "kubelet", "drain", "uncordon", "fence", "remove", "stale", "unbound", "stall", "command"]
 STORIES = [["off"], ["kubelet"], ["drain", "off"], ["drain", "off", "remove"], ["off", "fence"], ["off", "wait", "on"]]
+STORIES += [["drain"], ["drain", "round", "uncordon"]]
 """What happens to the machine of safe-1 first: chance alone rarely tells one of these."""
 VOLUMES = st.sampled_from(["local", "zonal", "network", "none"])
 EVENTS = st.lists(st.tuples(st.sampled_from(KINDS), st.integers(0, 83)), min_size=2, max_size=12)
 
 
 class Judged(World):
-    """`begun`: members with a deletion, until they vote again."""
+    """`begun`: members with a deletion, until they vote again. `drained`: when each cordoned machine was."""
 
     def __init__(self, members: int, spare: int, volumes: str, zones: str = "") -> None:
         self.begun: set[str] = set()
-        self.drained: set[str] = set()
+        self.drained: dict[str, float] = {}
         self.fenced: set[str] = set()
         self.commanded = False
         super().__init__(members, members + spare, volumes, zones)
@@ -51,9 +52,12 @@ class Judged(World):
         if not self.commanded and member not in self.begun:
             home = machine or self.homes[member]
             assert self.now - self.dead.get(home, self.now) >= WAIT or not machine, "it has not waited"
-            assert not self.runs(member) and (home not in self.drained or home in self.fenced), "it is not dead"
+            assert not self.runs(member), "it is not dead"
+            assert home in self.fenced or self.now - self.drained.get(home, 0) >= WAIT, "the drain was short"
             taken = set(map(self.machine, self.names))
-            assert any(self.is_ready(each) for each in self.all("nodes").keys() - taken - self.drained), "none is free"
+            assert any(self.is_ready(each) for each in self.all("nodes").keys() - taken - set(self.drained)), (
+                "none is free"
+            )
             assert all(self.machine(other) in self.dead or not self.machine(other) for other in self.begun), (
                 "two at once"
             )
@@ -77,8 +81,11 @@ class Judged(World):
         elif kind == "kubelet" and machine not in self.dead:
             self.ready(machine, "Unknown")
         elif kind == "drain" and self.is_ready(machine) and machine not in self.drained:
-            self.drained.add(machine)
+            self.drained[machine] = self.now
             self.drain(machine)
+        elif kind == "uncordon":
+            self.drained.pop(machine, None)
+            self.uncordon(machine)
         elif kind in ("fence", "remove") and machine in self.dead and len(machines) > 1:
             self.fenced.add(machine)
             self.taint(machine, OUT_OF_SERVICE) if kind == "fence" else self.all("nodes").pop(machine)

@@ -137,6 +137,11 @@ class World:
         self.all("nodes")[machine]["spec"]["unschedulable"] = True
         self.taint(machine, "node.kubernetes.io/unschedulable")
 
+    def uncordon(self, machine: str) -> None:
+        spec = self.all("nodes")[machine]["spec"]
+        spec["unschedulable"] = False
+        spec["taints"] = [each for each in spec["taints"] if each["key"] != "node.kubernetes.io/unschedulable"]
+
     def drain(self, machine: str) -> None:
         self.cordon(machine)
         for name in self.names:
