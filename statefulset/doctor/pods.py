@@ -9,6 +9,7 @@ from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 
 from statefulset import output
+from statefulset.controller.replacement.decide import CORDONED
 from statefulset.doctor import commands, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, newest_warning, node_statuses, recent_events
@@ -114,6 +115,9 @@ def _pod_problems(
             continue  # the machines check reports it
         if (image := missing_image(pod)) and not _is_outdated(document, pod):
             continue  # the images check reports it
+        if drained := _drained_member(facts, installed, pod):
+            yield drained
+            continue
         # A container's error message may end with its own remedy, after "hint: ".
         problem, _, hint = (image or _why_not_ready(facts, installed, pod)).partition("hint: ")
         yield pod["metadata"]["name"], problem.strip(), hint or _remedy(facts, problem, owner, document, pod)
@@ -123,6 +127,17 @@ def _pod_problems(
         expected = output.counted(wanted, "pod was", "pods were")
         problem = f"{wanted - len(owned_pods)} of {expected} not created: {warning or 'no Event gives the cause'}"
         yield owner, problem, _known_remedy(facts, warning, owner) or commands.kubectl(facts, f"describe {owner}")
+
+
+def _drained_member(facts: Facts, installed: Installed, pod: Any) -> tuple[str, str, str] | None:
+    """Return (pod, problem, remedy) if safe-control reports that a cordoned Kubernetes node keeps this pod pending."""
+    name = pod["metadata"]["name"]
+    note = "" if isinstance(installed.replacement, Unknown) else installed.replacement.get(name, "")
+    if CORDONED not in note or pod_status.machine(pod):
+        return None
+    problem = f"is pending, and safe-control reports: {note[: 2 * pod_status.MAX_PROBLEM_LENGTH]}"
+    replace = commands.safe(facts, f"replace {name}")
+    return name, problem, f"uncordon the Kubernetes node if it stays; otherwise, to replace the member now: {replace}"
 
 
 def _why_not_ready(facts: Facts, installed: Installed, pod: Any) -> str:

@@ -11,6 +11,7 @@ from statefulset.doctor.facts import Facts, Node, Unknown
 from statefulset.doctor.findings import examine, summary
 
 from ....fakes.machines import machine, pod_status
+from ..controller.replacement.world import World
 from .healthy import DAY_MS, NOW, facts, installed, node, sidecar
 
 HUNG = Node("safe-2", failure="timed out", no_kubelet=True)
@@ -77,6 +78,17 @@ def test_summary_names_the_failed_kubernetes_node(found: Facts, state: str) -> N
 )
 def test_failing_pod_does_not_mark_its_kubernetes_node_as_down(found: Facts) -> None:
     assert [each.level for each in examine(found) if each.check == "machines"] == ["ok"]
+
+
+def test_member_of_a_drained_kubernetes_node_is_reported_with_its_plan_and_the_command() -> None:
+    world = World()
+    world.drain("m2")
+    world.run(60)
+    world.template["containers"][0]["image"] = "node:1"
+    documents = {"StatefulSet safe": world.owner}
+    said = first(cluster(**WAITS, documents=documents, replacement={"safe-2": world.note("safe-2")}))
+    assert said.startswith("warn pods safe-2: is pending") and "m2 has been cordoned since" in said
+    assert "to be uncordoned" in said and said.endswith("to replace the member now: `safe replace safe-2`")
 
 
 def test_failure_of_all_port_forwards_is_reported() -> None:
