@@ -36,7 +36,7 @@ COMMAND_POSITION: Final = 2 * FIRST_ENV_POSITION
 MARKER: Final = "RAFTSAFE_KEEP_"
 _MARKED: Final = re.compile(f"{MARKER}[0-9]")
 _PLACEHOLDER: Final = re.compile(
-    r"<raftsafe:[0-9]+:(?:(?!<raftsafe:)[^=])*+=(\$\((?:(?!<raftsafe:)[^)])*+\)):raftsafe>"
+    r"<raftsafe:[0-9]+:(?>(?!<raftsafe:)[^=])*+=(\$\((?>(?!<raftsafe:)[^)])*+\)):raftsafe>"
 )
 """No attempt to match reads past the next opening, so a search is linear."""
 
