@@ -16,7 +16,7 @@ def test_a_canary_that_waits_for_days_rarely_asks_and_speeds_up_when_a_pod_chang
     cluster, clock = Cluster(), ManualClock()
     pending = cluster.create("web-0")
     cluster.put(b"two", canary=True)
-    api: Any = SimpleNamespace(request=cluster._list, may_restart=cluster._may_restart)
+    api: Any = SimpleNamespace(request=cluster._list, may_restart=cluster._may_restart, may_evict=cluster._may_evict)
     observer = PodObserver(api, "raftsafe", clock)
 
     async def count_lists(steps: int, seconds: float = 1.0) -> int:
