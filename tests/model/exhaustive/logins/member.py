@@ -95,7 +95,7 @@ class Canaries(CanaryDriver):
         self._verdict = verdict
         await self._lead(self._active_canaries())
 
-    async def _decide(self, record, reports):
+    async def _decide(self, record, reports, connected):
         return self._verdict
 
 
