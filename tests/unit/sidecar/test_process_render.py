@@ -104,7 +104,8 @@ async def test_failed_template_keeps_its_old_file_and_reports_the_cause(rig, wai
     node.put("shop/db", 2, {"user": CANARY, "password": b"p2"})
     await wait_until(lambda: last_receipt(node).error == "render_failed")
     said = last_receipt(node).report.render
-    assert said == "app.conf: line 1: a value is missing or has the wrong type: db has no field salt"
+    cause = "nothing has the computed name or index, which is not shown"  # the field's name depends on a value
+    assert said == f"app.conf: line 1: a value is missing or has the wrong type: {cause}"
     assert last_receipt(node).placed == {"shop/db": 2} and last_receipt(node).report.unrendered == ("shop/db",)
     await wait_until(lambda: rig.status()["render"] == said)  # it follows the receipt
     assert rig.status()["error"] == "render_failed"
@@ -117,7 +118,7 @@ async def test_failed_template_keeps_its_old_file_and_reports_the_cause(rig, wai
     process.send_signal(signal.SIGTERM)
     out, err = await process.communicate()
     assert (
-        err.count(b"has no field salt (render_failed); all other files are still updated") == 1
+        err.count(b"which is not shown (render_failed); all other files are still updated") == 1
         and CANARY not in out + err
     )
 
