@@ -254,7 +254,7 @@ def put(
     client = click.get_current_context().with_resource(options.client(timeout))
     if grants:
         _require_grants_kept(client, name, grants)
-    stored = write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
+    stored = _read_for_warnings(client, name, sources, canary=canary, if_version=if_version)
     values = _read_values(client, stored, sources, in_store=attributes.rotates(change), canary=canary, is_patch=False)
     body = requests.Put(
         fields=values.data,
@@ -370,6 +370,15 @@ def _note_patch_on_trial(client: Client, body: requests.Patch, answer: Written, 
     has_joined = answer.in_progress and answer.in_progress.canary == "joined"
     if body.fields and (body.canary or has_joined) and not answer.undone:
         _note_canary(client, answer.name, answer, None, with_plan=with_plan and not has_joined)
+
+
+def _read_for_warnings(
+    client: Client, name: str, sources: dict[str, Any], *, canary: bool, if_version: int | None
+) -> Secret | None:
+    """Return the secret that a put replaces, or None. A plain value has no field name to mistype, and needs none."""
+    if not (canary or any(sources[option] for option in NAMING_OPTIONS)):
+        return None
+    return write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
 
 
 def _read_values(

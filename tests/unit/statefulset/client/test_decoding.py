@@ -84,8 +84,7 @@ def test_amended_pod_keeps_its_other_json_keys(node):
     ],
 )
 def test_request_omits_default_values(node, line, target, body):
-    lookups = [("/v1/secrets/a/b?consistency=local", None)] if line.startswith("put") else []  # for its warnings
-    assert node(line, WRITTEN, stdin=b"v")[1] == [*lookups, (target, body)]
+    assert node(line, WRITTEN, stdin=b"v")[1] == [(target, body)]
 
 
 @pytest.mark.parametrize(
