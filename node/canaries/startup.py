@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from node.canaries import updates
 from node.canaries.first_pods import FirstPodWatch, WorkloadView, open_vacancy
-from node.canaries.health import Listing, PodHealth
+from node.canaries.health import HolderState, Listing, PodHealth
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
@@ -131,7 +131,7 @@ class StartupStage:
             del self.updates[name]
         for name in sorted(workloads.keys() - self.updates.keys()):
             self.updates[name] = Update(dict(skipped).get(name, ""))
-        states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
+        states = _startup_states(health)
         by_workload = listing.by_workload() if self.updates else {}
         for name, update in self.updates.items():
             pods = [pod for pod in by_workload.get(name, ()) if pod.restarts]
@@ -141,7 +141,7 @@ class StartupStage:
         self, replicas: Mapping[str, Replicas], reports: Collection[CanaryReport], health: PodHealth, listing: Listing
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
-        states = {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
+        states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._views = {
             name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept)
@@ -334,6 +334,11 @@ class StartupStage:
         tried = self.has_passed or not end.untried
         step = self.next_step(canary, frozenset(), pods.error, now, tried=tried, together=False)
         return end if step == Admission(Wave.OVER) and not self.has_passed else step
+
+
+def _startup_states(health: PodHealth) -> dict[str, HolderState]:
+    """Return the states of the listed pods that started with the version, by UID."""
+    return {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
 
 
 def _has_passed_first_pod(canary: Canary) -> bool:
