@@ -164,7 +164,7 @@ def _outage_start(outages: dict[str, Outage], member: Member) -> float:
 
 def _outages(facts: Facts) -> dict[str, Outage]:
     """Return the outage of each member that is disconnected and whose Kubernetes node has failed or was drained. An
-    outage starts when it is first observed, and again whenever the Node's readiness changes or it is drained anew.
+    outage starts when it is first observed, and again whenever the Node's readiness changes or it is drained again.
     """
     outages = {}
     for member in facts.members.values():
