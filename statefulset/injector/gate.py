@@ -12,9 +12,9 @@ from fractions import Fraction
 from typing import Any, Final
 
 from statefulset.injector import pods
+from statefulset.injector.amounts import KINDS
 from statefulset.injector.annotations import parse_quantity
 from statefulset.injector.pods import INIT, SIDECAR, Container, Pod
-from statefulset.injector.resources import KINDS
 from statefulset.injector.workloads import TOKEN_PATH
 
 _SCRIPT: Final = r"""trap 'exit 143' TERM
@@ -38,7 +38,6 @@ Resources = dict[str, dict[str, str]]
 
 def container(pod: Pod, sidecar: Container, target: str) -> dict[str, Any]:
     """Return the gate for this sidecar, which writes to the directory `target`."""
-    memory = [mount for mount in sidecar["volumeMounts"] if mount["name"] in (pods.VOLUME, pods.REPLACED_VOLUME)]
     # The API server would add its token afterwards, and then call the webhook again.
     token = [mount for mount in sidecar["volumeMounts"] if mount["mountPath"] == TOKEN_PATH]
     return {
@@ -46,7 +45,7 @@ def container(pod: Pod, sidecar: Container, target: str) -> dict[str, Any]:
         **{key: sidecar[key] for key in ("image", "imagePullPolicy", "securityContext")},
         "command": ["sh", "-c", _SCRIPT % {"target": target, "files": pods.FILES_PATH}],
         "resources": _resources(pod, sidecar["resources"]),
-        "volumeMounts": [*({**mount, "readOnly": True} for mount in memory), *token],
+        "volumeMounts": [*({**mount, "readOnly": True} for mount in pods.memory_mounts(sidecar)), *token],
     }
 
 

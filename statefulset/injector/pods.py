@@ -110,6 +110,11 @@ def volumes_by_name(pod: Pod) -> dict[str, Mapping[str, Any]]:
     return {entry["name"]: entry for entry in reversed(pod["spec"].get("volumes") or ())}
 
 
+def memory_mounts(container: Container) -> list[dict[str, Any]]:
+    """Return the container's mounts of the memory volumes that injection adds."""
+    return [mount for mount in container.get("volumeMounts") or () if mount["name"] in (VOLUME, REPLACED_VOLUME)]
+
+
 def security_context(pod: Pod) -> Mapping[str, Any]:
     return pod["spec"].get("securityContext") or {}
 

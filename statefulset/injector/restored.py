@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from sidecar.settings import render_rules, replacement
 from statefulset.injector import pod_files, pods
 from statefulset.injector.annotations import Options
 from statefulset.injector.patch import IDENTITY_PATH, REPLACED_PATH, InjectorSettings
-from statefulset.injector.pods import REPLACED_VOLUME, VOLUME, VOLUME_PATH, Container, Pod
+from statefulset.injector.pods import VOLUME, VOLUME_PATH, Container, Pod
 
 _CLEANUP: Final = "raftsafe-cleanup"
 _RESTORE_HELPERS: Final = ("restore-wait", "restic-wait")
@@ -44,7 +44,7 @@ def without_restored_files(pod: Pod) -> Pod:
     inits, sidecar = list(pod["spec"].get("initContainers") or ()), pods.sidecar(pod)
     if sidecar is None or sidecar not in inits or not _is_from_webhook(sidecar):
         return pod
-    is_filled = any(container["name"] in _RESTORE_HELPERS and _memory_mounts(container) for container in inits)
+    is_filled = any(container["name"] in _RESTORE_HELPERS and pods.memory_mounts(container) for container in inits)
     if not is_filled or any(container["name"] == _CLEANUP for container in inits):
         return pod
     cleanup = {
@@ -52,7 +52,7 @@ def without_restored_files(pod: Pod) -> Pod:
         **{key: sidecar[key] for key in ("image", "imagePullPolicy", "resources", "securityContext") if key in sidecar},
         "command": ["python3", "-c", _CLEANUP_SCRIPT, f"{VOLUME_PATH}/..cleaned-$(POD_UID)", *_SIDECAR_DIRECTORIES],
         "env": [{"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}],
-        "volumeMounts": _memory_mounts(sidecar),
+        "volumeMounts": pods.memory_mounts(sidecar),
     }
     inits.insert(inits.index(sidecar), cleanup)
     return {**pod, "spec": {**pod["spec"], "initContainers": inits}}
@@ -80,10 +80,6 @@ def _is_from_webhook(container: Container) -> bool:
     mounts = {mount["name"]: mount["mountPath"] for mount in container.get("volumeMounts") or ()}
     has_our_mounts = mounts.get(pods.IDENTITY) == IDENTITY_PATH and mounts.get(VOLUME) == VOLUME_PATH
     return container["name"] in pods.INJECTED_CONTAINERS and has_our_mounts
-
-
-def _memory_mounts(container: Container) -> list[dict[str, Any]]:
-    return [mount for mount in container.get("volumeMounts") or () if mount["name"] in (VOLUME, REPLACED_VOLUME)]
 
 
 def _short_name(secret: str) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from statefulset.injector import resources, restart, tools
+from statefulset.injector import amounts, restart, tools
 from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
 from statefulset.injector.pods import Pod, deep_copy
 from statefulset.injector.replacement import environment, volumes
@@ -103,9 +103,7 @@ def _default_requests(spec: Document) -> None:
     """Sets missing requests from limits, as the API server does in a pod but not in a template."""
     for container in _containers(spec):
         _set_defaults(container, "requests", (container.get("resources") or {}).get("limits") or {})
-    # A missing pod-level request is the containers' total if any of them has a request, and otherwise the pod's limit.
-    if pod_limits := (spec.get("resources") or {}).get("limits"):
-        _set_defaults(spec, "requests", {**pod_limits, **resources.container_requests({"spec": spec})})
+    _set_defaults(spec, "requests", amounts.pod_level_requests({"spec": spec}))
 
 
 def _apply_limit_ranges(spec: Document, policies: Iterable[Mapping[str, Any]]) -> None:

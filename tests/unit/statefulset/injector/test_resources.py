@@ -9,6 +9,7 @@ import pytest
 
 from statefulset.injector import resources
 from statefulset.injector.annotations import MODES, Options
+from statefulset.injector.constraints import Constraints
 from statefulset.kube import scheduling
 
 from .conftest import ask, container, denial, patched, pod
@@ -166,7 +167,7 @@ def test_no_room_is_reported_only_if_no_size_is_valid(seed):
             {"status": {"hard": {"cpu": f"{dice.randint(6, 9)}m", "limits.cpu": f"{dice.randint(9, 14)}m"}}},
         )
         options = Options(mode=dice.choice(MODES), policies=policies)
-        rules = resources._Constraints(what, options, "cpu")
+        rules = Constraints(what, options, "cpu")
         sizes = (resources.Size(request, limit) for limit in (None, *range(15)) for request in range(10))
         assert any(map(rules.allows, sizes)) != ("leaves no cpu" in str(resources.fit(what, options).warnings))
 
