@@ -25,7 +25,7 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, RenderRule
+from sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, NOT_IN_PLACE, RenderRule
 from sidecar.wire import names
 
 MAX_RENDERED_BYTES: Final = 1 << 20
@@ -90,7 +90,7 @@ def needed_secrets(
             raise RemovedSecretError(rule.title, name)
     for name in wanted:
         if name not in available:
-            raise RenderError(f"{rule.title}: {name} is not in place")
+            raise RenderError(f"{rule.title}: {name} {NOT_IN_PLACE}")
     return list(dict.fromkeys(wanted))
 
 

@@ -35,6 +35,8 @@ FILTERS: Final = ("sh", "json", "yaml", "properties", "b64encode", "b64decode", 
 """The filters that templates have in addition to those of Jinja2."""
 MAX_DEPTH: Final = 4
 """The maximum number of components in a rendered file's path."""
+NOT_IN_PLACE: Final = "is not in place"
+"""Follows a missing secret's name in a render error. `safe doctor` reads it from every release, so do not reword it."""
 ALL_FIELDS: Final = "*"
 CONFIG_MAPS: Final = "/run/raftsafe/configmaps"
 """The template `configmap/NAME:KEY` is the file NAME/KEY in this directory, which the webhook mounts."""

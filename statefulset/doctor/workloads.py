@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from node.model import cut_off
 from node.model.answers import Sidecar
+from sidecar.settings.render_rules import NOT_IN_PLACE
 from sidecar.wire import reasons
 from statefulset import DOCS, output
 from statefulset.client import merge, notify_checks
@@ -255,7 +256,7 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
 
 def _only_lacks_secrets(sidecar: Sidecar) -> bool:
     """Return whether files cannot be rendered only because of secrets that another check reports as missing."""
-    endings = tuple(f": {name} is not in place" for name in missing_secrets(sidecar))
+    endings = tuple(f": {name} {NOT_IN_PLACE}" for name in missing_secrets(sidecar))
     causes = (sidecar.render or "").split("; ")
     return sidecar.error == reasons.RENDER_FAILED and all(cause.endswith(endings) for cause in causes)
 
