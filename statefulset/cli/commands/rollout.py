@@ -114,7 +114,9 @@ def _applier_cause(progress: Rollout) -> str:
 def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
     if progress.unused and not (progress.canary and progress.canary.is_replacing_pods):
-        return f"{subject}: no pod uses this secret; check its grants"
+        # Only running pods are known. If the store has refused none, the pods may still be waiting to start.
+        advice = "check its grants" if progress.pods else "if one should, check that it has started and is granted it"
+        return f"{subject}: no pod uses this secret; {advice}"
     pods, canary = progress.counted, progress.canary
     total = output.counted(len(pods), "pod")
     failed = sum(1 for pod in pods if pod.notification_failed)

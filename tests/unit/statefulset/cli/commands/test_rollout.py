@@ -168,6 +168,11 @@ def test_pods_that_wait_for_a_grant_are_shown_and_nobody_uses_the_secret(safe, s
     assert states == ["lacks payments/db: it is not granted to this service account"] * 2
 
 
+def test_grants_alone_are_not_blamed_if_no_pod_has_asked_for_the_secret(safe, stored):
+    result = safe("rollout", "status", "payments/db")
+    assert result.code == 0 and "no pod uses this secret" in result.text and "check that it has started" in result.text
+
+
 def test_the_first_line_counts_failed_notifications_and_the_exit_code_stays(safe, stored):
     for number, error in enumerate(("", "HUP to nginx: Operation not permitted", RESTART_DUE)):
         stored.node.sidecars.add(f"api-{number}", {"payments/db": 2}, report=Report(notify=error))
