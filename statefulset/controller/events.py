@@ -26,7 +26,7 @@ from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.restart_api import may_restart
 from statefulset.controller.secrets import SAFE_SECRETS_PATH
 from statefulset.controller.store import Store
-from statefulset.controller.trouble import Trouble
+from statefulset.controller.trouble import Metadata, Trouble
 from statefulset.injector.patch import INJECTED
 from statefulset.kube.api import NAMES_ONLY, Api, Document, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -36,6 +36,7 @@ log = logging.getLogger("safe-control")
 PODS: Final = kube_paths.PODS.everywhere()
 ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!="
 """Selects pods that are scheduled and have not terminated. This includes Pending pods that wait for their sidecar."""
+_PENDING_PODS: Final = "status.phase=Pending,spec.nodeName!="
 _POD: Final = ("v1", "Pod")
 TIME_BUDGET_SECONDS: Final = 5.0
 """How long one pass may spend on explaining troubles and writing their Events."""
@@ -77,7 +78,7 @@ class PodEvents:
             report = self._store.sidecars()
         except ClientError as error:
             if error.exit_code == UNAVAILABLE:
-                self._write_due(self._waiting, self._waiting_for_store(()))
+                self._write_due(self._waiting, self._waiting_for_store(self._pending(), ()))
                 raise UnavailableError(f"sidecars: {error.message}") from None
             # A permission is missing, as after upgrading only the image. An immediate retry would fill the audit log.
             log.warning("sidecars: %s; are the manifests as new as this image?", error.message)
@@ -86,16 +87,35 @@ class PodEvents:
         may_restart_in = functools.cache(functools.partial(may_restart, self._api))
         troubles = trouble.troubles_of_sidecars(injected, report.receipts, report.stale, report.whole, may_restart_in)
         blocking_rotation = trouble.cannot_follow(injected, report.receipts, self._generated(report.receipts))
-        self._write_due(self._sidecars, (*troubles, *blocking_rotation, *self._cannot_notify(report.receipts)))
-        self._write_due(self._waiting, self._waiting_for_store(report.receipts))
+        pending = self._pending()
+        inits = self._unconnected_inits(pending, report.receipts) if report.whole else ()
+        self._write_due(self._sidecars, (*troubles, *blocking_rotation, *inits, *self._cannot_notify(report.receipts)))
+        self._write_due(self._waiting, self._waiting_for_store(pending, report.receipts))
 
-    def _waiting_for_store(self, receipts: Sequence[Sidecar]) -> list[Trouble]:
+    def _pending(self) -> list[Metadata]:
+        """Return the injected pods that are scheduled, but whose application has not started."""
+        pods = self._pods(labelSelector=INJECTED, fieldSelector=_PENDING_PODS)
+        return [trouble.summary(pod) for pod in pods if not pod.get("deletionTimestamp")]
+
+    def _unconnected_inits(self, pending: Sequence[Metadata], receipts: Sequence[Sidecar]) -> Iterator[Trouble]:
+        """Yield the troubles of pods in mode init that reach no store node. Only their status tells them from pods that
+        have their files, so they are listed again, in the namespaces that have one.
+        """
+        suspects = trouble.inits_without_connection(pending, receipts)
+        this_pass = Pass()
+        for namespace in sorted({namespace for namespace, _ in suspects}):
+            with this_pass.step(f"init containers in {namespace}"):
+                path = kube_paths.PODS.within(namespace)
+                pods = self._api.items(path, labelSelector=INJECTED, fieldSelector=_PENDING_PODS)
+                yield from trouble.still_fetching(pods, suspects)
+
+    def _waiting_for_store(self, pending: Sequence[Metadata], receipts: Sequence[Sidecar]) -> list[Trouble]:
         """Return a trouble for each pending pod that has not reached the store, if the cause is evident."""
         reached = {(receipt.namespace, receipt.pod) for receipt in receipts}
         waiting = [
             (pod["namespace"], pod["name"], pod.get("uid", ""))
-            for pod in self._pods(labelSelector=INJECTED, fieldSelector="status.phase=Pending,spec.nodeName!=")
-            if (pod["namespace"], pod["name"]) not in reached and not pod.get("deletionTimestamp")
+            for pod in pending
+            if (pod["namespace"], pod["name"]) not in reached
         ]
         if not waiting or not (cause := store_outage.find_cause(self._api, self._namespace)):
             return []

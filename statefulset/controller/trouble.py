@@ -23,7 +23,8 @@ from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM_NAMESPACES
 from statefulset.injector.annotations import PREFIX, SKIPPED, STATUS, PodDenied, asks_for_injection
 from statefulset.injector.patch import INJECTED
-from statefulset.kube import pod_summary
+from statefulset.injector.pods import INIT
+from statefulset.kube import pod_status, pod_summary
 from statefulset.kube.pod_summary import pick
 
 SHORT_DELAY_SECONDS: Final = 45.0
@@ -125,6 +126,20 @@ def troubles_of_sidecars(
         if pod_receipt is not None and pod_receipt.connected:
             yield from _troubles_of_sidecar(metadata, pod_receipt, stale)
         elif whole and _sidecar_keeps_running(metadata):
+            yield _trouble_of(metadata, reasons.DISCONNECTED, LONG_DELAY_SECONDS)
+
+
+def inits_without_connection(pods: Iterable[Metadata], receipts: Iterable[Sidecar]) -> set[tuple[str, str]]:
+    """Return the namespace and name of each pod in mode init that is not connected. It may already have its files."""
+    connected = {(receipt.namespace, receipt.pod) for receipt in receipts if receipt.connected}
+    return {(pod["namespace"], pod["name"]) for pod in pods if not _sidecar_keeps_running(pod)} - connected
+
+
+def still_fetching(pods: Iterable[Mapping[str, Any]], unconnected: Collection[tuple[str, str]]) -> Iterator[Trouble]:
+    """Yield a trouble for each of the unconnected pods whose init container is running. `pods` include their status."""
+    for pod in pods:
+        metadata = pod["metadata"]
+        if (metadata["namespace"], metadata["name"]) in unconnected and pod_status.is_container_running(pod, INIT):
             yield _trouble_of(metadata, reasons.DISCONNECTED, LONG_DELAY_SECONDS)
 
 

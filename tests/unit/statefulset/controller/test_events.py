@@ -136,6 +136,19 @@ def test_only_pods_that_need_a_connection_are_reported_as_disconnected(api, pod_
     assert (event["reason"], event["involvedObject"]["name"]) == ("SidecarNotConnected", "lost")
 
 
+def test_pod_in_mode_init_is_reported_only_while_it_waits_without_a_connection(api, pod_events, clock, server):
+    running, done = {"running": {}}, {"terminated": {"exitCode": 0}}
+    for name, state in {"lost": running, "connected": running, "has-files": done, "pulling": {"waiting": {}}}.items():
+        metadata = {"name": name, "namespace": "shop", "labels": LABELS, "annotations": {"raftsafe.io/mode": "init"}}
+        status = {"phase": "Pending", "initContainerStatuses": [{"name": "raftsafe-init", "state": state}]}
+        api.cluster.put("", "pods", make_pod(api, name, metadata=metadata) | {"status": status})
+    server.node.sidecars.add("connected", {}, namespace="shop", mode="init")
+    look(pod_events, clock)
+    look(pod_events, clock, LONG_DELAY_SECONDS)
+    events = [each for each in api.cluster.list("", "events", "") if each["reason"] == "SidecarNotConnected"]
+    assert [each["involvedObject"]["name"] for each in events] == ["lost"]
+
+
 def test_known_troubles_are_reported_without_a_quorum(api, pod_events, clock, server):
     make_pod(api, "web")
     server.node.sidecars.add("web", {}, namespace="shop")
