@@ -19,7 +19,7 @@ images:
 imagePullSecrets: []
 
 # StorageClass and size of each store node's volume. The class null is the cluster's default, and "" is none, for
-# static volumes. Class and size cannot be changed after installation.
+# static volumes. `helm upgrade` alone cannot change them; see docs/operating.md.
 storageClass: $storage_class
 storageSize: $storage_size
 # No volumes, for evaluation: a pod that is deleted loses its data. storageClass and storageSize are then ignored.

@@ -54,10 +54,35 @@ and `safe-control` have none. A metric that says "whether" is 1 or 0. The `rafts
 No label names a secret, a pod or a user. `secret_namespace` covers the {largest} largest namespaces and the {fullest} nearest
 to a [quota](../teams.md#quotas).
 
-| Metric | Type | Labels | Meaning | Used by the [alerts](../troubleshooting.md#alerts) |
+| Metric | Type | Labels | Meaning | Used by the [alerts](alerts.md) |
 |---|---|---|---|---|
 {rows}
 """
+ALERTS = """\
+# Alerts
+
+<!-- Generated from statefulset/components/monitoring/alerts.yaml. Edit that, and run: {command} -->
+
+These come with [monitoring](../install.md#6-monitor-the-store). A critical alert should page someone, and a warning can wait
+until morning. In a firing alert, names and numbers replace N and the other words in capitals, such as NAMESPACE.
+
+| Alert | Severity | Meaning | Remedy |
+|---|---|---|---|
+{rows}
+
+`RaftsafeControlDown` and `RaftsafeVotersShareMachine` require kube-state-metrics. Unlike `safe doctor`, the latter
+ignores tolerations, node selectors and affinity.
+"""
+PLACEHOLDERS = {
+    r"\{\{ range .*\{\{ end \}\}": " NAMESPACES.",
+    r"\{\{ \$value \| humanize1024 \}\}B": "SIZE",
+    r"\{\{ \$value \| humanizeDuration \}\}": "TIME",
+    r"\{\{ \$value \| humanizePercentage \}\}": "N%",
+    r"\{\{ \$value[^}]*\}\}": "N",
+    r"\{\{ \$labels\.to \}\}": "DESTINATION",
+    r"\{\{ \$labels\.(?:secret_)?(\w+) \}\}": lambda label: label[1].upper(),
+}
+"""What the page shows for each of Prometheus' template expressions. The first match applies."""
 
 
 def code(names: Iterable[str], separator: str = ", ") -> str:
@@ -114,13 +139,31 @@ def described_labels(family: Metric) -> Iterator[str]:
         yield f"`{label}`" + (f" ({', '.join(values)})" if values else "")
 
 
-def metrics() -> str:
+def alert_rules() -> list[dict]:
     (rules,) = (each for each in manifests.load(manifests.MONITORING) if each["kind"] == "PrometheusRule")
-    alerts = {rule["alert"]: rule["expr"] for group in rules["spec"]["groups"] for rule in group["rules"]}
+    return [rule for group in rules["spec"]["groups"] for rule in group["rules"]]
+
+
+def with_placeholders(text: str) -> str:
+    for expression, placeholder in PLACEHOLDERS.items():
+        text = re.sub(expression, placeholder, text)
+    return text
+
+
+def alerts() -> str:
+    rows = []
+    for rule in sorted(alert_rules(), key=lambda rule: (rule["labels"]["severity"], rule["alert"])):
+        summary, remedy = (with_placeholders(rule["annotations"][key]) for key in ("summary", "remedy"))
+        rows.append(f"| `{rule['alert']}` | {rule['labels']['severity']} | {summary} | {remedy} |")
+    return ALERTS.format(command=COMMAND, rows="\n".join(rows))
+
+
+def metrics() -> str:
+    expressions = {rule["alert"]: rule["expr"] for rule in alert_rules()}
     rows = []
     for family in families():
         name = family.name + ("_total" if family.type == "counter" else "")
-        users = [alert for alert, expression in alerts.items() if re.search(rf"\b{name}(_bucket)?\b", expression)]
+        users = [alert for alert, text in expressions.items() if re.search(rf"\b{name}(_bucket)?\b", text)]
         meaning = family.documentation[0].upper() + family.documentation[1:]
         rows.append(f"| `{name}` | {family.type} | {', '.join(described_labels(family))} | {meaning} | {code(users)} |")
     return METRICS.format(
@@ -131,7 +174,7 @@ def metrics() -> str:
     )
 
 
-PAGES: dict[str, Callable[[], str]] = {"helm-values.md": helm_values, "metrics.md": metrics}
+PAGES: dict[str, Callable[[], str]] = {"alerts.md": alerts, "helm-values.md": helm_values, "metrics.md": metrics}
 
 if __name__ == "__main__":
     for page, generate in PAGES.items():

@@ -16,6 +16,10 @@ def test_a_generated_page_is_current(page: str) -> None:
     assert (REFERENCE / page).read_text("utf-8") == PAGES[page](), f"docs/reference/{page} is stale; run: {COMMAND}"
 
 
+def test_the_alerts_page_has_no_template_expression() -> None:
+    assert re.findall(r"\{\{.*", (REFERENCE / "alerts.md").read_text("utf-8")) == []
+
+
 def test_every_value_that_the_chart_accepts_is_on_its_page() -> None:
     shown = set(re.findall(r"`([\w.]+)[:`]", (REFERENCE / "helm-values.md").read_text("utf-8")))
     shown |= {f"{workload}.{key}" for workload in WORKLOADS for key in shown}

@@ -1,4 +1,4 @@
-"""The manual's tables list every variable, annotation, code, Event reason, check and alert in the source."""
+"""The manual's tables list every variable, annotation, code, Event reason and check in the source."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import pytest
 from node.store.levels import RELEASES
 from sidecar.settings import environment as of_sidecar
 from sidecar.wire import reasons
-from statefulset import manifests
 from statefulset.cli import group
 from statefulset.client import connection, discovery
 from statefulset.controller import secrets, trouble
@@ -95,9 +94,3 @@ def test_every_check_of_the_doctor_is_a_row() -> None:
     modules = {sys.modules[check.__module__] for check in findings.CHECKS}
     found = {name for module in modules for name in re.findall(r'Finding\(\s*"([a-z]+)"', text(module))}
     assert {"quorum", "access"} <= found <= set(names("troubleshooting.md", "Reasons"))
-
-
-def test_every_alert_is_a_row() -> None:
-    rules = next(each for each in manifests.load(manifests.MONITORING) if each["kind"] == "PrometheusRule")
-    found = [rule["alert"] for part in rules["spec"]["groups"] for rule in part["rules"]]
-    assert sorted(names("troubleshooting.md", "Alerts")) == sorted(found)
