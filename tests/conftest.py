@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
@@ -21,6 +23,7 @@ from hypothesis.internal.conjecture import providers
 os.environ.pop("COLUMNS", None)
 # A pytest that a test starts must not add to this file.
 SKIPPED_FILE = os.environ.pop("RAFTSAFE_SKIPPED", None)
+SLOW_FILE = re.compile(r"^pytestmark = .*mark\.(slow|nightly)\b", re.MULTILINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -39,6 +42,14 @@ def pytest_configure(config: pytest.Config) -> None:
     if repeatable:
         # Hypothesis also draws constants from the local modules that happen to be imported, and has no setting for it.
         providers.is_local_module_file = lambda _path: False
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import a file whose tests would all be deselected as slow. Every worker would have to."""
+    omits_slow_tests = config.getoption("quick") or config.getoption("markexpr") == "not slow"
+    if omits_slow_tests and collection_path.match("test_*.py") and SLOW_FILE.search(collection_path.read_text("utf-8")):
+        return True
+    return None  # other hooks decide
 
 
 def pytest_make_parametrize_id(val: object) -> str | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+
 import msgspec
 from msgspec import inspect
 
@@ -9,11 +11,12 @@ from statefulset.client.decoding import decode, to_json
 
 EMPTY = {inspect.StrType: "", inspect.IntType: 0, inspect.BoolType: False, inspect.DictType: {}}
 EMPTY |= {inspect.VarTupleType: [], inspect.UnionType: None}
+_type_info = functools.cache(inspect.type_info)
 
 
 def made(kind, **fields):
     """Return a response as the client decodes it. Required fields that are not given are empty."""
-    return decode(_filled(inspect.type_info(kind), fields), kind, "a test")
+    return decode(_filled(_type_info(kind), fields), kind, "a test")
 
 
 def _filled(kind, value):

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 
 def is_always_true(condition: ast.expr) -> bool:
     """Return whether the condition, or an operand of its `and` or `or`, is true whatever the code under test does."""

@@ -134,6 +134,7 @@ def call(served: Any) -> Any:
     return call
 
 
+@pytest.mark.slow
 def test_the_document_that_is_served_is_the_one_that_is_tested(served: Any) -> None:
     assert served.call("GET", "/v1/openapi.json") == json.loads(json.dumps(DOCUMENT))
 

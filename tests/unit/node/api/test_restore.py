@@ -14,6 +14,8 @@ from node.store.records import Access, Limits
 
 from .test_backup import encoded, filled, restored, transfer
 
+pytestmark = pytest.mark.slow
+
 HOUR = 3_600_000
 
 

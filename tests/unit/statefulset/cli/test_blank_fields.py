@@ -11,6 +11,8 @@ from node.model import requests, routes
 from statefulset.cli import blank_fields, options
 from statefulset.client.errors import ClientError
 
+pytestmark = pytest.mark.slow
+
 STORED = "made"
 """As long as `null`, so that its size alone does not reveal the difference."""
 BLANKS = {"": b"", "#x9kQ": b"", "null": b"null", "~": b"~", "{base64: null}": b"\x9e\xe9e", "{base64: }": b""}

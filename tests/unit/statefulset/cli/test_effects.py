@@ -11,6 +11,8 @@ from node.api import views
 from node.store.applier import Applying
 from statefulset.client import appliers
 
+pytestmark = pytest.mark.slow
+
 NAME = "payments/db"
 ROTATING = ("--generate", "key=bytes:16", "--rotate-every", "30d", "--overlap", "1h")
 

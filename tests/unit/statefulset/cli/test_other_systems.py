@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 WITHOUT_LINUX = r"""
 import ctypes, fcntl, os, re, resource, select, signal, socket, sys, sysconfig, time, urllib.request
 

@@ -17,6 +17,8 @@ from ....fakes.safe_command import shell
 from . import test_evidence
 from .test_evidence import NAME
 
+pytestmark = pytest.mark.slow
+
 kubernetes = test_evidence.kubernetes
 
 

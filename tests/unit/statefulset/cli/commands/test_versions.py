@@ -14,6 +14,8 @@ import pytest
 
 from sidecar.wire.messages import Report
 
+pytestmark = pytest.mark.slow
+
 
 def screen(safe, *args):
     """Exit code and everything shown, with a terminal as standard output and no standard input."""
