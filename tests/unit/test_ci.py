@@ -27,6 +27,7 @@ SCHEDULED_ONLY = {
     "machines": "repeats the replacement of a member with every machine",
     "combined": "repeats the operations and faults of CI in pairs",
     "twins": "repeats the power cut and the waiting pods of CI with more outages",
+    "applications": "repeats the canaries of the lab and the rotations of the integrations with more applications",
     "release": "checks the publication, which cannot harm an installed store",
     "audit-deps": "needs the vulnerability database",
 }

@@ -54,7 +54,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="one rotation, and by default only the examples")
     parser.add_argument("--cases", default="", metavar="REGEX", help="select cases of matrix, reach or takeover")
     parser.add_argument("--patience", type=float, default=300, help="seconds for each step (default: %(default)s)")
-    parser.add_argument("--build-only", action="store_true", help="only build the examples' image, for a later run")
     arguments = parser.parse_args()
     if unknown := set(arguments.examples) - set(PARTS):
         parser.error(f"there is no example {', '.join(sorted(unknown))}")
@@ -138,9 +137,6 @@ def run_examples(store: Store, examples: Sequence[Example], rotations: int) -> l
 def main() -> int:
     arguments, began = parse_arguments(), time.monotonic()
     host.check()
-    if arguments.build_only:
-        images.from_dockerfile(EXAMPLES, IMAGE)
-        return 0
     with contextlib.ExitStack() as closing:
         store = prepare(closing, machines=4 if REACH in arguments.examples else 3)
         kinds = [KINDS[name] for name in dict.fromkeys(arguments.examples) if name in KINDS]

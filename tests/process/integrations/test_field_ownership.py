@@ -26,6 +26,7 @@ from .programs import need
 HOOKS = f"{API_GROUP}/mutatingwebhookconfigurations/raftsafe"
 VALIDATING_HOOKS = f"{API_GROUP}/validatingwebhookconfigurations/raftsafe"
 ARGO = ("--server-side", "--field-manager=argocd-controller")
+HELM_VERSIONS = [pytest.param(3, marks=pytest.mark.nightly), 4]
 CA = trustme.CA().cert_pem.bytes().decode()
 
 
@@ -99,7 +100,7 @@ def old_chart(charts):
     return charts / "old"
 
 
-@pytest.mark.parametrize("major", host.HELM)
+@pytest.mark.parametrize("major", HELM_VERSIONS)
 def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, major):
     cluster.helm(major, "install", "safe", old_chart, "--set", "replicas=5")
     cluster.keep()
@@ -116,7 +117,7 @@ def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, maj
     assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({"0.2.0"}, 5, 1)
 
 
-@pytest.mark.parametrize("tool", [*host.HELM, "server-side apply"])
+@pytest.mark.parametrize("tool", [*HELM_VERSIONS, "server-side apply"])
 def test_edits_by_hand_are_undone_until_another_tool_takes_over(cluster, charts, tool):
     cluster.kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
     cluster.edit("kubectl-edit", EDITED_TIMEOUT)

@@ -179,7 +179,7 @@ class Team:
     [
         (PostgreSQL, "My-App", ("username", "DB_PASS")),
         (MySQL, "billing", ("MYSQL_USER", "MYSQL_PWD")),
-        (MariaDB, "My-App", ("db-login", "db-password")),
+        pytest.param(MariaDB, "My-App", ("db-login", "db-password"), marks=pytest.mark.nightly),
         (Redis, "default", ("username", "redis-password")),
     ],
 )

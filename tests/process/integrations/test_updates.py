@@ -15,7 +15,7 @@ from ...lab import host
 from ..upgrade import builds
 from .control_plane import Store, control_plane
 from .programs import need, until
-from .test_field_ownership import ARGO, Cluster
+from .test_field_ownership import ARGO, HELM_VERSIONS, Cluster
 
 PODS = "/api/v1/namespaces/raftsafe/pods"
 CONTROLLER = {"Impersonate-User": "system:serviceaccount:kube-system:statefulset-controller"}
@@ -104,7 +104,9 @@ def test_without_safe_control_a_store_that_is_scaled_to_zero_stops(plane):
         until(lambda: pods() == ["safe-debug"], pods)
 
 
-@pytest.mark.parametrize("tool", [*host.HELM, "apply", "server-side apply"])
+@pytest.mark.parametrize(
+    "tool", [*HELM_VERSIONS, "apply", pytest.param("server-side apply", marks=pytest.mark.nightly)]
+)
 def test_the_guard_comes_with_the_upgrade_and_goes_on_the_way_back(plane, releases, tool):
     cluster = Cluster(plane.kubeconfig)
 

@@ -14,7 +14,7 @@ from ...e2e import ahead, driver, storage
 from ...e2e.documents import APP, IMAGES, STORE, installation
 from ...e2e.driver import Driver
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 Document = dict[str, Any]
 
