@@ -123,6 +123,23 @@ async def test_absent_hung_or_malformed_plugin_is_reported(socket):
         assert "returned an invalid response to Status" in await refusal_of(socket, answer, 30)
 
 
+async def test_a_plugin_that_exits_during_a_call_does_not_cancel_the_caller(socket):
+    """On Python 3.11.2, the caller's next timeout would be a cancellation, which stops the node."""
+
+    async def exit_after_the_request(reader, writer):
+        await reader.read(1)
+        await asyncio.sleep(0.05)
+        writer.close()
+
+    async with await asyncio.start_unix_server(exit_after_the_request, socket):
+        with pytest.raises(KmsError):
+            await GrpcPlugin(socket, timeout=30).status()
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await asyncio.Event().wait()
+    assert asyncio.current_task().cancelling() == 0
+
+
 @settings(max_examples=25)
 @given(st.dictionaries(st.text(max_size=8), st.binary(max_size=8), max_size=3), st.text(max_size=8), st.data())
 def test_encrypted_identity_decrypts_to_its_files_or_fails(files, key_id, data):
