@@ -268,11 +268,11 @@ class Node:
             **more,
         }
         env = {key: text for key, text in os.environ.items() if not key.startswith("SAFE_")} | settings
+        self.client = httpx.Client(transport=httpx.HTTPTransport(uds=str(self.socket)), base_url="http://node")
         program = Path(sys.executable).with_name("safe-node")
         with log.open("wb") as out:
             self.process = subprocess.Popen([program], env=env, stdout=out, stderr=out)
         self.log = log
-        self.client = httpx.Client(transport=httpx.HTTPTransport(uds=str(self.socket)), base_url="http://node")
 
     def wait_ready(self) -> None:
         def is_ready() -> bool:
