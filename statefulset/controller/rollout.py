@@ -42,7 +42,7 @@ def held_back(owner: Document, pods: Iterable[Document]) -> Iterator[Document]:
 
 def is_running(pod: Document) -> bool:
     """Return whether the pod's node runs according to its kubelet, and so may vote even if the pod is not Ready."""
-    has_process = pod_status.is_ready(pod) or "running" in (_node_container(pod).get("state") or {})
+    has_process = pod_status.is_ready(pod) or pod_status.is_container_running(pod, "node")
     return has_process and not pod_status.ended(pod)
 
 
