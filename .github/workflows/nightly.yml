@@ -71,6 +71,7 @@ jobs:
           - upgrade -- --from 6b76f071
           - upgrade -- --from e6555295
           - upgrade -- --from 3639166c
+          - upgrade -- --from ad9cab23
           - daytwo
           - attacks
           - fuzz -- --guided

@@ -13,7 +13,7 @@ from typing import Final
 from ...process.upgrade import builds
 from .compare import breaks
 
-_LAST_RELEASE: Final = "3639166c"
+_LAST_RELEASE: Final = "ad9cab23"
 _PACKAGES: Final = ("sidecar", "node", "statefulset")
 """Each comes after those that it imports, so that base classes are known."""
 
