@@ -21,7 +21,7 @@ IsSame = Callable[[Content, Content], bool]
 
 
 def repeated_versions(record: Record, is_same: IsSame) -> set[int]:
-    """Return the versions since the way back that a rollback skips, because they have the settled value."""
+    """Return the versions since the way back, which all have the settled value."""
     if record.is_held and record.released().attributes.start_ms != record.settled().attributes.start_ms:
         return set()  # the rollback is for a version that is scheduled
     return {old.version for old, repeats in _versions_to_way_back(record, is_same) if repeats}
@@ -62,6 +62,15 @@ def keeping_way_back(record: Record | None, put: commands.Put, is_same: IsSame) 
 def way_back(record: Record, is_same: IsSame) -> int:
     """Return the number of the last version with another value than the settled one, or 0."""
     return next((old.version for old, repeats in _versions_to_way_back(record, is_same) if not repeats), 0)
+
+
+def has_only_way_back(record: Record) -> bool:
+    """Return whether a quota has removed the previous version, which had the current value, to keep the way back.
+
+    A canary or an applier also keeps a version beyond a gap, but then the missing ones never reached all pods.
+    """
+    has_gap = bool(record.history) and record.history[-1].version < record.version - 1
+    return has_gap and record.canary is None and record.waves is None and not record.attributes.applier
 
 
 def is_on_trial(record: Record | None, put: commands.Put, is_same: IsSame) -> bool:

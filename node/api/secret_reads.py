@@ -78,7 +78,13 @@ def history_of(api: AdminApi, record: Record) -> History:
         )
         for version in (record.content(), *reversed(record.history))
     )
-    return History(name=record.name, deleted=record.deleted, canary=views.canary(record), versions=versions)
+    return History(
+        name=record.name,
+        deleted=record.deleted,
+        canary=views.canary(record),
+        versions=versions,
+        previous_removed=repeats.has_only_way_back(record) or UNSET,
+    )
 
 
 async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:

@@ -227,7 +227,7 @@ async def purge(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
 
 
 async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Written:
-    """Write an earlier version's fields as a new version: by default, the last ones that differ.
+    """Write an earlier version's fields as a new version: by default, those of the previous one.
 
     The response names any retired generated values that become valid again.
     """
@@ -246,8 +246,10 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
         answer = await api.edit(call, functools.partial(_build_rollback_with_overlap, api, name, body), body.if_version)
         restored = replace(before, attributes=target.attributes, rotation=Rotation(commands.time_ms(origin)))
         answer = replace(answer, **effects.restored_settings(before.settled(), restored))
+    elif _would_only_cost_history(api, before, command := _build_rollback(api, name, body, origin)):
+        answer = await api.edit(call, lambda _: None, body.if_version)
     else:
-        answer = await api.commit(_build_rollback(api, name, body, origin))
+        answer = await api.commit(command)
     await api.wait_until_applied(answer.index)
     record = api.services.store.get(name)
     return _with_brought_back(answer, values.revived_fields(api, record, answer.version, before) if record else ())
@@ -286,6 +288,17 @@ def _build_rollback(api: AdminApi, name: str, body: _Rollback, origin: Origin) -
     return commands.Rollback(
         **origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants, keeps=keeps
     )
+
+
+def _would_only_cost_history(api: AdminApi, record: Record | None, command: commands.Rollback) -> bool:
+    """Return whether a rollback changes nothing for pods, while its version would push others out of a full quota.
+
+    The store removes the oldest first, and so the last different value, which the user may need next.
+    """
+    is_repeat = command.keeps not in (0, command.to) and not command.with_grants
+    if not is_repeat or record is None or record.differs_by_pod or record.rotation is not None:
+        return False
+    return bool(api.predict(api.services.store.rehearsal(), command).get("pruned"))
 
 
 class _Target(NamedTuple):

@@ -236,10 +236,7 @@ class Version(Answer, frozen=True, kw_only=True):
     still_current: (
         Annotated[tuple[str, ...], doc("With compare=true: its fields whose values are still delivered.")] | UnsetType
     ) = UNSET
-    repeated: (
-        Annotated[bool, doc("The value outside a canary has been the same since, so a rollback skips it by default.")]
-        | UnsetType
-    ) = UNSET
+    repeated: Annotated[bool, doc("The value outside a canary has been the same since.")] | UnsetType = UNSET
     restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
 
 
@@ -248,6 +245,10 @@ class History(Answer, frozen=True, kw_only=True):
     deleted: bool
     canary: LastCanary = None
     versions: Annotated[tuple[Version, ...], doc("Newest first.")]
+    previous_removed: (
+        Annotated[bool, doc("A quota has removed the previous version, so a rollback must name its version.")]
+        | UnsetType
+    ) = UNSET
 
 
 class Value(Answer, frozen=True, kw_only=True):

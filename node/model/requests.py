@@ -267,7 +267,7 @@ class Rollback(Request, frozen=True, kw_only=True):
     to: Annotated[
         Positive | None,
         about(
-            "A version from the history. Default: the last one with another value that all pods have had.",
+            "A version from the history. Default: the newest older one that all pods have had.",
             hint="the older version to restore; the history lists the available ones",
         ),
     ] = None

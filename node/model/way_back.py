@@ -12,10 +12,11 @@ CANARY_ONLY_MARKS: Final = ("undone", "superseded")
 
 
 def default_version(history: History, *, with_grants: bool) -> Version:
-    """Return the newest older version that all pods have had, and that has another value. Raises Rejected.
+    """Return the newest older version that all pods have had, even if it has the same value. Raises Rejected.
 
-    While a canary runs or after its undo, that is the version before it. If no version differs, it is the previous one.
-    So it is `with_grants`, because a restore may have replaced only the grants.
+    A pipeline may write its value at every run, and roll back when a run fails. The last different value may then have
+    been retired long ago. While a canary runs or after its undo, the result is the version before it. `with_grants`
+    affects only a hint.
     """
     name, older, canary = history.name, history.versions[1:], history.canary
     settled = [version for version in older if version.mark not in CANARY_ONLY_MARKS]
@@ -28,10 +29,22 @@ def default_version(history: History, *, with_grants: bool) -> Version:
         message = f"the older versions of {name} that are kept were only delivered as canaries"
         hint = f"put a new value, or choose one from `safe history {name}` with --to"
         raise Rejected(message, code="not_found", hint=hint)
-    chosen = next((version for version in settled if with_grants or not version.repeated), settled[0])
+    chosen = settled[0]
+    if history.previous_removed:
+        message = f"the previous version of {name} was removed, because the namespace is at its quota"
+        hint = f"to restore the last different value: safe rollback {name} --to {chosen.version}"
+        raise Rejected(message, code="not_found", hint=hint)
     if chosen.mark == "deleted" and not history.deleted:
         message = f"{name} was deleted at version {chosen.version}, so that value is restored only with --to"
         hint = f"safe rollback {name} --to {chosen.version}"
         hint += " --with-grants" if with_grants or chosen.before_restore else ""
         raise Rejected(message, code="conflict", hint=hint)
     return chosen
+
+
+def last_different(history: History) -> Version | None:
+    """Return the newest older version that all pods have had with another value, unless it was deleted."""
+    settled = (version for version in history.versions[1:] if version.mark not in CANARY_ONLY_MARKS)
+    repeats = [version.version for version in history.versions if version.repeated]
+    found = next((version for version in settled if version.version < min(repeats, default=0)), None)
+    return found if found and found.mark != "deleted" else None

@@ -205,7 +205,7 @@ def _describe_state(position: int, version: Version, secret_history: History) ->
 @parsing.command()
 @options.secret_argument
 @click.option(
-    "--to", type=click.IntRange(min=1), metavar="N", help="The version to restore. Default: the last that differs."
+    "--to", type=click.IntRange(min=1), metavar="N", help="The version to restore. Default: the previous one."
 )
 @click.option("--with-grants", is_flag=True, help="Undo a restore: also the grants and window that it replaced.")
 @options.if_version_option
@@ -218,9 +218,9 @@ def rollback(
     A canary or a rotation in progress is cancelled. If the version had other generated fields, its rotation settings
     come back with it.
 
-    `safe history` lists the versions. The default is the last one with another value, however often the current value
-    was written, so a second rollback undoes the first. During a canary and after its undo, it is the version before the
-    canary. A version that failed its canary, or was deleted, comes back only with --to.
+    `safe history` lists the versions. The default is the previous one, even if it has the same value, so a second
+    rollback undoes the first. During a canary and after its undo, it is the version before the canary. A version that
+    failed its canary, or was deleted, comes back only with --to.
 
     Workloads with `notify: restart` are restarted without back-off. `safe rollout status NAME --wait` waits for that.
 
@@ -257,10 +257,8 @@ def rollback(
     restored_parts = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, with the {restored_parts} of version {to}")
     _note_rotation(answer)
-    if not with_grants and _restores_same_value(secret_history, to):
-        output.note(
-            f"warning: the value is unchanged, because version {to} has the same one; see `safe history {name}`"
-        )
+    if secret_history and not with_grants and _restores_same_value(secret_history, to):
+        _warn_of_same_value(secret_history, to)
     if undoes_one_step and not answer.brought_back:
         output.note(
             "note: a change with overlap creates up to three versions, so the current value may be unchanged; to go "
@@ -341,8 +339,18 @@ def _default_rollback_version(secret_history: History, with_grants: bool) -> int
         raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
 
 
-def _restores_same_value(secret_history: History | None, target: int) -> bool:
+def _warn_of_same_value(secret_history: History, target: int) -> None:
+    name, different = secret_history.name, way_back.last_different(secret_history)
+    advice = f"see `safe history {name}`"
+    if different:
+        advice = (
+            f"if the last different value is still valid, restore it: safe rollback {name} --to {different.version}"
+        )
+    output.note(f"warning: the value is unchanged, because version {target} has the same one; {advice}")
+
+
+def _restores_same_value(secret_history: History, target: int) -> bool:
     """Return whether the store has reported that a rollback to `target` leaves every pod with the value that it has."""
-    if secret_history is None or _has_running_canary(secret_history):
+    if _has_running_canary(secret_history):
         return False
     return any(version.version == target and version.repeated for version in secret_history.versions)

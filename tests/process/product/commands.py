@@ -89,11 +89,19 @@ class Commands:
             self.settle({})
             return None
         if said := re.search(r"at version (\d+)", out):
+            if words[0] == "rollback" and self._is_repeat_at_quota(name, secret, int(said[1])):
+                secret = self.state[name]
             require(int(said[1]) == secret.current.number, "result", f"it names another version: {out}")
         secret = self.learned(name, secret)
         settled = secret and secret.settled()
         self.settle({name: secret} if free else self._pruned({name: secret}), [settled[0]] if named and settled else [])
         return out + err
+
+    def _is_repeat_at_quota(self, name, after, version):
+        """A rollback to the same value writes no version if a quota has no room for one."""
+        before = self.state[name]
+        is_same = version == before.current.number and after.current.fields == before.current.fields
+        return is_same and not model.grows_within_quotas(self.quotas, self.state, self.state | {name: after})
 
     def learned(self, _name, secret):
         """With what only the store can know: see generated.py."""
@@ -217,7 +225,7 @@ class Commands:
         self.change(
             name,
             words,
-            lambda one: model.rollback(one, to or model.previous(one, with_grants), with_grants),
+            lambda one: model.rollback(one, to or model.previous(one), with_grants),
             named=bool(to),
         )
 

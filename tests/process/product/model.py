@@ -228,14 +228,16 @@ def promote(secret, now):
     return replace(secret, canary=None)
 
 
-def previous(secret, with_grants=False):
+def previous(secret):
     """Return the version that a rollback restores by default."""
     older = [one for one in existing(secret, deleted_too=True).versions[:-1] if one.past != "tried"]
     if secret.canary:
         older = [one for one in older if one.number == secret.canary.before]
     if not older:
         raise Refused("not_found")
-    chosen = older[-1] if secret.canary or with_grants else way_back(secret) or older[-1]
+    chosen = older[-1]
+    if chosen is secret.versions[-2] and chosen.number < secret.current.number - 1 and not secret.canary:
+        raise Refused("not_found")  # a quota has removed the previous version
     if chosen.past == "deleted" and not secret.deleted:
         raise Refused("conflict")
     return chosen.number

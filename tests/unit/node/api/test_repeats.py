@@ -49,7 +49,9 @@ async def test_last_different_value_outlasts_any_number_of_runs(api, how, more):
         await write(api, b"wrong", how, **more)
         record = api.node.store.get(NAME)
         assert record.canary is None and len(record.history) <= 10 + len(record.needed_versions)
-    assert await roll_back(api) == b"right"
+    if how != "apply" and "applier" not in more:  # otherwise no later version has reached the pods
+        assert await roll_back(api) == b"wrong"
+    assert await roll_back(api, to=1) == b"right"
 
 
 async def test_repeat_still_makes_a_version_and_honors_if_version(api):
@@ -109,13 +111,26 @@ async def test_put_without_its_canary_is_refused_once_the_value_has_changed(api)
     assert not plain.canary and b"conflict" in api.node.store.rehearsal().answer(plain)
 
 
-async def test_quota_drops_the_repeats_first(api):
+async def repeat_at_quota(api, quota_bytes):
     await write(api, b"r" * 1000)
     await write(api, b"w" * 1000)
-    await ok(api, "PATCH", "/v1/quotas", {"namespace": "payments", "bytes": 4000})
+    await ok(api, "PATCH", "/v1/quotas", {"namespace": "payments", "bytes": quota_bytes})
     for _ in range(5):
         answer = await write(api, b"w" * 1000)
-    assert answer["pruned"] and await roll_back(api) == b"r" * 1000
+    assert answer["pruned"]
+
+
+async def test_quota_drops_the_repeats_first_and_a_rollback_to_one_costs_no_other_value(api):
+    await repeat_at_quota(api, 4000)
+    assert await roll_back(api) == b"w" * 1000
+    assert await roll_back(api, to=1) == b"r" * 1000
+
+
+async def test_rollback_does_not_pass_over_a_repeat_that_a_quota_has_removed(api):
+    await repeat_at_quota(api, 3000)
+    refused = await api.call("POST", f"{PATH}/rollback", {})
+    assert refused.code == "not_found" and f"safe rollback {NAME} --to 1" in str(refused.json)
+    assert await roll_back(api, to=1) == b"r" * 1000
 
 
 async def test_rollback_does_not_pass_over_a_deletion(api):
@@ -127,7 +142,7 @@ async def test_rollback_does_not_pass_over_a_deletion(api):
 
 
 @pytest.mark.level(Level.EVIDENCE)
-async def test_store_of_the_previous_level_skips_repeats_too(api):
-    for value in (b"right", b"wrong", b"wrong", b"wrong"):
+async def test_store_of_the_previous_level_restores_the_previous_version_too(api):
+    for value in (b"retired", b"current", b"current", b"current"):
         await write(api, value)
-    assert await roll_back(api) == b"right"
+    assert await roll_back(api) == b"current"
