@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from node.canaries._bystanders import is_bystander
 from node.canaries.cut_off import must_connect
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
@@ -196,6 +197,7 @@ def _describe(
         probes_only_port=pod.probes_only_port,
         named_fields=tuple(sorted(reading.named)),
         gets_all_fields=reading.gets_all,
+        unnamed=is_bystander(record.name, pod),
         may_restart=may_restart or not pod.restarts,
         not_replaced=not_replaced,
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.start_ms),

@@ -2,7 +2,7 @@
 
 Such a pod can neither try the version nor fail with it, so its silence is no evidence either way. The canary does not
 end, and no time limit undoes it, until the pod reconnects or is deleted. A real failure still undoes it, and the user
-can promote or undo it.
+can promote or undo it. A bystander (_bystanders.py) holds nothing.
 
 Beside its report, each node announces the digests of its connected pods. A node before 0.7.0 does not, and no pod
 counts as cut off while one is a member.
@@ -14,6 +14,7 @@ import math
 from collections.abc import Iterable, Sequence, Set
 from typing import Final, TypeVar
 
+from node.canaries._bystanders import is_bystander
 from node.canaries.health import Listing
 from node.canaries.progress import POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.report import CanaryReport
@@ -62,6 +63,8 @@ class CutOffPods:
 
     def __init__(self) -> None:
         self._pods: list[Pod] = []
+        self.bystanders: list[Pod] = []
+        """The cut-off pods that the canary does not wait for."""
         self._since: dict[str, float] = {}
         """When each of them was first missed, by UID."""
         self._now = 0.0
@@ -74,9 +77,9 @@ class CutOffPods:
         if connected is None:
             return
         self._awaits_list = listing.is_pending
-        self._pods = [
-            pod for pod in listing.pods if pod_digest(*pod.key) not in connected and must_connect(secret, pod)
-        ]
+        missing = [pod for pod in listing.pods if pod_digest(*pod.key) not in connected and must_connect(secret, pod)]
+        self._pods = [pod for pod in missing if not is_bystander(secret, pod)]
+        self.bystanders = [pod for pod in missing if is_bystander(secret, pod)]
         self._since = {pod.uid: self._since.get(pod.uid, now) for pod in self._pods}
         if any(pod.restarts for pod in self.lasting):
             self._restart_excused_until = now + PROGRESS_TIMEOUT_SECONDS

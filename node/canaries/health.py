@@ -247,18 +247,19 @@ class PodHealth:
                 remaining.setdefault(pod.group, 0)
         return remaining
 
-    def evidence(self, now: float) -> Evidence:
+    def evidence(self, now: float, unawaited: Set[str] = frozenset()) -> Evidence:
         """Summarize the pods' status for the decision about the next wave.
 
-        The wave does not wait for pods that read the secret only at startup. A holder that is no longer listed was
-        deleted, and counts as disrupted.
+        The wave does not wait for pods that read the secret only at startup, or whose UID is in `unawaited`. A holder
+        that is no longer listed was deleted, and counts as disrupted.
         """
         statuses = {pod.full_name: pod.status for pod in self._listing.pods if pod.status is not None}
         deleted = {name for name, uid in self._latest_holders.items() if uid not in self.states}
         jobs = {pod.full_name for pod in self._listing.pods if pod.is_job}
         responds = not self._listing.error
+        awaited = (uid for uid, held in self._held.items() if not held.at_startup and uid not in unawaited)
         return Evidence(
-            settled=all(self._is_settled(uid, now) for uid, held in self._held.items() if not held.at_startup),
+            settled=all(self._is_settled(uid, now) for uid in awaited),
             not_ready=frozenset(name for name, status in statuses.items() if status.leaving or not status.ready) | jobs,
             disrupted=frozenset(name for name, status in statuses.items() if status.is_disrupted) | deleted,
             ready=frozenset(name for name, status in statuses.items() if status.ready and responds),

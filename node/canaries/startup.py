@@ -100,6 +100,7 @@ class StartupStage:
         self._views: dict[str, WorkloadView] = {}
         """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
         self._watches: dict[str, FirstPodWatch] = {}
+        self._bystanders: Set[str] = frozenset()
         self._began: float | None = None
         self._progress: object = None
         """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
@@ -147,6 +148,14 @@ class StartupStage:
             name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept)
             for name, update in self.updates.items()
         }
+
+    def set_bystanders(self, workloads: Set[str], *, are_awaited: bool) -> None:
+        """Let these workloads go after all others, or take no part. Call it after each `follow`."""
+        self._bystanders = workloads
+        for name in () if are_awaited else workloads:
+            self.updates.pop(name, None)
+            self._views.pop(name, None)
+            self._confirmed.discard(name)
 
     def waiting_for(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited, and of those that go last."""
@@ -284,9 +293,9 @@ class StartupStage:
         view = self._views.get(name)
         return view is not None and view.replicas is not None and view.replicas.stops_only_pod
 
-    def _rank(self, name: str) -> tuple[bool, bool, bool, bool, int, str, str]:
-        """Return a sort key that puts first a workload that keeps a pod, is Ready, has readiness probes, is probably
-        no server of the others, and has few pods.
+    def _rank(self, name: str) -> tuple[bool, bool, bool, bool, bool, int, str, str]:
+        """Return a sort key that puts first a workload that is no bystander, keeps a pod, is Ready, has readiness
+        probes, is probably no server of the others, and has few pods.
         """
         update = self.updates[name]
         statuses = [pod.status for pod in update.pods if pod.status is not None]
@@ -294,6 +303,7 @@ class StartupStage:
         has_probes = all(status.has_readiness_probe for status in statuses)
         is_stateful = name.split("/")[1] == "StatefulSet"
         return (
+            name in self._bystanders,
             self._stops_only_pod(name),
             not is_ready,
             not has_probes,

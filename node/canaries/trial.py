@@ -6,7 +6,8 @@ A canary gives a new version to running pods in waves (progress.py), while their
 The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py),
 and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.
 A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
-for it nor waits for it. A running pod without a connection holds the canary (cut_off.py).
+for it nor waits for it. A running pod without a connection holds the canary (cut_off.py). Another team's pod that does
+not name the secret cannot (_bystanders.py).
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Final
 
+from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries.cut_off import CUT_OFF, CutOffPods
-from node.canaries.health import Listing, PodHealth, facts_of
+from node.canaries.health import HolderState, Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
@@ -60,7 +62,9 @@ class Trial:
         """Forget what was observed of the previous version. `put_index` is the log index of the write on trial."""
         self._put_index, self._began = put_index, now
         self._health, self._startup, self._unhealthy = PodHealth(), StartupStage(), AlreadyUnhealthy(skipped)
-        self._cut_off = CutOffPods()
+        self._cut_off, self._bystanders = CutOffPods(), Bystanders()
+        self._unawaited: list[Pod] = []
+        """The bystanders that the canary does not wait for."""
         self._tried = self._excuses = False
         self._excused_pods: dict[str, str] = {}
         """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
@@ -101,6 +105,7 @@ class Trial:
         self._judge_pods(record, reports, pods, now, is_complete)
         if is_complete and restarts and needs_restart(record):
             self._follow_restarts(record, reports, pods, replicas, now)
+        self._follow_bystanders(record, pods, now)
         if pods.is_pending and self._unhealthy.workloads:
             return None  # a new leader cannot tell yet whose failures count
         step = self._decide_waves(record, by_node, pods, now)
@@ -141,10 +146,14 @@ class Trial:
         self, record: Record, by_node: Mapping[str, CanaryReport | None], pods: Listing, now: float
     ) -> Admission | Rollback | None:
         by_node = {node: report and self._weigh_failures(report, now) for node, report in by_node.items()}
-        evidence = self._health.evidence(now)
+        evidence = self._health.evidence(now, {pod.uid for pod in self._unawaited})
+        # Like a deleted pod, a cut-off bystander neither blames the version nor keeps its place in the wave.
+        evidence = evidence._replace(disrupted=evidence.disrupted | {pod.full_name for pod in self._cut_off.bystanders})
         if record.trying is not None and record.trying.wave == Wave.ONE_POD:
             # If the first pod read no changed field, several that do would get the version together.
             others = {pod.full_name for pod in pods.pods if not self._readers.includes(pod)}
+            if any(self._can_try(record, pod) and not pod.restarts for pod in self._bystanders.others):
+                others.update(pod.full_name for pod in self._bystanders.pods)
             evidence = evidence._replace(not_ready=evidence.not_ready | others)
         step = self._progress.decide(record, by_node, now, evidence)
         return None if self._cut_off.holds_waves(record, list(filter(None, by_node.values()))) else step
@@ -227,6 +236,14 @@ class Trial:
             if replicas is not None:
                 self._startup.follow_replicas(replicas, reports, self._health, pods)
 
+    def _follow_bystanders(self, record: Record, pods: Listing, now: float) -> None:
+        self._bystanders = Bystanders(record.name, pods.pods)
+        are_awaited = self._bystanders.are_awaited(
+            now - self._began, self._tried, lambda pod: self._can_try(record, pod)
+        )
+        self._unawaited = self._cut_off.bystanders if are_awaited else self._bystanders.pods
+        self._startup.set_bystanders(self._bystanders.workloads, are_awaited=are_awaited)
+
     def _take_proof(self, record: Record, reports: Sequence[CanaryReport], pods: Listing) -> None:
         """Note whether a pod of the wave that has just passed was notified of the version, or passed `verify`.
 
@@ -282,8 +299,16 @@ class Trial:
         reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
         if step.wave == Wave.OVER:
             reasons |= self._readers.unread(pods)
-        skipped = tuple(sorted(reasons.items())[:MAX_SKIPPED])
+            reasons = dict.fromkeys(self._skipped_bystanders(), UNNAMED) | reasons
+        # Any number of bystanders must not displace the other entries.
+        kept = sorted(reasons.items(), key=lambda entry: (entry[1] == UNNAMED, entry))[:MAX_SKIPPED]
+        skipped = tuple(sorted(kept))
         return step._replace(untried=step.wave == Wave.OVER and not self._tried, tried=self._tried, skipped=skipped)
+
+    def _skipped_bystanders(self) -> set[str]:
+        """Return the workloads that were not waited for, unless one of their pods was seen healthy with the version."""
+        healthy = (pod for pod in self._bystanders.pods if self._health.states.get(pod.uid) is HolderState.HEALTHY)
+        return {pod.group for pod in self._unawaited}.difference(pod.group for pod in healthy)
 
     def _weigh_failures(self, report: CanaryReport, now: float) -> CanaryReport:
         """Return a copy of the report without the failures that say nothing about the version.
@@ -309,9 +334,14 @@ class Trial:
         return is_starting or self._health.may_be_shutting_down(failure.pod, self._failing_since.get(failure.pod, now))
 
     def _without_excused(self, report: CanaryReport) -> CanaryReport:
-        """Return a copy of the report in which no excused pod fails or is waited for."""
+        """Return a copy of the report in which no excused pod fails, and only awaited pods are waited for."""
         if 0 < len(report.failures) < MAX_REPORTED_PODS:  # a full list may hide the failure of another pod
             failures = tuple(failure for failure in report.failures if failure.pod not in self._excused_pods)
             report = report._replace(failures=failures, failure_message="")
-        waiting = report.waiting_count - sum(pod in self._excused_pods for pod in report.waiting_pods)
+        unawaited = {pod.full_name for pod in self._unawaited} if report.waiting_pods else set()
+        waiting = report.waiting_count - sum(
+            pod in self._excused_pods or pod in unawaited for pod in report.waiting_pods
+        )
+        if unawaited and unawaited.issuperset(report.waiting_pods):  # bystanders could also fill the whole list
+            waiting = 0
         return report._replace(waiting_count=waiting, oldest_waiting=report.oldest_waiting if waiting else None)

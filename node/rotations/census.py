@@ -134,6 +134,12 @@ def reading_of(pod: Pod, secret: str) -> Reading:
     return pod.reads.of(secret) if isinstance(pod, _ParsedPod) else Reading()
 
 
+def names_secret(pod: Pod, secret: str) -> bool:
+    """Return whether the pod's spec names a secret, in its list, its variables or the rule of a rendered file."""
+    is_referenced = isinstance(pod, _ParsedPod) and secret in pod.reads.referenced
+    return is_referenced or secret in pod.variables or any(secret in sidecar[1] for sidecar in pod.sidecars)
+
+
 def scopes(grants: Iterable[str]) -> list[Scope]:
     """Return a few scopes whose pod lists together include every pod with one of these grants.
 

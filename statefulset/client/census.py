@@ -5,7 +5,7 @@ respond, are not reported at all. Only Kubernetes knows which pods exist.
 
 A Kubernetes node without power cannot be told apart from a partitioned one, so a pod on a NotReady node is *stranded*:
 a rollout does not wait for it, but it may still be running with its old files. Any other running pod without a
-connection is *cut off* (cut_off.py), and a rollout waits for it.
+connection is *cut off* (cut_off.py). A rollout waits for it, unless it is another team's and does not name the secret.
 
 A rollout waits for the pods whose report has `counts` set. Its `away` maps each stranded pod to its Kubernetes node,
 and it is `accounted` once its pods have been compared with a full list from Kubernetes. `amended` copies a report with
@@ -159,20 +159,20 @@ def apply_consumers(rollout: Rollout, consumers: answers_consumers.Consumers) ->
     if any(pod.namespace == HIDDEN for pod in missing):  # these replace the placeholders of `_apply_to_hidden_pods`
         pods = [pod for pod in pods if (pod.namespace, pod.serviceaccount) != (HIDDEN, _UNKNOWN) or not pod.counts]
     explained = (
-        _as_cut_off(pod, rollout, listed[name_of(pod)].if_disconnected) if name_of(pod) in listed else pod
-        for pod in (*pods, *missing)
+        _as_cut_off(pod, rollout, listed[name_of(pod)]) if name_of(pod) in listed else pod for pod in (*pods, *missing)
     )
     return dataclasses.replace(rollout, pods=sorted(explained, key=name_of))
 
 
-def _as_cut_off(pod: Standing, rollout: Rollout, cause: str) -> Standing:
-    """Make the rollout wait for a pod that must be connected and is not, and add the cause to its detail."""
+def _as_cut_off(pod: Standing, rollout: Rollout, consumer: answers_consumers.Consumer) -> Standing:
+    """Decide whether the rollout waits for a pod that must be connected and is not, and add the cause to its detail."""
+    cause = consumer.if_disconnected
     if pod.connected or rollout.stranded_on(pod) or pod.reason in reasons.NOT_WAITED_FOR:
         return pod
     # An absent member may be serving it, or a node has said why it refuses it.
     is_explained = cause == NO_CONNECTION and (rollout.absent or pod.reason == reasons.AHEAD)
     details = (pod.detail, "" if is_explained else CAUSES.get(cause, cause))
-    return amended(pod, counts=True, detail="; ".join(filter(None, details)))
+    return amended(pod, counts=not consumer.unnamed, detail="; ".join(filter(None, details)))
 
 
 def _apply_to_hidden_pods(rollout: Rollout, census: Census, consumers: Consumers) -> Rollout:

@@ -64,7 +64,8 @@ class Pod:
 
     def start(self, ready: bool = True, tries: bool = True, notify: str = "http", verifies: bool = False) -> Pod:
         self.object["spec"]["nodeName"] = "worker"
-        asked = Subscription("shop", self.account, self.name, self.uid, want=frozenset({NAME}), pod_uid=self.uid)
+        namespace = self.object["metadata"]["namespace"]
+        asked = Subscription(namespace, self.account, self.name, self.uid, want=frozenset({NAME}), pod_uid=self.uid)
         asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify, verifies=verifies)
         if self.restart:
             asked = dataclasses.replace(asked, pinned=frozenset(names.ALL_PINNED), tries_at_startup=tries)

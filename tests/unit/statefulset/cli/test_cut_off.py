@@ -65,6 +65,18 @@ def test_pod_is_counted_and_named_with_its_cause(safe, api, change, cause):
     assert not older["may_go"] and [each for each in older["unknown"] if "payments/web-1 " in each and cause in each]
 
 
+@pytest.mark.parametrize(("secrets", "code"), [("", 0), (NAME, 3)])
+def test_another_teams_pod_is_waited_for_only_if_it_names_the_secret(safe, api, secrets, code):
+    assert safe("grant", NAME, "other/*").code == 0
+    api.absent["metadata"]["namespace"] = "other"
+    [sidecar] = api.absent["spec"]["initContainers"]
+    kept = [each for each in sidecar["env"] if each["name"] != "SAFE_SECRETS"]
+    sidecar["env"] = [*kept, {"name": "SAFE_SECRETS", "value": secrets}]
+    done = safe("rollout", "status", NAME)
+    assert done.code == code and ("1 more, disconnected, may still run" in done.text) == (code == 0)
+    assert not json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"]
+
+
 @pytest.mark.parametrize(("version", "code"), [(0, 3), (1, 0)])
 def test_last_report_decides_however_old_it_is(safe, api, server, monkeypatch, version, code):
     monkeypatch.setattr("node.delivery.rollout.RECONNECT_GRACE_MS", 0)
