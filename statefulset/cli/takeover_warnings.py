@@ -5,7 +5,6 @@ The lookups never fail a command, but one that has failed is reported.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 
@@ -17,7 +16,7 @@ from node.model.answers_changes import AppliedSecret
 from node.model.attributes import KEPT, Attributes
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.cli import cluster_notes, options
+from statefulset.cli import cluster_notes
 from statefulset.client import takeover
 from statefulset.client.errors import ClientError
 
@@ -32,23 +31,20 @@ def check_put(client: Client, name: str, change: Attributes, generated: Collecti
 
 
 def check_patch(stored: Secret | None, change: Attributes, generated: Collection[str]) -> None:
-    """Warn before a write invents a field for an applier. Raises ClientError if the user at a terminal declines."""
+    """Warn before a write invents a field for an applier. A question would stop scripts that have a terminal."""
     if warning := takeover.describe_invented(stored, change, generated):
         output.note(f"warning: {warning}")
-        _confirm()
 
 
-def check_declared(client: Client, secrets: Iterable[Declared], *, preview: bool) -> None:
-    """Do `check_patch` for the secrets of a file, and warn of those that only their applier would be granted."""
-    invents = False
+def check_declared(client: Client, secrets: Iterable[Declared], *, preview: bool = False) -> None:
+    """Do `check_patch` for the secrets of a file, and warn of those that only their applier would be granted.
+
+    `preview` is a released parameter without an effect.
+    """
     for secret in secrets:
         if secret.applier or (secret.applier is UNSET and secret.patterns):
-            invented, lone_applier = takeover.describe_declared(_read(client, secret.name, secret), secret)
-            invents |= bool(invented)
-            for warning in filter(None, (invented, lone_applier)):
+            for warning in filter(None, takeover.describe_declared(_read(client, secret.name, secret), secret)):
                 output.note(f"warning: {warning}")
-    if invents and not preview:
-        _confirm()
 
 
 def warn_of_lone_applier(before: Secret, grants: Sequence[str]) -> None:
@@ -79,9 +75,3 @@ def _read(client: Client, name: str, change: Attributes) -> Secret | None:
         if change.applier and error.code != "not_found":
             output.note(f"warning: it is unknown whether {name} has the fields to generate: {error.message}")
     return None
-
-
-def _confirm() -> None:
-    """Ask if somebody can answer. Scripts that worked in earlier releases go on."""
-    if all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr)):
-        options.confirm("Generate the missing fields anyway?", "a login may end", "nothing was sent")

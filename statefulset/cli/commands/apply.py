@@ -139,7 +139,7 @@ def apply(
 def _run_preview(secrets: list[Declared], timeout: float, *, ask_store: bool, as_json: bool) -> None:
     """Show what an apply would change. With `ask_store`, the store runs its checks in a dry run too."""
     with options.client(timeout) as client:
-        takeover_warnings.check_declared(client, secrets, preview=True)
+        takeover_warnings.check_declared(client, secrets)
         secrets = blank_fields.check_declared(client, secrets, preview=True, ask_store=ask_store)
         predicted = _check_with_store(client, batches.split(secrets), dry_run=True) if ask_store else None
         rotation_warnings.warn_declared(client, secrets)
@@ -157,7 +157,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     if secret_batches:
         with options.client(timeout) as client:
             pattern_level.check_declared(client, secrets)
-            takeover_warnings.check_declared(client, secrets, preview=False)
+            takeover_warnings.check_declared(client, secrets)
             if any(secret.blank_fields for secret in secrets):
                 secret_batches = batches.split(
                     blank_fields.check_declared(client, secrets, preview=False, ask_store=True)

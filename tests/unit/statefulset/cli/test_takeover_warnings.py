@@ -109,18 +109,16 @@ def test_pods_are_said_to_keep_only_fields_that_were_released(run, removal):
     assert "note: pods keep username until" in run(*removal, stdin=b"c")
 
 
-@pytest.mark.parametrize(("answer", "code", "version"), [(b"n\n", 1, 1), (b"y\n", 0, 2)])
-def test_terminal_is_asked_before_the_write(run, safe, server, answer, code, version):  # noqa: F811
+def test_script_with_a_terminal_is_warned_and_not_asked(run, safe, server):  # noqa: F811
     keyboard, terminal = pty.openpty()
-    os.write(keyboard, answer)
     command = [sys.executable, "-m", "statefulset.cli", "patch", NAME, *settings("user")]
     env = safe.env | {"PYTHONPATH": os.pathsep.join(sys.path)}
     done = subprocess.run(command, env=env, stdin=terminal, stdout=terminal, stderr=terminal, timeout=60, check=False)
     shown = os.read(keyboard, 1 << 16).decode()
     os.close(keyboard)
     os.close(terminal)
-    assert INVENTED in shown and "anyway?" in shown
-    assert (done.returncode, server.node.store.get(NAME).version) == (code, version)
+    assert INVENTED in shown
+    assert (done.returncode, server.node.store.get(NAME).version) == (0, 2)
 
 
 def test_safesecret_gets_an_event_for_each(run, api, server, tls, tmp_path):  # noqa: F811
