@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import threading
 
 import pytest
 
@@ -72,4 +71,4 @@ def test_nothing_is_left_running(nodes):
         near.sendall(b"held")
         links.close()
         assert near.recv(1) == b""
-    assert "links" not in {thread.name for thread in threading.enumerate()}
+    assert not links._thread.is_alive()

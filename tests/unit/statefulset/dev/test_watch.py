@@ -1,7 +1,8 @@
 from __future__ import annotations
 
 import os
-import threading
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -92,9 +93,14 @@ def test_without_inotify_it_polls_and_says_so(tmp_path: Path) -> None:
 
 
 def test_watcher_closes_its_descriptors_on_exit(tmp_path: Path) -> None:
-    before = len(os.listdir("/proc/self/fd"))
-    for _ in range(10):
-        with Watcher(tmp_path, ["a"]):
-            pass
-    assert len(os.listdir("/proc/self/fd")) == before
-    assert not [thread for thread in threading.enumerate() if thread.name == "watcher"]
+    """It runs in a process of its own, because other tests leave descriptors that can close at any time."""
+    script = """
+import os, pathlib, sys, threading
+from statefulset.dev.watch import Watcher
+before = os.listdir("/proc/self/fd")
+for _ in range(10):
+    with Watcher(pathlib.Path(sys.argv[1]), ["a"]):
+        pass
+assert os.listdir("/proc/self/fd") == before and threading.active_count() == 1
+"""
+    subprocess.run([sys.executable, "-c", script, tmp_path], check=True)
