@@ -20,7 +20,8 @@ _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
 _GATE: Final = "raftsafe-init"
-"""The init container that waits for a native sidecar's files. In the other modes, a sidecar has this name."""
+"""The init container that waits for a native sidecar's files. In the other modes, a sidecar has this name. If the pod
+has a container of its own with that name, a number is appended."""
 _MESH_PROXIES: Final = ("istio-proxy", "linkerd-proxy")
 
 
@@ -172,7 +173,15 @@ def _probes(pod: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def is_ours(container: Mapping[str, Any]) -> bool:
     """Return whether a container is a sidecar or waits for one, and so is no part of the application."""
-    return container.get("name") == _GATE or _target(container) is not None
+    return container.get("name") == _GATE or is_injected_init(container) or _target(container) is not None
+
+
+def is_injected_init(container: Mapping[str, Any]) -> bool:
+    """Return whether a container fetches the pod's first files or waits for them, and does not just have that name."""
+    if not re.fullmatch(rf"{_GATE}(-\d+)?", container.get("name") or ""):
+        return False
+    words = (*(container.get("command") or ()), *(container.get("args") or ()))
+    return any("safe-sidecar" in word for word in words) or _target(container) is not None
 
 
 def _target(container: Mapping[str, Any]) -> str | None:

@@ -139,8 +139,14 @@ def still_fetching(pods: Iterable[Mapping[str, Any]], unconnected: Collection[tu
     """Yield a trouble for each of the unconnected pods whose init container is running. `pods` include their status."""
     for pod in pods:
         metadata = pod["metadata"]
-        if (metadata["namespace"], metadata["name"]) in unconnected and pod_status.is_container_running(pod, INIT):
+        if (metadata["namespace"], metadata["name"]) in unconnected and _is_fetching(pod):
             yield _trouble_of(metadata, reasons.DISCONNECTED, LONG_DELAY_SECONDS)
+
+
+def _is_fetching(pod: Mapping[str, Any]) -> bool:
+    names = (status.get("name", "") for status in (pod.get("status") or {}).get("initContainerStatuses") or ())
+    # The name has a number at its end if one of the pod's own containers has the plain one.
+    return any(name.startswith(INIT) and pod_status.is_container_running(pod, name) for name in names)
 
 
 def cannot_follow(

@@ -47,9 +47,12 @@ class _Range(NamedTuple):
 
 
 class Constraints:
-    """The constraints that the API server enforces on one resource of a pod."""
+    """The constraints that the API server enforces on one resource of a pod.
 
-    def __init__(self, pod: Pod, options: Options, resource: str) -> None:
+    With `counts_usage`, a quota allows only what other pods have left of it. Otherwise it allows its hard amount.
+    """
+
+    def __init__(self, pod: Pod, options: Options, resource: str, counts_usage: bool = False) -> None:
         self._pod, self._mode, self.resource = pod, options.mode, resource
         # The pod-level request and limit, each None if it is unset.
         self._pod_level = {kind: declared_amount(pod["spec"], kind, resource) for kind in KINDS}
@@ -67,7 +70,7 @@ class Constraints:
         owners = (pod["spec"], *pods.containers(pod))
         self._has_limit = any(declared_amount(owner, "limits", resource) is not None for owner in owners)
         # For "requests" and "limits", the most that the tightest quota allows one pod.
-        self._quota_bounds = dict(sorted(self._quotas(policies), reverse=True))
+        self._quota_bounds = dict(sorted(self._quotas(policies, counts_usage), reverse=True))
         # The sidecar needs a limit if a LimitRange would otherwise give it its default. It also needs one if all
         # containers have one and a quota on limits exists, or may exist because the policies are unknown. A quota
         # requires that only for CPU and memory.
@@ -93,12 +96,15 @@ class Constraints:
             min(map(parse_quantity, ratios), default=None),
         )
 
-    def _quotas(self, policies: tuple[Mapping[str, Any], ...]) -> Iterator[tuple[str, int]]:
+    @property
+    def has_quota(self) -> bool:
+        return bool(self._quota_bounds)
+
+    def _quotas(self, policies: tuple[Mapping[str, Any], ...], counts_usage: bool) -> Iterator[tuple[str, int]]:
         """Yield "requests" or "limits", and the most that one pod may have, for each quota on this resource.
 
-        What other pods use is ignored, so that all replicas get the same sidecar in whichever order they are created.
-        Scopes are not evaluated. A quota that is too small even without the sidecar is skipped: either it is for other
-        pods, or it rejects this one anyway.
+        Scopes are not evaluated. A bound that is too low even without the sidecar is skipped: either its quota is for
+        other pods, or it rejects this one anyway.
         """
         # In a ResourceQuota, the bare name of a resource means the requests.
         keys = {self.resource: "requests", **{f"{kind}.{self.resource}": kind for kind in KINDS}}
@@ -106,9 +112,11 @@ class Constraints:
         for status in (policy.get("status") or {} for policy in policies):
             for key in keys.keys() & (status.get("hard") or {}).keys():
                 taken = self._charged(keys[key], 0)
-                hard = upper_bound(self.resource, status["hard"][key], taken + overhead)
-                if (bound := max(0, hard - overhead)) >= taken:
-                    yield keys[key], bound
+                used = parse_amount(self.resource, (status.get("used") or {}).get(key)) or 0
+                for unavailable in (overhead, overhead + used) if counts_usage else (overhead,):
+                    hard = upper_bound(self.resource, status["hard"][key], taken + unavailable)
+                    if (bound := max(0, hard - unavailable)) >= taken:
+                        yield keys[key], bound
 
     def _total(self, kind: str, sidecar_amount: int) -> int:
         """Return the peak total of the pod's containers, including a sidecar with this amount."""

@@ -14,7 +14,7 @@ from typing import Any, Final
 from statefulset.injector import pods
 from statefulset.injector.amounts import KINDS
 from statefulset.injector.annotations import parse_quantity
-from statefulset.injector.pods import INIT, SIDECAR, Container, Pod
+from statefulset.injector.pods import SIDECAR, Container, Pod
 from statefulset.injector.workloads import TOKEN_PATH
 
 _SCRIPT: Final = r"""trap 'exit 143' TERM
@@ -41,7 +41,7 @@ def container(pod: Pod, sidecar: Container, target: str) -> dict[str, Any]:
     # The API server would add its token afterwards, and then call the webhook again.
     token = [mount for mount in sidecar["volumeMounts"] if mount["mountPath"] == TOKEN_PATH]
     return {
-        "name": INIT,
+        "name": pods.init_name(pod),
         **{key: sidecar[key] for key in ("image", "imagePullPolicy", "securityContext")},
         "command": ["sh", "-c", _SCRIPT % {"target": target, "files": pods.FILES_PATH}],
         "resources": _resources(pod, sidecar["resources"]),
@@ -85,9 +85,11 @@ def directly_after_sidecar(pod: Pod) -> Pod:
     """Return the pod with its gate where it holds back all later containers. Another webhook may have moved it."""
     inits = list(pod["spec"].get("initContainers") or ())
     names = [each["name"] for each in inits]
-    if SIDECAR not in names or INIT not in names or names.index(INIT) == names.index(SIDECAR) + 1:
+    if SIDECAR not in names or (name := pods.init_name(pod)) not in names:
         return pod
-    sidecar, gate = inits[names.index(SIDECAR)], inits[names.index(INIT)]
+    if names.index(name) == names.index(SIDECAR) + 1:
+        return pod
+    sidecar, gate = inits[names.index(SIDECAR)], inits[names.index(name)]
     inits.remove(gate)
     inits.insert(inits.index(sidecar) + 1, gate)
     return {**pod, "spec": {**pod["spec"], "initContainers": inits}}

@@ -20,7 +20,7 @@ from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW
 from statefulset.injector import checks, gate, mesh, pod_files, pods, resources, security_context, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
-from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, INIT, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
+from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
 from statefulset.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
 from statefulset.installation import DELIVERY_AUDIENCE
 
@@ -108,7 +108,7 @@ def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple
         return [], []  # a reinvocation
     base = _base_container(pod, options, injector)
     flags = [replacement.ARGUMENT] if options.has_replacement else []
-    init_container = {**base, "name": INIT, "args": ["init", *flags]}
+    init_container = {**base, "name": pods.init_name(pod), "args": ["init", *flags]}
     if options.mode == "init":
         return [init_container], []
     sidecar = {**base, "name": SIDECAR, "args": ["run", *flags]}
@@ -279,7 +279,7 @@ def _set_mesh_user(pod: Pod, options: Options) -> list[Operation]:
         for kind in ("initContainers", "containers")
         for position, container in enumerate(pod["spec"].get(kind) or ())
         if user
-        and container["name"] in pods.INJECTED_CONTAINERS
+        and pods.is_injected(container)
         and (context := container.get("securityContext") or {}).get("runAsUser") != user
     ]
 

@@ -234,11 +234,7 @@ def _init_container_may_create(pod: Pod, source: _Source) -> bool:
 def _own_mounts(container: Container) -> list[Mapping[str, Any]]:
     """Return the container's mounts, except for those that injection added."""
     mounts = container.get("volumeMounts") or ()
-    return (
-        []
-        if container["name"] in pods.INJECTED_CONTAINERS
-        else [mount for mount in mounts if mount["name"] != pods.VOLUME]
-    )
+    return [] if pods.is_injected(container) else [mount for mount in mounts if mount["name"] != pods.VOLUME]
 
 
 def _find_sources(pod: Pod, options: Options, path: str) -> Iterator[_Source]:

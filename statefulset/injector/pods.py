@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import posixpath
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -9,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from node.model.pods import is_injected_init
 from sidecar.settings.render_rules import ENV_PROGRAM
 from sidecar.settings.replacement import VARIABLES
 from statefulset.injector import mesh
@@ -61,11 +63,25 @@ def containers(pod: Pod) -> Iterator[Container]:
         yield from pod["spec"].get(kind) or ()
 
 
+def is_injected(container: Container) -> bool:
+    """Return whether injection has added a container, or leaves it alone because it has the name of one."""
+    return container["name"] in INJECTED_CONTAINERS or is_injected_init(container)
+
+
+def init_name(pod: Pod) -> str:
+    """Return the name of the init container that injection has added, or would add."""
+    if added := next(filter(is_injected_init, pod["spec"].get("initContainers") or ()), None):
+        return str(added["name"])
+    taken = {container["name"] for container in containers(pod)}
+    names = itertools.chain([INIT], (f"{INIT}-{number}" for number in itertools.count(2)))
+    return next(name for name in names if name not in taken)
+
+
 def sidecar(pod: Pod) -> Container | None:
     """Return the first injected container, if the pod has one: it is being reviewed again, is a copy, or declares the
     container itself.
     """
-    return next((container for container in containers(pod) if container["name"] in INJECTED_CONTAINERS), None)
+    return next((container for container in containers(pod) if is_injected(container)), None)
 
 
 def applications(pod: Pod) -> list[Container]:
@@ -73,7 +89,7 @@ def applications(pod: Pod) -> list[Container]:
     gateway, which has only the proxy, the proxy counts as the application.
     """
     regular, inits = (
-        [container for container in pod["spec"].get(kind) or () if container["name"] not in INJECTED_CONTAINERS]
+        [container for container in pod["spec"].get(kind) or () if not is_injected(container)]
         for kind in ("containers", "initContainers")
     )
     if all(container["name"] in mesh.CONTAINERS for container in regular):
@@ -88,15 +104,13 @@ def targets(pod: Pod, names: Collection[str]) -> list[Container]:
     their mount the kubelet would create the files directory with the mode of the volume.
     """
     inits = pod["spec"].get("initContainers") or []
-    sidecar_position = next(
-        (position for position, container in enumerate(inits) if container["name"] in INJECTED_CONTAINERS), 0
-    )
+    sidecar_position = next((position for position, container in enumerate(inits) if is_injected(container)), 0)
     candidates = (*inits[sidecar_position:], *(pod["spec"].get("containers") or ()))
     wanted = set(names)
     return [
         container
         for container in candidates
-        if container["name"] not in INJECTED_CONTAINERS and (not wanted or container["name"] in wanted)
+        if not is_injected(container) and (not wanted or container["name"] in wanted)
     ]
 
 

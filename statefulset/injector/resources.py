@@ -1,8 +1,9 @@
 """Chooses the sidecar's requests and limits. Pure.
 
 For each resource, it chooses the *size*, a request and a limit, that is closest to the wanted one among those that
-constraints.py allows. amounts.py explains `resource`, `kind` and amounts. *The annotation* is `raftsafe.io/resources`,
-whose values are in `options.requests` and `options.limits`.
+constraints.py allows. If other pods have left too little of a quota for that size, the sidecar *yields*: it takes less,
+so that the pod is not rejected. amounts.py explains `resource`, `kind` and amounts. *The annotation* is
+`raftsafe.io/resources`, whose values are in `options.requests` and `options.limits`.
 """
 
 from __future__ import annotations
@@ -41,6 +42,8 @@ GUARANTEED_CPU_MILLICORES: Final = 100
 """The amount suggested to Guaranteed pods. As a default, it could make a workload outgrow its quota or nodes."""
 MIN_LIMITS: Final = {"cpu": 10, "memory": 32 << 20, _STORAGE: _STORAGE_BYTES}
 """The lowest useful limits. With less, the sidecar may not start or its pod may be evicted, so no limit is better."""
+YIELDS: Final = "a ResourceQuota is nearly full, so "
+"""Begins the warning of a sidecar that yields."""
 
 
 class Fit(NamedTuple):
@@ -66,7 +69,7 @@ def fit(pod: Pod, options: Options) -> Fit:
     for resource in SCALE:
         constraints = Constraints(pod, options, resource)
         wanted = Size(0, None) if best_effort else _wanted_size(pod, options, resource)
-        size = _choose_size(constraints, options, wanted, best_effort, warnings)
+        size = _choose_size(pod, constraints, options, wanted, best_effort, warnings)
         sizes.append(size)
         for kind, quantity in _quantities(pod, options, resource, size).items():
             sidecar[kind][resource] = quantity
@@ -112,15 +115,26 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
     """Return the sidecar's request and limit for ephemeral storage. By default, it has each only if all others do.
 
     The kubelet evicts a pod that uses more than the sum of its containers' limits, even if only one has a limit.
+
+    Under a quota, the default yields in advance. Before 0.7.0, a sidecar took no storage, so a workload may need all of
+    the quota, and the sidecars of its first pods would take the room of the last.
     """
     request, limit = (parse_amount(_STORAGE, given.get(_STORAGE)) for given in (options.requests, options.limits))
     if request is None and limit is None and not any(all_set(pod, kind, _STORAGE) for kind in KINDS):
         return {}
-    if limit is None and all_set(pod, "limits", _STORAGE):
+    constraints, needs_limit = Constraints(pod, options, _STORAGE), all_set(pod, "limits", _STORAGE)
+    nothing = Size(0, 0 if needs_limit else None)
+    if request is None and limit is None and constraints.has_quota and constraints.allows(nothing):
+        warnings.append(
+            f"the sidecar takes no {_STORAGE} from the namespace's ResourceQuota, so its log counts toward the other "
+            f"containers' amounts; see {PREFIX}resources"
+        )
+        return _quantities(pod, options, _STORAGE, nothing)
+    if limit is None and needs_limit:
         limit = max(_STORAGE_BYTES, request or 0)
     wanted = Size((limit or _STORAGE_BYTES) if request is None else request, limit or None)
-    size = _choose_size(Constraints(pod, options, _STORAGE), options, wanted, False, warnings)
-    if size.limit and not all_set(pod, "limits", _STORAGE):
+    size = _choose_size(pod, constraints, options, wanted, False, warnings)
+    if size.limit and not needs_limit:
         warnings.append(
             f"{PREFIX}resources: the sidecar's {_STORAGE} limit also counts what containers without one use, and the "
             "pod is evicted above it; give every container a limit"
@@ -129,6 +143,24 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
 
 
 def _choose_size(
+    pod: Pod, constraints: Constraints, options: Options, wanted: Size, best_effort: bool, warnings: list[str]
+) -> Size:
+    """Return the full size, or a smaller one if the sidecar has to yield. Add the warnings about the result."""
+    resource, reasons = constraints.resource, list[str]()
+    size = _full_size(constraints, options, wanted, best_effort, reasons)
+    left = Constraints(pod, options, resource, counts_usage=True) if constraints.has_quota else None
+    if left and not left.allows(size) and (smaller := _closest_allowed(left, options, wanted, best_effort)):
+        size, reasons = smaller, [f"{YIELDS}{_describe(resource, smaller)}; raise the quota, or see {PREFIX}resources"]
+    warnings += reasons
+    return size
+
+
+def _describe(resource: str, size: Size) -> str:
+    limit = for_reading(resource, size.limit) if size.limit else "none"
+    return f"the sidecar's {resource} is request {for_reading(resource, size.request)}, limit {limit}"
+
+
+def _full_size(
     constraints: Constraints, options: Options, wanted: Size, best_effort: bool, warnings: list[str]
 ) -> Size:
     """Return the allowed size closest to `wanted`, or `wanted` if there is none. Add a warning if that matters."""
@@ -144,11 +176,9 @@ def _choose_size(
             f"the pod is not BestEffort: a LimitRange or ResourceQuota does not allow that for the sidecar's {resource}"
         )
     elif size != wanted and _needs_warning(options, resource, wanted, size):
-        request = for_reading(resource, size.request)
-        limit = for_reading(resource, size.limit) if size.limit else "none"
         warnings.append(
-            f"the sidecar's {resource} is request {request}, limit {limit}, to fit the pod's "
-            f"resources and the namespace's LimitRange or ResourceQuota; see {PREFIX}resources"
+            f"{_describe(resource, size)}, to fit the pod's resources and the namespace's LimitRange or ResourceQuota; "
+            f"see {PREFIX}resources"
         )
     return size
 

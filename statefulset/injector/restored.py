@@ -79,7 +79,7 @@ def in_this_namespace(pod: Pod, options: Options, injector: InjectorSettings) ->
 def _is_from_webhook(container: Container) -> bool:
     mounts = {mount["name"]: mount["mountPath"] for mount in container.get("volumeMounts") or ()}
     has_our_mounts = mounts.get(pods.IDENTITY) == IDENTITY_PATH and mounts.get(VOLUME) == VOLUME_PATH
-    return container["name"] in pods.INJECTED_CONTAINERS and has_our_mounts
+    return pods.is_injected(container) and has_our_mounts
 
 
 def _short_name(secret: str) -> str:

@@ -195,6 +195,9 @@ def _policies(scene: Scene, workload: Object) -> admission.Policies:
     for quota in scene.seen_by(workload, "ResourceQuota").values():
         # The usage already includes the pods of a live workload.
         live = None if workload.is_live else scene.live_objects.get(quota.key)
-        status = {"hard": dig(quota.body, "spec", "hard"), "used": live and dig(live.body, "status", "used")}
+        used = (live and dig(live.body, "status", "used")) or {}
+        # Without the used amounts, no sidecar yields. So the check counts full sizes.
+        counts = {name: number for name, number in used.items() if name in ("pods", "count/pods")}
+        status = {"hard": dig(quota.body, "spec", "hard"), "used": counts}
         policies.append({**quota.body, "status": status})
     return tuple(policies)

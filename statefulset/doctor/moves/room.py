@@ -206,11 +206,15 @@ def _charges(scene: Scene, workload: Workload) -> tuple[Charge, Charge]:
     has_new_defaults = any(each.kind == "LimitRange" for each in scene.new_policies_for(workload.source))
     if not isinstance(trial, Trial) or trial.twin.charge is None or has_new_defaults:
         return moved, twin
-    if trial.moved.charge:
-        return trial.moved.charge, trial.twin.charge
     real, zero = trial.twin.charge, Decimal(0)
     amounts = {
         name: real.amounts.get(name, zero) + moved.amounts.get(name, zero) - twin.amounts.get(name, zero)
         for name in {*real.amounts, *moved.amounts}
     }
+    if admitted := trial.moved.charge:  # its sidecar may have yielded to a quota that the old pods still use
+        full = {
+            name: max(amounts.get(name, zero), admitted.amounts.get(name, zero))
+            for name in {*amounts, *admitted.amounts}
+        }
+        return Charge(full, admitted.scopes), real
     return Charge(amounts, real.scopes if moved.scopes == twin.scopes else moved.scopes), real

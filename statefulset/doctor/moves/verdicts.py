@@ -13,6 +13,7 @@ from statefulset.doctor.moves.objects import Object, dig_list
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene, Trial
 from statefulset.injector.admission import MAX_WARNING_CHARS
+from statefulset.injector.resources import YIELDS
 
 _MAX_QUOTED_CHARS: Final = 600
 _POSITION: Final = re.compile(r"\[[0-9]+\]")
@@ -74,6 +75,8 @@ def _remedy(scene: Scene, denial: str) -> str:
 def _warnings(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Finding]:
     shared = {_POSITION.sub("", each) for each in trial.twin.warnings}
     for warning in trial.moved.warnings:
+        if warning.startswith(YIELDS):  # the old pods still use the quota, so it is counted separately
+            continue
         # A denial ends admission, so a denied twin has not met every policy.
         may_be_shared = bool(trial.twin.denial) and "raftsafe" not in warning
         if may_be_shared or _POSITION.sub("", warning) in shared or _is_predicted(workload, warning):

@@ -173,7 +173,7 @@ def _kept_reference_warnings(pod: Pod, replaced: Mapping[str, str]) -> Iterator[
 
 def _sidecar_variables(pod: Pod) -> Iterator[Document]:
     for container in pods.containers(pod):
-        if container["name"] in pods.INJECTED_CONTAINERS:
+        if pods.is_injected(container):
             yield from container.get("env") or ()
 
 
@@ -202,7 +202,7 @@ def _restore(draft: Document, earlier: Replacement, options: Options) -> list[st
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
             name, sources = container["name"], earlier.containers.get(container["name"], ())
-            has_copies = name not in pods.INJECTED_CONTAINERS and environment.has_stand_ins(container, known)
+            has_copies = not pods.is_injected(container) and environment.has_stand_ins(container, known)
             if sources or (has_copies and name in after_sidecar and _has_own_command(container, options)):
                 containers[position] = environment.restore(container, sources, known)
             else:

@@ -45,6 +45,22 @@ def test_an_init_container_that_exits_holds_back_all_others(policy):
     assert injected(done) == done
 
 
+@pytest.mark.parametrize("mode", ["native", "init", "classic"])
+@pytest.mark.parametrize("kind", ["initContainers", "containers"])
+def test_pod_with_its_own_container_of_that_name_waits_too(mode, kind):
+    own = [{"name": name, "image": "own", "command": ["true"]} for name in ("raftsafe-init", "raftsafe-init-2", "web")]
+    done = injected(
+        pod(
+            {"raftsafe.io/mode": mode, "raftsafe.io/env": "db"},
+            **{"containers": own[2:], kind: own[:2] if kind == "initContainers" else own},
+        )
+    )
+    before_own = [name for name in init_names(done) if name not in ("raftsafe-init", "raftsafe-init-2")]
+    assert before_own == init_names(done)[: len(before_own)] and before_own[-1] == "raftsafe-init-3"
+    assert requested.is_ours(container(done, "raftsafe-init-3")) and container(done, "raftsafe-init") == own[0]
+    assert injected(done) == done
+
+
 @pytest.fixture(params=[{}, REPLACING], ids=["files", "replaced"])
 def gate(request, memory):
     """The running command of a pod's gate, whose volumes are in `memory`, and the sidecar's settings."""

@@ -139,10 +139,28 @@ def test_the_closest_valid_amounts_are_chosen(policies, expected, warned):
     assert (found, bool(warnings)) == (expected, warned)
 
 
-@pytest.mark.parametrize("used", ["0", "2Gi", "3000Mi", "4Gi"])
-def test_share_of_a_quota_does_not_depend_on_the_other_pods(used):
-    quota = {"status": {"hard": {"limits.memory": "4Gi"}, "used": {"limits.memory": used}}}
-    assert outcome(own=LIMITED, policies=(quota,))[:2] == (("5m", "250m", "32Mi", MEMORY), [])
+@pytest.mark.parametrize(
+    ("name", "used", "expected"),
+    [
+        ("limits.memory", "2968Mi", ("5m", "250m", "32Mi", MEMORY)),
+        ("limits.memory", "3000Mi", ("5m", "250m", "32Mi", str(72 << 20))),
+        ("limits.memory", "3070Mi", ("5m", "250m", "0", "0")),
+        ("limits.memory", "4Gi", ("5m", "250m", "32Mi", MEMORY)),
+        ("memory", "3830Mi", ("5m", "250m", str(10 << 20), MEMORY)),
+        ("limits.cpu", "3", ("0", "0", "32Mi", MEMORY)),
+        ("requests.cpu", "3898m", ("2m", "250m", "32Mi", MEMORY)),
+    ],
+)
+def test_sidecar_yields_to_what_a_quota_has_left_if_that_saves_the_pod(name, used, expected):
+    quota = {"status": {"hard": {name: "4" if "cpu" in name else "4Gi"}, "used": {name: used}}}
+    found, warnings, _ = outcome(own=LIMITED, policies=(quota,))
+    assert found == expected
+    assert ["nearly full" in each for each in warnings] == [True] * (found != ("5m", "250m", "32Mi", MEMORY))
+
+
+def test_full_quota_that_may_be_for_other_pods_does_not_cost_the_fit_to_a_limit_range():
+    quota = {"status": {"hard": {"cpu": "4"}, "used": {"cpu": "3899m"}}}
+    assert outcome(own=LIMITED, policies=(quota, *limit_range("Container", min={"cpu": "50m"})))[0][0] == "50m"
 
 
 def test_policies_without_room_cause_a_warning():
@@ -259,8 +277,17 @@ def storage(name, done):
         ("", ON_DISK, limit_range("Container", min={STORAGE: "90Mi"}), (90, 90), ""),
         ("", ON_DISK, limit_range("Container", maxLimitRequestRatio={STORAGE: "1"}), (64, 64), ""),
         ("", ON_DISK, limit_range("Pod", max={STORAGE: "110Mi"}), (10, None), "limit none"),
-        ("", ON_DISK, ({"status": {"hard": {STORAGE: "110Mi"}}},), (10, 64), ""),
-        ("", ON_DISK, ({"status": {"hard": {f"limits.{STORAGE}": "110Mi"}}},), (64, None), "limit none"),
+        # Three replicas that fitted without the sidecars' storage still do.
+        ("", ON_DISK, ({"status": {"hard": {STORAGE: "300Mi"}}},), (0, 0), "takes no"),
+        ("", ON_DISK, ({"status": {"hard": {f"limits.{STORAGE}": "300Mi"}}},), (0, 0), "takes no"),
+        (f"limits.{STORAGE}=64Mi", ON_DISK, ({"status": {"hard": {STORAGE: "110Mi"}}},), (10, 64), "request 10Mi"),
+        (
+            f"limits.{STORAGE}=64Mi",
+            ON_DISK,
+            ({"status": {"hard": {STORAGE: "1Gi"}, "used": {STORAGE: "900Mi"}}},),
+            (24, 64),
+            "nearly full",
+        ),
     ],
 )
 def test_ephemeral_storage_follows_the_other_containers(wish, own, policies, expected, warning):
