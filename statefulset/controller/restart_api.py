@@ -15,6 +15,7 @@ from typing import Any, Final
 from node.model import kube_paths, restart_rights
 from sidecar.wire import reasons
 from statefulset.controller import event_schedule, restart_plan
+from statefulset.controller._refusals import Pace
 from statefulset.controller.restart_plan import RESTARTED_AT, Metadata, Workload
 from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
@@ -31,7 +32,7 @@ MAX_PODS_PER_WORKLOAD: Final = 5
 MAX_WORKLOADS_PER_PASS: Final = 10
 """How many workloads get Events in one reconciliation. The Lease is renewed only between tasks."""
 _EVICTION_LABELS: Final = {"raftsafe.io/eviction": "true"}
-"""Selects the admission policy that checks the pod (base/control/limits.yaml). Another one requires it."""
+"""The admission policies of 0.7.0 require it. They apply while any store of the cluster has them."""
 
 
 def may_restart(api: Api, namespace: str) -> bool:
@@ -119,6 +120,7 @@ class ObstacleReporter:
         self._api, self._clock = api, clock
         self._reported: dict[tuple[str, Workload, str], float] = {}  # cause -> when it was reported
         self._count = 0  # in this reconciliation
+        self._refusals = Pace(clock)
 
     def refresh(self) -> None:
         """Start a reconciliation: reset its count of reports, and forget those that are due to be repeated."""
@@ -136,6 +138,14 @@ class ObstacleReporter:
         kind, name = workload
         log.warning("%s %s/%s is not restarted, although its secrets have changed: %s", kind, namespace, name, why)
         self.write_events(namespace, workload, pods, why)
+
+    def report_refusal(
+        self, namespace: str, workload: Workload, pods: Sequence[Metadata], what: str, error: Exception
+    ) -> None:
+        """Report `what` has failed, with the API server's reason. A reason that keeps changing is paced."""
+        if self._refusals.is_due((namespace, workload, what)) and self._count < MAX_WORKLOADS_PER_PASS:
+            self._refusals.record((namespace, workload, what))
+            self.report(namespace, workload, pods, f"{what}: {error}")
 
     def write_events(self, namespace: str, workload: Workload, pods: Sequence[Metadata], why: str) -> None:
         """Record on the first few pods why they are not replaced. A failure is only logged."""

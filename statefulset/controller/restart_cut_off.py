@@ -22,6 +22,7 @@ from sidecar.wire import reasons
 from statefulset.client import merge
 from statefulset.client.cut_off import Causes, RunningPod
 from statefulset.controller import event_schedule, restart_plan
+from statefulset.controller._refusals import Pace
 from statefulset.controller.isolation import Pass
 from statefulset.controller.restart_api import MAX_PODS_PER_WORKLOAD, MAX_WORKLOADS_PER_PASS, Namespace, may_restart
 from statefulset.controller.restart_plan import Metadata, Workload
@@ -84,6 +85,7 @@ class CutOffRestarts:
         self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
         self._scanned_at = -math.inf
         self._absences: dict[str, _Absence] = {}  # by UID
+        self._refusals = Pace(clock)
         self._moments: dict[str, str] = {}  # workload's path -> the annotation of its last restart for this reason
 
     def reconcile(self, sidecars: Sidecars) -> None:
@@ -152,7 +154,9 @@ class CutOffRestarts:
                 try:
                     self._reconcile_workload(namespace, workload, pods, siblings.get(workload, ()), causes)
                 except (ForbiddenError, UnavailableError) as error:
-                    self._report(namespace.name, workload, pods, str(error))
+                    if self._refusals.is_due((namespace.name, workload)):
+                        self._refusals.record((namespace.name, workload))
+                        self._report(namespace.name, workload, pods, str(error))
 
     def _reconcile_workload(
         self,

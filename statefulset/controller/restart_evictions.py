@@ -19,7 +19,7 @@ from statefulset.kube.errors import ForbiddenError, ThrottledError, UnavailableE
 log = logging.getLogger("safe-control")
 
 _NO_BUDGET: Final = "this pod cannot be evicted now, as when its disruption budget allows none; safe-control retries"
-_REFUSED: Final = "the eviction of this pod was refused; check the ClusterRole raftsafe-restart and admission policies"
+_REFUSED: Final = "this pod cannot be evicted"
 
 
 def orders(canary: Canary) -> list[FirstPod]:
@@ -45,9 +45,7 @@ def evict(namespace: Namespace, workload: Workload, pod: Metadata, cause: str, o
     try:
         if namespace.evict(pod):
             log.info("pod %s/%s is evicted, %s", namespace.name, pod["name"], cause)
-    except ThrottledError:
-        obstacles.report(namespace.name, workload, [pod], _NO_BUDGET)
-    except ForbiddenError:
-        obstacles.report(namespace.name, workload, [pod], _REFUSED)
-    except UnavailableError as error:
-        obstacles.report(namespace.name, workload, [pod], str(error))
+    except ThrottledError as error:
+        obstacles.report_refusal(namespace.name, workload, [pod], _NO_BUDGET, error)
+    except (ForbiddenError, UnavailableError) as error:
+        obstacles.report_refusal(namespace.name, workload, [pod], _REFUSED, error)

@@ -73,10 +73,12 @@ class RestartSteps:
         try:
             if (document := namespace.read(workload)) is not None:
                 return document
-            why = "it does not exist in the API group apps; delete its pods"
         except ForbiddenError as error:
-            why = str(error)
+            if pods:
+                self.obstacles.report_refusal(namespace.name, workload, pods, "it cannot be read", error)
+            return None
         if pods:
+            why = "it does not exist in the API group apps; delete its pods"
             self.obstacles.report(namespace.name, workload, pods, why)
         return None
 

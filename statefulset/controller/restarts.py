@@ -54,8 +54,7 @@ __all__ = ["ACTIVE_SECONDS", "CANNOT_DELETE", "Receipts", "Restarts", "TrialRest
 log = logging.getLogger("safe-control")
 
 CANNOT_DELETE: Final = (
-    "this pod is not Ready with an undone version or an ended login, and safe-control may not delete it; delete the "
-    "pod, and upgrade the installation so that the ClusterRole raftsafe-restart allows it"
+    "delete this pod, which is not Ready with an undone version or an ended login; safe-control may not delete it"
 )
 
 
@@ -274,7 +273,7 @@ class Restarts:
             if not namespace.set_restarted_at(workload, document, moment):
                 return
         except (ForbiddenError, UnavailableError) as error:
-            self._steps.obstacles.report(namespace.name, workload, outdated, str(error))
+            self._steps.obstacles.report_refusal(namespace.name, workload, outdated, "it cannot be changed", error)
             return
         self._steps.trials.pop(path, None)
         self._steps.note_activity()
@@ -289,10 +288,10 @@ class Restarts:
             if namespace.delete_if_unready(pod, account):
                 log.info("pod %s/%s is deleted: it is not Ready with an unusable value", namespace.name, pod["name"])
                 return True
-        except ForbiddenError:
-            self._steps.obstacles.report(namespace.name, workload, [pod], CANNOT_DELETE)
+        except ForbiddenError as error:
+            self._steps.obstacles.report_refusal(namespace.name, workload, [pod], CANNOT_DELETE, error)
         except UnavailableError as error:
-            self._steps.obstacles.report(namespace.name, workload, [pod], str(error))
+            self._steps.obstacles.report_refusal(namespace.name, workload, [pod], "this pod cannot be deleted", error)
         return False
 
 

@@ -10,6 +10,7 @@ A *CA bundle* is the ConfigMap with the store's CA that injected pods mount. A c
 from __future__ import annotations
 
 import enum
+import itertools
 import logging
 import math
 import threading
@@ -23,14 +24,16 @@ from node.model.answers_cluster import Status
 from statefulset import installation
 from statefulset.client.errors import ClientError
 from statefulset.controller import bundle, rollout, update_hold
+from statefulset.controller._refusals import Refusals
 from statefulset.controller.canary_events import CanaryEvents
 from statefulset.controller.disruptions import DisruptionCheck
 from statefulset.controller.events import PODS, PodEvents
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.replacement.act import Replacer
 from statefulset.controller.replacement.report import IDLE_INTERVAL_SECONDS, Replacements
+from statefulset.controller.restart_api import MAX_PODS_PER_WORKLOAD
 from statefulset.controller.restarts import Restarts
-from statefulset.controller.secrets import SAFE_SECRETS_PATH, SecretReconciler
+from statefulset.controller.secrets import SAFE_SECRETS_PATH, SecretReconciler, path_of
 from statefulset.controller.services import Services
 from statefulset.controller.store import Store
 from statefulset.controller.task_queue import TaskQueue
@@ -153,7 +156,7 @@ class Tasks:
         # The restart task does nothing until a pod that asks for restarts has been seen (`_restart_asked`).
         self._restarts, self._restart_asked = restarts, False
         self._pod_memory = PodMemory()
-        self._services = Services(api, namespace, now)
+        self._services, self._refusals = Services(api, namespace, now), Refusals(api, now)
         self._canaries = CanaryEvents(api, store, webhooks)
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         # Records an Event while the store's rolling update waits to protect the quorum.
@@ -253,8 +256,16 @@ class Tasks:
             self._skipped[task] = task.namespace  # served by another store, unless its label has just changed
         elif isinstance(task, BundleTask):
             self._reconcile_bundle(task.namespace)
-        elif (after := self._secrets.reconcile(f"{task.namespace}/{task.name}")) is not None:
+        elif (after := self._reconcile_secret(f"{task.namespace}/{task.name}")) is not None:
             self.add(task, after)
+
+    def _reconcile_secret(self, name: str) -> float | None:
+        """Reconcile a SafeSecret. A refusal gets an Event, because it may be the status that cannot be written."""
+        try:
+            return self._secrets.reconcile(name)
+        except ForbiddenError as error:
+            self._refusals.on_object(path_of(name), "this SafeSecret is not reconciled", error)
+            raise
 
     def _run_periodic(self, task: PeriodicTask) -> float:
         """Run a periodic task, and return the seconds until its next run."""
@@ -288,6 +299,7 @@ class Tasks:
             self._services.restore()
         except ForbiddenError as error:
             log.warning("deleted Services are not recreated: %s; are the manifests as new as this image?", error)
+            self._refusals.on_store(self._namespace, "deleted Services are not recreated", error)
             return REFUSED_RETRY_SECONDS
         return PERIOD_SECONDS[PeriodicTask.SERVICES]
 
@@ -297,10 +309,12 @@ class Tasks:
         """
         try:
             self._write_bundle(namespace)
-        except ForbiddenError:
+        except ForbiddenError as error:
             query = {"accept": NAMES_ONLY, "labelSelector": INJECTED}
             pods = self._api.items(kube_paths.PODS.within(namespace), **query)
-            if any(not pod["metadata"].get("deletionTimestamp") for pod in pods):
+            staying = (pod for pod in pods if not pod["metadata"].get("deletionTimestamp"))
+            if first := list(itertools.islice(staying, MAX_PODS_PER_WORKLOAD)):
+                self._refusals.on_pods(namespace, first, f"the ConfigMap {bundle.BUNDLE} is not written", error)
                 raise
 
     def _write_bundle(self, namespace: str) -> None:
@@ -321,7 +335,11 @@ class Tasks:
     def _reconcile_webhooks(self) -> None:
         """Reconcile the webhook configurations, and requeue skipped tasks whose namespace is now served."""
         authority = self._certificate.authority
-        self._webhooks.refresh(authority)
+        try:
+            self._webhooks.refresh(authority)
+        except ForbiddenError as error:
+            self._refusals.on_store(self._namespace, "the webhook configuration is not kept up to date", error)
+            raise
         while self._skipped:
             task, namespace = self._skipped.popitem()
             if namespace in self._webhooks:
@@ -350,6 +368,7 @@ class Tasks:
             self._delete_stuck(statefulset)
         except ForbiddenError as error:
             log.warning("pods that fail to start are not recreated: %s; are the manifests as new as this image?", error)
+            self._refusals.on_store(self._namespace, "a pod or PVC that holds up the update is not deleted", error)
         try:
             size = target_size(statefulset["spec"].get("replicas", 1), self._store.get(routes.STATUS))
             if size is not None:

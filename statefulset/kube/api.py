@@ -10,7 +10,6 @@ Verbs and watches: https://kubernetes.io/docs/reference/using-api/api-concepts/
 
 from __future__ import annotations
 
-import contextlib
 import datetime
 import functools
 import json
@@ -20,7 +19,7 @@ from typing import Any, Final, Literal
 from kubernetes.watch import Watch
 
 from node.model import kube_paths, paging
-from statefulset.kube import pages
+from statefulset.kube import _status, pages
 from statefulset.kube.api_client import TIMEOUTS_SECONDS, Client, translated
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError, error_for_status
@@ -84,7 +83,7 @@ class Api:
         another object, such as a ResourceQuota that two creations update at once. That raises UnavailableError.
         """
         status, data = self._read("POST", path, body=body)
-        if status == 409 and _reason(data) == "Conflict":
+        if status == 409 and _status.code(data) == "Conflict":
             raise UnavailableError("the API server created nothing, because of a conflict over another object")
         return _document(status, data, absent=(409,))
 
@@ -158,11 +157,14 @@ class Api:
         content: str = JSON,
         accept: str = JSON,
     ) -> tuple[int, bytes]:
-        """Send a request, and return its status and whole body."""
+        """Send a request, and return its status and whole body. A write that is denied raises, with any status."""
         headers = {"Accept": accept} | ({} if body is None else {"Content-Type": content})
         response = self._send(method, path, query or {}, body, headers, TIMEOUTS_SECONDS[1])
         with translated():
-            return response.status, response.read()
+            status, data = response.status, response.read()
+        if method != "GET" and status >= 400 and _status.is_denial(data):
+            raise error_for_status(status, reason=_status.reason(path, data))
+        return status, data
 
     def _send(
         self, method: str, path: str, query: Mapping[str, str], body: object, headers: dict[str, str], silence: float
@@ -180,10 +182,3 @@ def _document(status: int, data: bytes, absent: tuple[int, ...] = (404, 409)) ->
         raise error_for_status(status)
     with translated():
         return dict(json.loads(data))
-
-
-def _reason(data: bytes) -> str:
-    """Return the `reason` of a Status response, which distinguishes errors with the same HTTP status."""
-    with contextlib.suppress(ValueError, AttributeError):
-        return str(json.loads(data).get("reason") or "")
-    return ""

@@ -22,6 +22,7 @@ import urllib3
 from kubernetes.client import ApiClient, ApiException, Configuration
 from kubernetes.client.rest import RESTClientObject, RESTResponse
 
+from statefulset.kube import _status
 from statefulset.kube.endpoint import Endpoint, retry_after_seconds
 from statefulset.kube.errors import UnavailableError, UntrustedServerError, describe_connection_error, error_for_status
 
@@ -94,8 +95,8 @@ class Client(ApiClient):
         with translated():
             response = self._endpoint.exchange(send, method, url.removeprefix(origin), None, MAX_RETRY_WAIT_SECONDS)
         if not 200 <= response.status < 300 and response.status not in OUTCOMES:
-            response.close()
-            raise error_for_status(response.status, retry_after_seconds(response))
+            reason = _status.reason(url, _read_error(response))
+            raise error_for_status(response.status, retry_after_seconds(response), reason)
         return RESTResponse(response)
 
     def _rest(self) -> Any:
@@ -105,6 +106,13 @@ class Client(ApiClient):
             if context not in self._pools:
                 self._pools = {context: _rest_client(self._endpoint, context)}
             return self._pools[context]
+
+
+def _read_error(response: Any) -> bytes:
+    """Return the start of an error's body, and close the response. A body that does not arrive is empty."""
+    with contextlib.closing(response), contextlib.suppress(UnavailableError), translated():
+        return bytes(response.read(_status.MAX_BODY_BYTES))
+    return b""
 
 
 def _rest_client(endpoint: Endpoint, context: ssl.SSLContext | None) -> Any:

@@ -1,6 +1,6 @@
 """The two ways in which a request to the API server fails: retry it, or tell a person.
 
-No message contains the body of a response, which may be a Secret.
+No message contains the body of a response, which may be a Secret. It can have the reason for a refusal (_status.py).
 """
 
 from __future__ import annotations
@@ -34,14 +34,19 @@ class CredentialsError(ForbiddenError):
     """The user's credentials cannot be obtained, or the API server does not accept them."""
 
 
-def error_for_status(status: int, retry_after: int | None = None) -> UnavailableError | ForbiddenError:
-    """Return the error for an HTTP status that is not a success. `retry_after` is that header, in seconds."""
+def error_for_status(
+    status: int, retry_after: int | None = None, reason: str = ""
+) -> UnavailableError | ForbiddenError:
+    """Return the error for an HTTP status that is not a success. `retry_after` is that header, in seconds. `reason` is
+    the API server's explanation, and must be safe to print.
+    """
+    outcome = f"status {status}: {reason}" if reason else f"status {status}"
     if status == 429 or retry_after is not None:
-        return ThrottledError(f"the API server returned status {status}", retry_after or 0)
+        return ThrottledError(f"the API server returned {outcome}", retry_after or 0)
     # A retry may help after a timeout (408), an expired list or watch (410), or a server error.
     if status in (408, 410) or status >= 500:
-        return UnavailableError(f"the API server returned status {status}")
-    return (CredentialsError if status == 401 else ForbiddenError)(f"the API server refused with status {status}")
+        return UnavailableError(f"the API server returned {outcome}")
+    return (CredentialsError if status == 401 else ForbiddenError)(f"the API server refused with {outcome}")
 
 
 def describe_connection_error(error: Exception) -> str:

@@ -51,6 +51,10 @@ class Replacer:
         # The record's ConfigMap as it was last read, or None if it does not exist.
         self._config_map: Document | None = None
 
+    @property
+    def namespace(self) -> str:
+        return self._namespace
+
     # -- reading -----------------------------------------------------------------------------------------------------
     def is_idle(self) -> bool:
         """Return whether no replacement is in progress or may be needed. This takes few requests, even during a rolling

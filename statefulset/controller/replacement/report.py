@@ -13,6 +13,7 @@ from typing import Final
 
 from statefulset.client.errors import ClientError
 from statefulset.controller import event_schedule
+from statefulset.controller._refusals import Refusals
 from statefulset.controller.replacement import zones
 from statefulset.controller.replacement.act import Replacer
 from statefulset.controller.replacement.decide import Decision, DeleteClaim, DeletePod, automatically
@@ -44,6 +45,7 @@ class Replacements:
         # `now` returns monotonic seconds, and `_zones_due` is the time of the next check of the zones.
         self._api, self._replacer, self._after, self._now = api, replacer, after, now
         self._zones_due = self._volumes_due = 0.0
+        self._refusals = Refusals(api, now)
         self._reported: dict[str, tuple[str, float]] = {}
         """The last reported note of each member, and when it was reported."""
 
@@ -60,10 +62,9 @@ class Replacements:
                     self._report(facts, decision)
             self._check_volumes()
         except ForbiddenError as error:
-            log.warning(
-                "members on failed Kubernetes nodes are not replaced: %s; are the manifests as new as this image?",
-                error,
-            )
+            consequence = "members on failed Kubernetes nodes are not replaced"
+            log.warning("%s: %s; are the manifests as new as this image?", consequence, error)
+            self._refusals.on_store(self._replacer.namespace, consequence, error)
             return FORBIDDEN_INTERVAL_SECONDS
         except ClientError as error:
             raise UnavailableError(error.message) from None

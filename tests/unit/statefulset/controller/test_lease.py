@@ -115,7 +115,8 @@ def test_leader_that_cannot_renew_logs_why_and_stops_before_another_starts(api, 
     clock.now += lease.RENEW_INTERVAL_SECONDS
     with caplog.at_level(logging.DEBUG):
         assert one.acquire_or_renew(), "one failure is survived"
-    assert caplog.messages == ["lease: the API server refused with status 403"]
+    reason = "raftsafe/safe-control may not get leases"
+    assert caplog.messages == [f"lease: the API server refused with status 403: {reason}"]
     clock.now += RENEW_DEADLINE_SECONDS - lease.RENEW_INTERVAL_SECONDS
     assert not one.acquire_or_renew()
     api.cluster.rights = rights

@@ -309,6 +309,7 @@ def test_installation_without_permission_to_delete_gets_an_event(api, server, st
     control.reconcile()
     [event] = api.cluster.list("", "events", "shop")
     assert event["involvedObject"]["name"] == "web-1" and "may not delete it" in event["message"]
+    assert event["message"].endswith("safe-control may not delete pods"), "the API server's reason"
 
 
 def take_rotation_step(server):
@@ -390,6 +391,7 @@ def test_eviction_that_a_budget_forbids_is_reported_and_repeated(api, server, st
     start_control().reconcile()
     (event,) = api.cluster.list("", "events", "shop")
     assert web.pods() == ["web-0", "web-1"] and "disruption budget" in event["message"]
+    assert event["message"].endswith("status 429: the budget needs the others")
     web.create_pod(0, 1)
     api.cluster.patch(("", "pods", "shop", "web-1"), {"metadata": {"labels": {"app.kubernetes.io/component": None}}})
     start_control().reconcile()

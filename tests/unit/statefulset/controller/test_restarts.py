@@ -301,6 +301,8 @@ def test_workload_that_cannot_be_patched_does_not_block_others(
     restarts.reconcile()
     assert (refused.restarted, web.restarted) == (None, "moment-1")
     assert caplog.text.count("DaemonSet shop/web has to be restarted, because its secrets have changed: the API") == 1
+    (event,) = api.cluster.list("", "events", "shop")
+    assert event["reason"] == "NotRestarted" and event["message"].endswith(f"status {status}: a policy")
     monkeypatch.undo()
     clock.seconds += MIN_PAUSE_SECONDS
     restarts.reconcile()

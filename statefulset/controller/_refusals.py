@@ -1,0 +1,75 @@
+"""Records an Event when the API server refuses a request of safe-control. Restarts have their own (restart_api.py)."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Hashable, Iterable, Mapping
+from typing import Any, Final
+
+from node.model import kube_paths
+from statefulset.controller import event_schedule
+from statefulset.controller.trouble import Trouble
+from statefulset.installation import STATEFULSET
+from statefulset.kube.api import Api, utc_now
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+from statefulset.kube.objects import write_event
+
+log = logging.getLogger("safe-control")
+
+REASON: Final = "RequestRefused"
+INTERVAL_SECONDS: Final = 60.0
+"""The shortest time between two reports of one refused action, whose reason may differ each time."""
+
+
+class Pace:
+    """Limits how often a refused action is reported. `clock` returns monotonic seconds."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._reported: dict[Hashable, float] = {}
+
+    def is_due(self, action: Hashable) -> bool:
+        return action not in self._reported or self._clock() - self._reported[action] >= INTERVAL_SECONDS
+
+    def record(self, action: Hashable) -> None:
+        self._reported = {earlier: at for earlier, at in self._reported.items() if not self.is_due(earlier)}
+        self._reported[action] = self._clock()
+
+
+class Refusals:
+    """Reports refusals on the objects that they concern. The caller logs them, and no method raises."""
+
+    def __init__(self, api: Api, clock: Callable[[], float] = time.monotonic) -> None:
+        self._api, self._pace = api, Pace(clock)
+
+    def on_store(self, namespace: str, consequence: str, error: ForbiddenError) -> None:
+        """Report a refusal on the StatefulSet of the store in `namespace`."""
+        self.on_object(kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET), consequence, error)
+
+    def on_object(self, path: str, consequence: str, error: ForbiddenError) -> None:
+        """Report a refusal on the object at `path`, if that exists."""
+        self._report(path, lambda: filter(None, [self._api.get(path)]), consequence, error)
+
+    def on_pods(self, namespace: str, pods: Iterable[Mapping[str, Any]], consequence: str, error: Exception) -> None:
+        """Report a refusal on pods of one namespace, of which only the metadata is needed."""
+        self._report(
+            namespace, lambda: ({**pod, "apiVersion": "v1", "kind": "Pod"} for pod in pods), consequence, error
+        )
+
+    def _report(
+        self, subject: str, read: Callable[[], Iterable[Mapping[str, Any]]], consequence: str, error: Exception
+    ) -> None:
+        """Write an Event on each object that `read` returns. It is called only if a report is due."""
+        if not self._pace.is_due((subject, consequence)):
+            return
+        self._pace.record((subject, consequence))
+        try:
+            for document in read():
+                metadata = document["metadata"]
+                about = metadata["namespace"], metadata["name"], metadata.get("uid") or ""
+                trouble = Trouble(*about, REASON, f"{consequence}: {error}")
+                event = event_schedule.event(trouble, utc_now(), document["apiVersion"], document["kind"])
+                write_event(self._api, event)
+        except (ForbiddenError, UnavailableError) as failure:  # as in a namespace that is being deleted
+            log.warning("cannot record an Event that %s: %s", consequence, failure)

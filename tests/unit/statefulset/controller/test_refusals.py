@@ -1,0 +1,70 @@
+"""A request that the API server refuses leaves an Event with the reason. Those of restarts are tested with them."""
+
+from __future__ import annotations
+
+import contextlib
+from types import SimpleNamespace
+
+import pytest
+
+from statefulset.controller._refusals import INTERVAL_SECONDS
+from statefulset.controller.restart_api import ObstacleReporter
+from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.tasks import BundleTask, PeriodicTask, SecretTask, Tasks
+from statefulset.controller.webhook import Webhooks
+from statefulset.kube.api import Api
+from statefulset.kube.endpoint import in_cluster
+from statefulset.kube.errors import ForbiddenError
+
+from ....fakes.cluster import Refusal
+
+WEB = {"name": "web", "namespace": "shop", "labels": {"raftsafe.io/injected": "true"}}
+DB = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"name": "db", "namespace": "shop"}}
+
+
+@pytest.mark.parametrize(
+    ("task", "method", "plural", "subject", "consequence"),
+    [
+        (BundleTask("shop"), "POST", "configmaps", "Pod web", "raftsafe-ca is not written"),
+        (SecretTask("shop", "db"), "PATCH", "safesecrets", "SafeSecret db", "is not reconciled"),
+        (PeriodicTask.SERVICES, "GET", "services", "StatefulSet safe", "Services are not recreated"),
+        (PeriodicTask.WEBHOOK, "PUT", "mutatingwebhook", "StatefulSet safe", "is not kept up to date"),
+        (PeriodicTask.MEMBERS, "GET", "pods", "StatefulSet safe", "holds up the update"),
+        (PeriodicTask.MACHINES, "GET", "safe-replacement", "StatefulSet safe", "are not replaced"),
+    ],
+    ids=str,
+)
+def test_a_refused_task_has_an_event(api, store, monkeypatch, task, method, plural, subject, consequence):
+    api.cluster.put("", "pods", {"metadata": WEB})
+    api.cluster.put("raftsafe.io", "safesecrets", {**DB, "spec": {"generate": {"key": "bytes:32"}}})
+    client = Api(in_cluster(*api.found))
+    webhooks, certificate = Webhooks(client, "raftsafe"), SimpleNamespace(authority="a new CA")
+    webhooks.refresh("a CA")
+    secrets = SecretReconciler(client, store)
+    tasks = Tasks(client, secrets, None, store, certificate, webhooks, None, "raftsafe", lambda: "a certificate")
+    answer, refused = api.answer, []
+
+    def refuse(verb, path, *more):
+        if verb == method and plural in path:
+            refused.append(path)
+            raise Refusal(403, f"a freeze, request {len(refused)}")
+        return answer(verb, path, *more)
+
+    monkeypatch.setattr(api, "answer", refuse)
+    for _ in range(2):
+        with contextlib.suppress(ForbiddenError):
+            tasks.do(task)
+    (event,) = api.cluster.list("", "events", "")
+    assert (event["reason"], "{kind} {name}".format_map(event["involvedObject"])) == ("RequestRefused", subject)
+    assert consequence in event["message"] and len(refused) == 2
+    assert event["message"].endswith("status 403: a freeze, request 1"), "the repetition is not reported so soon"
+
+
+def test_a_reason_that_keeps_changing_is_reported_once_a_minute(api):
+    clock = SimpleNamespace(now=0.0)
+    obstacles, messages = ObstacleReporter(Api(in_cluster(*api.found)), lambda: clock.now), []
+    for number, clock.now in enumerate((0.0, 1.0, INTERVAL_SECONDS)):
+        obstacles.refresh()
+        obstacles.report_refusal("shop", ("Deployment", "web"), [WEB], "it failed", ForbiddenError(f"request {number}"))
+        messages += [event["message"].rpartition(": ")[2] for event in api.cluster.list("", "events", "shop")]
+    assert messages == ["request 0", "request 0", "request 2"]
