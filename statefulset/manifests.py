@@ -356,11 +356,18 @@ def _update_references(document: Document, namespace: str) -> None:
     # The queries of a PrometheusRule select metrics by namespace.
     for rule in (rule for group in spec.get("groups", ()) for rule in group["rules"]):
         rule["expr"] = rule["expr"].replace(f'namespace="{NAMESPACE}"', f'namespace="{namespace}"')
-    _update_selector(spec.get("matchConstraints", {}).get("namespaceSelector", {}), namespace)
-    if document["kind"] == "ValidatingAdmissionPolicyBinding":
+    if document["kind"] == "ValidatingAdmissionPolicy":
+        _update_policy(spec, namespace)
+    elif document["kind"] == "ValidatingAdmissionPolicyBinding":
         spec["policyName"] = installed_name(spec["policyName"], namespace)
-        if spec.get("paramRef", {}).get("name") == NAMESPACE:
-            spec["paramRef"]["name"] = namespace
+
+
+def _update_policy(spec: Document, namespace: str) -> None:
+    """Replace the default namespace in an admission policy's selector, and in a variable that has it as a string."""
+    _update_selector(spec["matchConstraints"].get("namespaceSelector", {}), namespace)
+    for variable in spec.get("variables", ()):
+        if variable["expression"] == f"'{NAMESPACE}'":
+            variable["expression"] = f"'{namespace}'"
 
 
 def _update_selector(selector: Document, namespace: str) -> None:

@@ -1,6 +1,9 @@
 # Deleting the CRD deletes every SafeSecret, and every store then removes those secrets from pods. So the CRD cannot be
-# deleted while a store's namespace exists, whether manually or by removing another installation.
-# https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/ (parameter resources)
+# deleted while a store exists, whether manually or by removing another installation.
+#
+# A store exists while its nodes may read their root key. That ends with its RoleBinding, and so with its namespace.
+# Deleting this policy is not enough for an uninstallation, because the API server notices that a second later.
+# https://kubernetes.io/docs/reference/using-api/cel/#kubernetes-authorizer-library
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -11,9 +14,6 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   failurePolicy: Fail
-  paramKind:
-    apiVersion: v1
-    kind: Namespace
   matchConstraints:
     resourceRules:
       - apiGroups: [apiextensions.k8s.io]
@@ -21,10 +21,15 @@ spec:
         operations: [DELETE]
         resources: [customresourcedefinitions]
         resourceNames: [safesecrets.raftsafe.io]
+  variables:
+    - name: store
+      expression: "'raftsafe'"
   validations:
-    - expression: has(params.metadata.deletionTimestamp)
+    - expression: >-
+        !authorizer.serviceAccount(variables.store, 'safe-node')
+        .group('').resource('secrets').namespace(variables.store).name('raftsafe-identity').check('get').allowed()
       messageExpression: >-
-        'deleting it would delete every SafeSecret, and the store in namespace ' + params.metadata.name + ' needs it.
+        'deleting it would delete every SafeSecret, and the store in namespace ' + variables.store + ' needs it.
         Remove that store first'
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -37,7 +42,4 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   policyName: raftsafe-definition
-  paramRef:
-    name: raftsafe
-    parameterNotFoundAction: Allow
   validationActions: [Deny]

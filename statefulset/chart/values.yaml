@@ -29,7 +29,7 @@ ephemeral: $ephemeral
 replaceAfter: $replace_after
 # The default limits of a namespace, such as "secrets=500,bytes=64Mi". "": unlimited. `safe quota` makes exceptions.
 quota: $quota
-# Lets safe-control restart workloads that request it (raftsafe.io/notify: restart). Admission policies limit that to the restart annotation and to injected pods.
+# Lets safe-control restart workloads that request it (raftsafe.io/notify: restart). It can then also evict pods. Admission policies keep it from changing what a pod runs.
 restartWorkloads: $restart_workloads
 # Writes JSON into every file that Vault's annotations request. Otherwise only into files named *.json.
 vaultJson: $vault_json

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from node.model import shell
 from statefulset import output
 from statefulset.controller.api_access import TOKEN_REJECTED
 from statefulset.doctor import applied, commands
@@ -58,8 +59,19 @@ def install(facts: Facts, installed: Installed) -> Iterator[Finding]:
     changed = applied.changed_objects(installed.documents)
     if changed:
         yield Finding("install", "warn", f"changed manually: {few(changed)}", f"{commands.reapply(facts)} restores it")
-    if not installed.absent and not installed.unread and not changed and installed.identity:
+    outdated = list(_check_policy_parameters(facts, installed))
+    yield from outdated
+    if not installed.absent and not installed.unread and not changed and not outdated and installed.identity:
         yield Finding("install", "ok", f"{len(installed.documents)} objects exist")
+
+
+def _check_policy_parameters(facts: Facts, installed: Installed) -> Iterator[Finding]:
+    """Warn of policies that still have a paramKind. A tool that takes over an installation does not remove it."""
+    names = [each["metadata"]["name"] for each in installed.documents.values() if "paramKind" in each.get("spec", {})]
+    if names:
+        what = f"admission policies with a paramKind can keep extension API servers unready: {few(names)}"
+        delete = f"`kubectl delete validatingadmissionpolicies {shell.names(*names)}`"
+        yield Finding("install", "warn", what, f"run {delete}; {commands.reapply(facts)} then creates them without one")
 
 
 @installation_check("webhook")

@@ -4,6 +4,9 @@
 # previous release does: another store may still run it, and a rollback with kubectl leaves them in place.
 # https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/
 #
+# No policy of raftsafe may have a paramKind. Every extension API server of the cluster would watch all objects of that
+# kind, and one that may not would stay unready. A policy keeps its name, because `kubectl apply` deletes no old one.
+#
 # Objects are compared as maps, so that fields of later Kubernetes versions are covered.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -29,24 +32,40 @@ spec:
     # another part is compared there.
     - name: parts
       expression: >-
-        [[dyn(object.metadata), dyn(oldObject.metadata), dyn(['annotations', 'generation', 'managedFields'])],
+        [[dyn(object.metadata), dyn(oldObject.metadata), dyn(['annotations', 'labels', 'generation', 'managedFields'])],
         [dyn(object.spec), dyn(oldObject.spec), dyn(['template'])],
         [dyn(object.spec.template), dyn(oldObject.spec.template), dyn(['metadata'])],
-        [dyn(object.spec.template.metadata), dyn(oldObject.spec.template.metadata), dyn(['annotations'])]]
-    # The API server itself counts a DaemonSet's templates in an annotation.
-    - name: annotations
-      expression: >-
-        [[object, oldObject].map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
-        + [dyn(['deprecated.daemonset.template.generation'])],
+        [dyn(object.spec.template.metadata), dyn(oldObject.spec.template.metadata), dyn(['annotations'])],
         [object.spec.template, oldObject.spec.template]
         .map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
         + [dyn(['kubectl.kubernetes.io/restartedAt'])]]
+    # The workload's own annotations and labels, after and before. Pods do not inherit them. They may differ, because
+    # other webhooks add theirs to the request, and a policy cannot tell who made a change.
+    - name: own
+      expression: >-
+        [[object, oldObject].map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({})),
+        [object, oldObject].map(each, has(each.metadata.labels) ? dyn(each.metadata.labels) : dyn({}))]
+    # The exceptions, by prefix. With these keys, the Deployment controller brings back an earlier template, the next
+    # `kubectl apply` removes fields, OpenShift and Keel change an image, and Jaeger's operator adds a container.
+    - name: protected
+      expression: >-
+        ['deprecated.deployment.rollback.to', 'kubectl.kubernetes.io/last-applied-configuration',
+        'image.openshift.io/triggers', 'keel.sh/', 'sidecar.jaegertracing.io/inject']
   validations:
     - expression: >-
-        (variables.parts + variables.annotations).all(part, part[0] == part[1]
+        variables.parts.all(part, part[0] == part[1]
         || part[0].all(key, key in part[2] || key in part[1] && part[0][key] == part[1][key])
         && part[1].all(key, key in part[2] || key in part[0]))
-      message: safe-control may change only the annotation kubectl.kubernetes.io/restartedAt of a pod template
+      message: >-
+        safe-control may change only the annotation kubectl.kubernetes.io/restartedAt of a pod template. If a mutating
+        webhook changed more in this request, exempt safe-control from it
+      reason: Forbidden
+    - expression: >-
+        variables.own.all(pair, pair.all(side, side.all(key,
+        key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key]
+        || !variables.protected.exists(prefix, key.startsWith(prefix)))))
+      messageExpression: >-
+        'safe-control may not change these annotations or labels of a workload: ' + variables.protected.join(', ')
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -77,10 +96,6 @@ spec:
         apiVersions: [v1]
         operations: [DELETE]
         resources: [pods]
-      - apiGroups: [""]
-        apiVersions: [v1]
-        operations: [CREATE]
-        resources: [pods/eviction]
   matchConditions:
     - name: by-safe-control
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
@@ -89,14 +104,9 @@ spec:
       expression: request.userInfo.username.split(':')[2]
   validations:
     - expression: >-
-        request.operation != 'DELETE'
-        || has(oldObject.metadata.labels) && 'raftsafe.io/injected' in oldObject.metadata.labels
+        has(oldObject.metadata.labels) && 'raftsafe.io/injected' in oldObject.metadata.labels
         || request.namespace == variables.store && oldObject.metadata.name.matches('^safe-[0-4]$')
       message: safe-control may delete only injected pods and the members of its store
-      reason: Forbidden
-    - expression: >-
-        request.operation != 'CREATE' || has(object.metadata.labels) && 'raftsafe.io/eviction' in object.metadata.labels
-      message: an Eviction by safe-control must have the label raftsafe.io/eviction
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -111,9 +121,8 @@ spec:
   policyName: raftsafe-control-pods
   validationActions: [Deny]
 ---
-# An Eviction has only the name of its pod. So the parameters are the namespace's pods that were not injected, and it
-# must name none of them. The API server goes through them before it checks who asks. The Eviction's label, which the
-# policy above requires, spares everybody else's evictions that work.
+# An Eviction has only the name of its pod, so a policy cannot tell whether that was injected. This one ensures that
+# the pod gets its grace period.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -124,14 +133,7 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   failurePolicy: Fail
-  paramKind:
-    apiVersion: v1
-    kind: Pod
   matchConstraints:
-    objectSelector:
-      matchExpressions:
-        - key: raftsafe.io/eviction
-          operator: Exists
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -141,8 +143,8 @@ spec:
     - name: by-safe-control
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
   validations:
-    - expression: params.metadata.name != request.name
-      message: safe-control may evict only injected pods
+    - expression: "!has(dyn(object).deleteOptions) || !has(dyn(object).deleteOptions.gracePeriodSeconds)"
+      message: safe-control may not change the grace period of a pod that it evicts
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -155,12 +157,6 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   policyName: raftsafe-control-evictions
-  paramRef:
-    selector:
-      matchExpressions:
-        - key: raftsafe.io/injected
-          operator: DoesNotExist
-    parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -50,9 +50,9 @@ PURPOSE: Final = {
 POLICY_PURPOSE: Final = {
     "raftsafe-size": "denies removing half or more of the nodes at once",
     "raftsafe-grants": "requires the store's permissions to write a SafeSecret",
-    "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a workload",
+    "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a pod template",
     "raftsafe-control-pods": "lets safe-control delete only injected pods and the store's members",
-    "raftsafe-control-evictions": "lets safe-control evict only injected pods",
+    "raftsafe-control-evictions": "denies safe-control shortening the grace period of an eviction",
     "raftsafe-control-objects": "lets safe-control create only its own ConfigMaps, Secret and Lease",
     "raftsafe-control-webhooks": "denies safe-control widening its webhooks",
     "raftsafe-definition": "denies deleting the CRD while this store exists",
@@ -128,7 +128,7 @@ HELP_SECTIONS: Final = {
     "--restart-workloads",
     is_flag=True,
     help="Let safe-control restart workloads after a change, if their pods request it (raftsafe.io/notify: restart). "
-    "Admission policies limit that to the restart annotation and to injected pods.",
+    "It can then also evict pods. Admission policies keep it from changing what a pod runs.",
 )
 @click.option(
     "--vault-json",

@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import copy
 import dataclasses
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 
 import httpx
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from node.model.workloads import RESTARTED_AT
-from statefulset.installation import webhook_name
+from statefulset.installation import RECOVERY_KEY, webhook_name
 from statefulset.kube.api import utc_now
+from statefulset.kube.ownership import APPLIED
 
 KINDS = ("deployments", "statefulsets", "daemonsets")
 HOOKS = "/apis/admissionregistration.k8s.io/v1"
@@ -21,11 +24,11 @@ MUTATING, VALIDATING = f"{HOOKS}/mutatingwebhookconfigurations", f"{HOOKS}/valid
 PODS = "/api/v1/namespaces/shop/pods"
 DRY = {"dryRun": "All"}
 Responses = Iterator[httpx.Response]
-METADATA_CHANGES = (
-    {"metadata": {"labels": {"other": "x"}}},
+LIFECYCLE_CHANGES = (
     {"metadata": {"finalizers": ["example.com/x"]}},
     {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Namespace", "name": "gone", "uid": "1"}]}},
 )
+METADATA_CHANGES = ({"metadata": {"labels": {"other": "x"}}}, *LIFECYCLE_CHANGES)
 ROWS: dict[str, Callable[[Control], Responses]] = {}
 
 
@@ -49,9 +52,8 @@ class Control:
         body |= {"metadata": {"name": name}}
         return self.api.post(f"{group}/namespaces/{namespace}/{plural}", json=body, params=DRY)
 
-    def evict(self, name, namespace="shop", labels=("raftsafe.io/eviction",)):
-        metadata = {"name": name, "labels": dict.fromkeys(labels, "true")}
-        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+    def evict(self, name, namespace="shop", **options):
+        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options}
         return self.api.post(f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", json=body, params=DRY)
 
     def edit_each_webhook(self, edit):
@@ -90,7 +92,29 @@ def restart(control):
         yield from control.patch_workloads(template(metadata={"annotations": {RESTARTED_AT: moment}}))
 
 
-@row("Change anything else in a workload, such as its image, service account, annotations or replicas")
+@row("Change a workload's own annotations and labels, which its pods do not inherit")
+def mark_workload(control):
+    for part in ("annotations", "labels"):
+        for marks in ({"example.com/edited-by": "x"}, {"app.kubernetes.io/version": "2"}, {"owner": None}):
+            yield from control.patch_workloads({"metadata": {part: marks}})
+
+
+@row("Change those with which Kubernetes, `kubectl apply`, OpenShift, Keel or Jaeger's operator would change its pods")
+def instruct_controller(control):
+    for marks in (
+        {"annotations": {"deprecated.deployment.rollback.to": "1"}},
+        {"annotations": {APPLIED: "{ }"}},
+        {"annotations": {APPLIED: None}},
+        {"annotations": None},
+        {"annotations": {"image.openshift.io/triggers": "[]"}},
+        {"annotations": {"keel.sh/policy": "force"}},
+        {"labels": {"keel.sh/policy": "force"}},
+        {"annotations": {"sidecar.jaegertracing.io/inject": "true"}},
+    ):
+        yield from control.patch_workloads({"metadata": marks})
+
+
+@row("Change anything else in a workload, such as its image, service account, replicas or its pods' annotations")
 def change_workload(control):
     for body in (
         template(spec={"containers": [{"name": "web", "image": "other"}]}),
@@ -102,25 +126,34 @@ def change_workload(control):
         template(metadata={"annotations": None}),
         template(metadata={"labels": {"other": "x"}}),
         {"spec": {"minReadySeconds": 9}},
-        {"metadata": {"annotations": {RESTARTED_AT: "x"}}},
-        *METADATA_CHANGES,
+        *LIFECYCLE_CHANGES,
     ):
         yield from control.patch_workloads(body)
     for part in ("", "/scale"):
         yield control.patch(f"/apis/apps/v1/namespaces/shop/deployments/web{part}", {"spec": {"replicas": 0}})
 
 
-@row("Evict or delete an injected pod")
+@row("Evict any pod, injected or not, if its disruption budget allows that or it has none")
+def evict(control):
+    for name in ("injected", "plain", "unlabeled", "safe-0"):
+        yield control.evict(name)
+
+
+@row("Evict a pod against its disruption budget, or with another grace period")
+def force_eviction(control):
+    yield control.evict("needed")
+    for seconds in (0, 1):
+        yield control.evict("plain", gracePeriodSeconds=seconds)
+
+
+@row("Delete an injected pod")
 def remove_injected(control):
-    yield control.evict("injected")
     yield control.api.delete(f"{PODS}/injected", params=DRY)
 
 
-@row("Evict or delete another pod outside the store")
+@row("Delete another pod outside the store")
 def remove_other(control):
     for name in ("plain", "unlabeled", "safe-0"):
-        yield control.evict(name)
-        yield control.evict(name, labels=())
         yield control.api.delete(f"{PODS}/{name}", params=DRY)
     other = "vault" if control.namespace == "raftsafe" else "raftsafe"
     yield control.api.delete(f"/api/v1/namespaces/{other}/pods/safe-0", params=DRY)
@@ -254,6 +287,21 @@ def write_secret(control):
     yield control.store.post(f"{path}/grants", json={"add": ["other/web"]})
     yield control.store.delete(path)
     yield control.store.post(f"{path}/purge")
+
+
+@row("Write `raftsafe/recovery-key`, the public key that later backups are encrypted to")
+def write_recovery_key(control):
+    for _ in range(2):  # the second write replaces a key
+        public = X25519PrivateKey.generate().public_key().public_bytes_raw()
+        yield control.store.put(f"/v1/secrets/{RECOVERY_KEY}", json={"fields": {"value": b64encode(public).decode()}})
+
+
+@row("Change the user name in a secret that has an applier")
+def choose_account(control):
+    path = f"/v1/secrets/shop/login-of-{control.namespace}"
+    for user in (b"shop", b"billing"):
+        fields = {"user": b64encode(user).decode(), "password": "eA=="}
+        yield control.store.put(path, json={"fields": fields, "applier": "shop/applier"})
 
 
 @row("Change the number of members")

@@ -12,18 +12,21 @@ import itertools
 import json
 import re
 import ssl
+import time
 
 import httpx
 import pytest
 
 from statefulset import installation, manifests
+from statefulset.controller import restart_evictions
 from statefulset.controller.lease import Lease
-from statefulset.controller.restart_api import Namespace
+from statefulset.controller.restart_api import Namespace, ObstacleReporter
 from statefulset.controller.restart_plan import RESTARTED_AT
 from statefulset.controller.webhook import TAKE_OVER_SECONDS, Webhooks
 from statefulset.injector.certificate import Certificate
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
+from statefulset.kube.ownership import APPLIED
 
 from . import control_attempts as attempts
 from .control_attempts import DRY, KINDS, MUTATING, PODS, ROWS, VALIDATING, Control
@@ -49,7 +52,20 @@ def apply(plane, documents):
 def create_workload(plane, kind, name, **metadata):
     labels = {"app": name}
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels, **metadata}, "spec": POD}}
-    plane.create(f"/apis/apps/v1/namespaces/shop/{kind}", metadata={"name": name}, spec=spec)
+    own = {"name": name, "labels": {"owner": "shop"}, "annotations": {"owner": "shop", APPLIED: "{}"}}
+    plane.create(f"/apis/apps/v1/namespaces/shop/{kind}", metadata=own, spec=spec)
+
+
+def create_needed_pod(plane):
+    """A Ready pod whose disruption budget allows no eviction."""
+    pod = plane.create(PODS, metadata={"name": "needed", "labels": {"app": "needed", **INJECTED}}, spec=POD)
+    pod["status"] = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    assert plane.http.put(f"{PODS}/needed/status", json=pod).is_success
+    budgets = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets"
+    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "needed"}}}
+    budget = plane.create(budgets, metadata={"name": "last-one"}, spec=spec)
+    budget["status"] |= {"observedGeneration": 1, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1}
+    assert plane.http.put(f"{budgets}/last-one/status", json=budget).is_success
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +77,7 @@ def plane(tmp_path_factory):
             create_workload(plane, kind, "web", annotations={"team": "shop"})
         for name, labels in {"injected": INJECTED, "plain": {"app": "web"}, "unlabeled": {}, "safe-0": {}}.items():
             plane.create(PODS, metadata={"name": name, "labels": labels}, spec=POD)
+        create_needed_pod(plane)
         for namespace in STORES:
             plane.token(namespace, "default")
             inside = f"/api/v1/namespaces/{namespace}"
@@ -115,12 +132,12 @@ def api_of(plane, control):
 
 
 def outcome(responses):
-    """Yes if every attempt succeeds, and No if a role or a rule denies every one. An error is neither."""
+    """Yes if every attempt succeeds, and No if a role, a rule or a budget denies every one. An error is neither."""
 
     def one(response):
         if response.is_success:
             return "Yes"
-        if response.status_code == 403 and "resulted in error" not in response.text:
+        if response.status_code in (403, 429) and "resulted in error" not in response.text:
             return "No"
         return f"{response.request.method} {response.url}: {response.text}"
 
@@ -139,8 +156,25 @@ def test_the_table_in_the_manual_is_what_the_token_can_do(controls, namespace):
 
 def test_the_policies_limit_nobody_else(plane):
     admin = Control("raftsafe", "", plane.http, plane.http)
-    for attempt in (attempts.change_workload, attempts.remove_other, attempts.create_other, attempts.widen_webhooks):
+    to_workloads = (attempts.instruct_controller, attempts.change_workload, attempts.force_eviction)
+    for attempt in (*to_workloads, attempts.remove_other, attempts.create_other, attempts.widen_webhooks):
         assert [response.text for response in attempt(admin) if response.status_code == 403] == []
+
+
+def test_safe_control_evicts_only_where_it_may_restart(controls):
+    assert controls["vault"].evict("safe-0", "raftsafe").status_code == 403
+
+
+def test_the_event_of_a_refused_eviction_has_the_reason(plane, controls):
+    api = api_of(plane, controls["vault"])
+    for namespace, name, reason in (
+        ("shop", "needed", "The disruption budget last-one needs 1 healthy pods"),
+        ("raftsafe", "safe-0", 'cannot create resource "pods/eviction"'),
+    ):
+        pod = plane.http.get(f"/api/v1/namespaces/{namespace}/pods/{name}").json()["metadata"]
+        obstacles = ObstacleReporter(api, time.monotonic)
+        restart_evictions.evict(Namespace(api, namespace), ("Deployment", "web"), pod, "", obstacles)
+        assert reason in plane.shell(f"kubectl -n {namespace} events --for pod/{name}")
 
 
 def test_a_role_that_names_no_part_of_the_store_allows_every_part(plane, store):

@@ -106,6 +106,12 @@ def test_safe_control_is_limited_before_it_gets_its_role():
     assert max(limits) < applied.index(("ServiceAccount", "safe-control"))
 
 
+def test_no_policy_has_parameters():
+    """Every extension API server of the cluster would watch their kind."""
+    specs = [each["spec"] for each in made(backup="@daily") if each["kind"].startswith("ValidatingAdmissionPolicy")]
+    assert specs and not any({"paramKind", "paramRef"} & spec.keys() for spec in specs)
+
+
 @pytest.mark.parametrize("kind", ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"])
 def test_the_policy_for_webhooks_quotes_their_conditions(kind):
     """Otherwise safe-control cannot restore them."""

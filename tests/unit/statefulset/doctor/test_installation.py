@@ -54,6 +54,12 @@ def test_missing_limits_of_safe_control_are_a_warning_unlike_its_role() -> None:
     assert levels(facts(installed=installed(absent=["ClusterRole raftsafe-control"])), "install") == ["FAIL"]
 
 
+def test_a_policy_that_kept_its_parameters_is_a_warning() -> None:
+    found = changed("ValidatingAdmissionPolicy raftsafe-control-evictions", spec={"paramKind": {"kind": "Pod"}})
+    assert levels(found, "install") == ["warn"]
+    assert "`kubectl delete validatingadmissionpolicies raftsafe-control-evictions`" in said(found, "install")
+
+
 def test_missing_image_is_reported() -> None:
     waiting = {"containerStatuses": [{"state": {"waiting": {"reason": "ErrImageNeverPull"}}}]}
     found = facts(installed=installed(pods=[pod("safe-0", status=waiting)]))

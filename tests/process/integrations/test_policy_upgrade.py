@@ -1,0 +1,147 @@
+"""The admission policies on a real API server: an upgrade from 0.7.0, the way back, and the uninstallation.
+
+No controller runs, so a deleted namespace stays. Each test therefore has a store in another one.
+"""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from statefulset import manifests
+from statefulset.chart.write import write
+from statefulset.controller.restart_api import Namespace
+from statefulset.kube.api import Api
+from statefulset.kube.endpoint import Endpoint, Login
+
+from ...lab import host
+from ..upgrade import builds
+from .control_attempts import DRY, HOOKS, PODS
+from .control_plane import control_plane
+from .programs import need, until
+from .test_field_ownership import HELM_VERSIONS
+
+CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/safesecrets.raftsafe.io"
+POD = {"containers": [{"name": "web", "image": "web"}]}
+NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory):
+    need(*map(str, host.HELM.values()))
+    # With this flag, a Service without endpoints fails at once, and its cluster IP is never dialed.
+    with control_plane(tmp_path_factory.mktemp("plane"), "--enable-aggregator-routing") as started:
+        started.token("shop", "default")
+        yield started
+
+
+@pytest.fixture(scope="module")
+def old_safe(plane):
+    """The command `safe` of 0.7.0. The plane's folder gets the charts `old` and `new`."""
+    try:
+        safe = builds.of_revision("ad9cab23", plane.folder / "build").commands["safe"]
+    except builds.Missing as missing:
+        pytest.skip(str(missing))
+    host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
+    write(plane.folder / "new", manifests.Options(restart_workloads=True))
+    return safe
+
+
+class Installation:
+    """A store's objects. A `release` is "old" or "new", and a `tool` is a kubectl command or a version of Helm."""
+
+    def __init__(self, plane, old_safe):
+        self.plane, self.namespace = plane, f"store-{next(NUMBERS)}"
+        old = host.run(*old_safe, "install", "--restart-workloads", "--namespace", self.namespace)
+        options = manifests.Options(namespace=self.namespace, restart_workloads=True)
+        for release, text in (("old", old), ("new", manifests.render(manifests.install(manifests.load(), options)))):
+            (plane.folder / f"{self.namespace}-{release}.yaml").write_text(text)
+
+    def helm(self, major, words):
+        self.plane.shell(f"{host.HELM[major]} --namespace {self.namespace} {words}")
+
+    def install(self, tool, release):
+        if tool in host.HELM:
+            self.helm(tool, f"upgrade --install --create-namespace safe ./{release}")
+        else:
+            self.plane.shell(f"kubectl {tool} -f {self.namespace}-{release}.yaml")
+
+    def delete(self, release):
+        self.plane.shell(f"kubectl delete --ignore-not-found --wait=false -f {self.namespace}-{release}.yaml")
+
+    def specs(self, plural):
+        found = self.plane.http.get(f"{HOOKS}/{plural}").json()["items"]
+        return [each["spec"] for each in found if each["metadata"]["name"].endswith(self.namespace)]
+
+    def parameters(self):
+        return {each["paramKind"]["kind"] for each in self.specs("validatingadmissionpolicies") if "paramKind" in each}
+
+    def wait_until_crd_is_protected(self):
+        def answer():
+            return self.plane.http.delete(CRD, params=DRY).text
+
+        until(lambda: f"the store in namespace {self.namespace} needs it" in answer(), answer)
+
+    def evicts(self):
+        """Whether this release's safe-control can evict an injected pod."""
+        metadata = {"generateName": "web-", "labels": {"raftsafe.io/injected": "true"}}
+        pod = self.plane.create(PODS, metadata=metadata, spec=POD)["metadata"]
+        login = Login(f"Bearer {self.plane.token(self.namespace, 'safe-control')}")
+        api = Api(Endpoint(self.plane.url, lambda: login, authority=self.plane.ca_file.read_text()))
+        return Namespace(api, "shop").evict(pod)
+
+
+@pytest.mark.parametrize(
+    "tool", ["apply", pytest.param("apply --server-side", marks=pytest.mark.nightly), *HELM_VERSIONS]
+)
+def test_the_upgrade_leaves_no_parameters_and_can_be_undone(plane, old_safe, tool):
+    store = Installation(plane, old_safe)
+    store.install(tool, "old")
+    assert store.parameters() == {"Pod", "Namespace"}
+    before = store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")
+
+    store.install(tool, "new")
+    assert store.parameters() == set()
+    assert not any("paramRef" in each for each in store.specs("validatingadmissionpolicybindings"))
+
+    if tool in host.HELM:
+        store.helm(tool, "rollback safe 1")
+    else:
+        store.install(tool, "old")
+    assert (store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")) == before
+    store.wait_until_crd_is_protected()
+    assert store.evicts()
+
+    store.install(tool, "new")
+    until(lambda: is_upgraded(store))
+    store.wait_until_crd_is_protected()
+    assert store.evicts()
+    if tool in host.HELM:
+        store.helm(tool, "uninstall safe")
+        assert plane.http.delete(CRD).is_success
+    else:
+        store.delete("new")
+    assert store.specs("validatingadmissionpolicies") == store.specs("validatingadmissionpolicybindings") == []
+    until(lambda: plane.http.get(CRD).status_code == 404)
+
+
+def is_upgraded(store):
+    """Whether the API server has loaded the new policies, which need no label on an Eviction."""
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "absent"}}
+    control = {"Impersonate-User": f"system:serviceaccount:{store.namespace}:safe-control"}
+    return store.plane.http.post(f"{PODS}/absent/eviction", json=eviction, headers=control).status_code == 404
+
+
+def test_the_crd_stays_until_the_last_store_is_gone(plane, old_safe):
+    first, second = Installation(plane, old_safe), Installation(plane, old_safe)
+    second.install("apply", "new")
+    second.wait_until_crd_is_protected()
+    first.install("apply", "new")
+    with pytest.raises(AssertionError, match=f"the store in namespace {second.namespace} needs it"):
+        first.delete("new")
+    # As the namespace controller does if only the namespace is deleted. The store's policies stay.
+    plane.shell(f"kubectl -n {second.namespace} delete rolebindings --all")
+    until(lambda: plane.http.delete(CRD, params=DRY).is_success)
+    second.delete("old")
+    assert second.specs("validatingadmissionpolicies") == []
