@@ -99,8 +99,8 @@ def test_an_unquoted_name_is_recognized():
 @pytest.mark.extended
 def test_paths_and_selectors_come_from_the_builder():
     words = r"/api|/namespaces|Selector|(api|session)\.|=(\{|\" \+)"
-    # The API server of `safe dev` parses paths.
-    found = places_where(is_by_hand, words, ("node/model/kube_paths.py", "statefulset/dev/reviews.py"))
+    parsing_paths = ("statefulset/dev/reviews.py", "statefulset/kube/_status.py")
+    found = places_where(is_by_hand, words, ("node/model/kube_paths.py", *parsing_paths))
     assert not found, f"use node/model/kube_paths.py in {found}"
 
 
