@@ -55,7 +55,10 @@ def test_missing_limits_of_safe_control_are_a_warning_unlike_its_role() -> None:
 
 
 def test_a_policy_that_kept_its_parameters_is_a_warning() -> None:
-    found = changed("ValidatingAdmissionPolicy raftsafe-control-evictions", spec={"paramKind": {"kind": "Pod"}})
+    policy = {"metadata": {"name": "raftsafe-control-evictions"}, "spec": {"paramKind": {"kind": "Pod"}}}
+    there = installed()
+    documents = {**there.documents, "ValidatingAdmissionPolicy raftsafe-control-evictions": policy}
+    found = facts(installed=dataclasses.replace(there, documents=documents))
     assert levels(found, "install") == ["warn"]
     assert "`kubectl delete validatingadmissionpolicies raftsafe-control-evictions`" in said(found, "install")
 
