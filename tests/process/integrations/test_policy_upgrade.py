@@ -6,6 +6,7 @@ No controller runs, so a deleted namespace stays. Each test therefore has a stor
 from __future__ import annotations
 
 import itertools
+import sys
 
 import pytest
 
@@ -40,9 +41,11 @@ def plane(tmp_path_factory):
 def old_safe(plane):
     """The command `safe` of 0.7.0. The plane's folder gets the charts `old` and `new`."""
     try:
-        safe = builds.of_revision("ad9cab23", plane.folder / "build").commands["safe"]
+        source = builds.unpacked("ad9cab23", plane.folder / "source")
     except builds.Missing as missing:
         pytest.skip(str(missing))
+    # Compiling a whole build would take longer than these few commands.
+    safe = ("env", "-C", source, sys.executable, "-c", "from statefulset.cli.__main__ import main; main()")
     host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
     write(plane.folder / "new", manifests.Options(restart_workloads=True))
     return safe
@@ -53,10 +56,17 @@ class Installation:
 
     def __init__(self, plane, old_safe):
         self.plane, self.namespace = plane, f"store-{next(NUMBERS)}"
-        old = host.run(*old_safe, "install", "--restart-workloads", "--namespace", self.namespace)
-        options = manifests.Options(namespace=self.namespace, restart_workloads=True)
-        for release, text in (("old", old), ("new", manifests.render(manifests.install(manifests.load(), options)))):
-            (plane.folder / f"{self.namespace}-{release}.yaml").write_text(text)
+        self.old_safe = old_safe
+
+    def file(self, release):
+        """The name of a file with the release's manifests."""
+        path = self.plane.folder / f"{self.namespace}-{release}.yaml"
+        if release == "new":
+            options = manifests.Options(namespace=self.namespace, restart_workloads=True)
+            path.write_text(manifests.render(manifests.install(manifests.load(), options)))
+        elif not path.exists():
+            path.write_text(host.run(*self.old_safe, "install", "--restart-workloads", "--namespace", self.namespace))
+        return path.name
 
     def helm(self, major, words):
         self.plane.shell(f"{host.HELM[major]} --namespace {self.namespace} {words}")
@@ -65,10 +75,10 @@ class Installation:
         if tool in host.HELM:
             self.helm(tool, f"upgrade --install --create-namespace safe ./{release}")
         else:
-            self.plane.shell(f"kubectl {tool} -f {self.namespace}-{release}.yaml")
+            self.plane.shell(f"kubectl {tool} -f {self.file(release)}")
 
     def delete(self, release):
-        self.plane.shell(f"kubectl delete --ignore-not-found --wait=false -f {self.namespace}-{release}.yaml")
+        self.plane.shell(f"kubectl delete --ignore-not-found --wait=false -f {self.file(release)}")
 
     def specs(self, plural):
         found = self.plane.http.get(f"{HOOKS}/{plural}").json()["items"]
