@@ -190,6 +190,8 @@ class Services:
     """Returns when the peer CA in the store's identity ends, or 0 if that is unknown."""
     is_token_rejected: Callable[[], bool] = lambda: False
     """Returns whether the API server rejects this node's own token."""
+    passed_version: Callable[[Record], int] = lambda record: 0
+    """Returns the last version of a secret whose canary has passed while this node was the leader, or 0."""
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

@@ -127,6 +127,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         pods=tuple(pod for pod in standings if not pod.init or pod.version is None),
         init_pods=tuple(pod for pod in standings if pod.init and pod.version is not None),
         lost=tuple(LostMember(node=node, since_ms=since, pods=tuple(pods)) for node, (since, pods) in lost.items()),
+        has_passed_a_stage=record.trying is not None and record.trying.tried,
+        passed_version=api.services.passed_version(record),
     )
 
 

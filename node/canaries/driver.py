@@ -21,7 +21,7 @@ from node.canaries.cut_off import connected_pods, digests_of
 from node.canaries.health import Listing
 from node.canaries.holders import holdings, merge_holdings
 from node.canaries.observer import PodObserver
-from node.canaries.progress import Rollback
+from node.canaries.progress import Admission, Rollback
 from node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
 from node.canaries.startup import WorkloadStep
 from node.canaries.trial import Step, Trial
@@ -37,7 +37,7 @@ from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.staleness import current_members
 from node.store import commands
-from node.store.canary import FirstPod
+from node.store.canary import FirstPod, Wave
 from node.store.commands import one_line
 from node.store.overlap import is_live
 from node.store.records import Record
@@ -62,6 +62,7 @@ FIRST_REPORT_DELAY_SECONDS: Final = 20.0
 """How long a node that has started sends no report. Its pods are still connecting, and would seem to be absent."""
 NODE_AWAY_SECONDS: Final = 10.0
 """The time for the pods of a disconnected or stale store node to move to another one."""
+_MAX_REMEMBERED_PASSES: Final = 1000
 _NO_PODS: Final = Listing(error="there is no API server")
 
 
@@ -132,6 +133,8 @@ class CanaryDriver:
         """This node sends no report before this monotonic time."""
         self._last_reports: dict[str, CanaryReport] = {}
         """The reports that this node announced last, by secret name."""
+        self._passed: dict[str, int] = {}
+        """The last version of each secret that this node has let pass, oldest first."""
 
     async def run(self) -> None:
         """Report and decide in a loop, until the task is cancelled."""
@@ -153,6 +156,18 @@ class CanaryDriver:
         """Return the workloads that the canary of a secret waits for. Only the leader knows any."""
         trial = self._trials.get(record.name)
         return [] if trial is None else trial.waiting(record)
+
+    def passed_version(self, record: Record) -> int:
+        """Return the last version of a secret that this node has let pass, or 0. The log does not tell it from a
+        promotion.
+        """
+        return self._passed.get(record.name, 0)
+
+    def _remember_pass(self, record: Record) -> None:
+        self._passed.pop(record.name, None)
+        self._passed[record.name] = record.version
+        if len(self._passed) > _MAX_REMEMBERED_PASSES:
+            del self._passed[next(iter(self._passed))]
 
     def _active_canaries(self) -> list[Record]:
         """Return the canaries that run now, oldest first. A deletion or the wait for an applier pauses a canary."""
@@ -281,6 +296,9 @@ class CanaryDriver:
         command, event = audited_command(step, record, origin, self._store.level)
         if isinstance(command, commands.Undo) and self._build_undo is not None:
             command = self._build_undo(origin, record, command.why)
+        # This comes first, because another node may show the end of the canary before the commit returns.
+        if isinstance(step, Admission) and step.wave == Wave.OVER and not step.untried:
+            self._remember_pass(record)
         result = await self._committer.commit(command, event)
         if result.ok:
             _log_step(record, step)

@@ -26,11 +26,11 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from node.canaries.report import CanaryReport, Departure, DepartureKind, EligiblePod, quarter_bound
+from node.model import evidence as model
 from node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
 from node.store.records import Record
 
-MIN_WAVE_SECONDS: Final = 5.0
-"""The shortest duration of a wave. An application that has received a bad password needs a moment to notice."""
+MIN_WAVE_SECONDS: Final = model.MIN_WAVE_SECONDS
 PROGRESS_TIMEOUT_SECONDS: Final = 300.0
 """How long a wave may go without one more healthy pod before it is rolled back. An application that restarts for its
 new files takes minutes at most, and a user who waits for the value needs a result."""

@@ -113,7 +113,7 @@ WORKLOAD_STATES: Final = {
     "updating": "is replacing its pods",
     "starting": "has a new pod that is not healthy yet",
     "observed": "is being observed",
-    "pending": "has a pod that is Pending, terminating or on a NotReady Kubernetes node",
+    "pending": "has a pod that has yet to start or stop",
     "stalled": "has not replaced its pods",
     "paused": "is paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",
@@ -481,6 +481,10 @@ class Rollout(Answer, frozen=True, kw_only=True):
         tuple[Standing, ...], doc("Init-mode pods of the last day: the latest of each service account and version.")
     ] = ()
     lost: tuple[LostMember, ...] = ()
+    has_passed_a_stage: Annotated[bool, doc("A pod has tried the version of the running canary, and passed.")] = False
+    passed_version: Annotated[
+        int, doc("The last version whose canary has passed while this node was the leader; 0 if it knows none.")
+    ] = 0
 
 
 class Problem(Answer, frozen=True, kw_only=True):

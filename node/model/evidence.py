@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 RESTARTABLE_KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet")
 NOTIFY_KINDS: Final = ("none", "signal", "http", "restart")
 JOB_KINDS: Final = ("Job", "CronJob")
+MIN_WAVE_SECONDS: Final = 5.0
+"""The shortest duration of a wave. An application that has received a bad password needs a moment to notice."""
 
 
 class Gap(enum.StrEnum):

@@ -224,17 +224,13 @@ def _crashes(container: Object) -> int:
 
 def _latest_crash(containers: Sequence[Object], states: Sequence[Object], unready_ms: int) -> tuple[int, str, str]:
     """Return the most recent `_last_crash` of any container. `unready_ms` is since when the pod is not ready, or 0."""
-    probed = {container.get("name") for container in containers if container.get("startupProbe")}
-    crashes = (_last_crash(state, unready_ms if state.get("name") in probed else 0) for state in states)
+    specs = {container.get("name"): container for container in containers}
+    crashes = (_last_crash(state, specs.get(state.get("name"), {}), unready_ms) for state in states)
     return max(crashes, default=(0, "", ""))
 
 
-def _last_crash(container: Object, unready_ms: int) -> tuple[int, str, str]:
-    """Return when the container last crashed, a description, and the kubelet's reason.
-
-    `unready_ms` is 0 unless it has a startup probe. Its status does not say that the kubelet has stopped it for failing
-    that probe, and the exit code alone suggests another cause.
-    """
+def _last_crash(container: Object, spec: Object, unready_ms: int) -> tuple[int, str, str]:
+    """Return when the container last crashed, a description, and the kubelet's reason."""
     if not _crashes(container):
         return 0, "", ""
     ended = _in_state(container, "terminated") or {}
@@ -242,10 +238,22 @@ def _last_crash(container: Object, unready_ms: int) -> tuple[int, str, str]:
     if not ended.get("exitCode"):
         ended = (container.get("lastState") or {}).get("terminated") or {}
     outcome = f"exited with code {ended['exitCode']}" if "exitCode" in ended else "restarted"
-    was_never_ready = 0 < unready_ms <= milliseconds(ended.get("startedAt"))
-    if was_never_ready and ended.get("exitCode") in _STOPPED_EXIT_CODES and ended.get("reason") in _PLAIN_EXITS:
-        outcome += ", probably stopped by its startup probe"
+    if probes := _suspected_probes(spec, ended, unready_ms):
+        outcome = f"was probably stopped by its {' or '.join(probes)} probe (exit code {ended['exitCode']})"
     return milliseconds(ended.get("finishedAt")), f"container {container['name']} {outcome}", ended.get("reason", "")
+
+
+def _suspected_probes(spec: Object, ended: Object, unready_ms: int) -> list[str]:
+    """Return the kinds of probes for which the kubelet may have stopped a container.
+
+    Its status does not say so, and the exit code alone suggests another cause, or none.
+    """
+    if ended.get("exitCode") not in _STOPPED_EXIT_CODES or ended.get("reason") not in _PLAIN_EXITS:
+        return []
+    was_never_ready = 0 < unready_ms <= milliseconds(ended.get("startedAt"))
+    return [
+        kind for kind in (("startup", "liveness") if was_never_ready else ("liveness",)) if spec.get(f"{kind}Probe")
+    ]
 
 
 def _changed_while_running(states: Sequence[Object], ready_changed_ms: int) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes, shell
-from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, FirstPod
+from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
 from node.model.field_changes import UNREAD
 from statefulset import output
 
@@ -78,15 +78,29 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
 
 def describe_first_pods(canary: Canary, namespace: str = "") -> str:
     """Name the workloads in which one pod goes first. With `namespace`, those of other namespaces are not named."""
-
-    def name_of(first: FirstPod) -> str:
-        if first.namespace == HIDDEN or namespace not in ("", first.namespace):
-            return "a workload in another namespace"
-        _, kind, name = first.workload.split("/")
-        return f"{kind} {first.namespace}/{name}"
-
-    named = output.few(list(dict.fromkeys(map(name_of, canary.first_pods))), MAX_WORKLOADS_SHOWN)
+    names = (name_workload(first.workload, namespace) for first in canary.first_pods)
+    named = output.few(list(dict.fromkeys(names)), MAX_WORKLOADS_SHOWN)
     return f"each of {named}" if len(canary.first_pods) > 1 else named
+
+
+def name_workload(workload: str, namespace: str = "") -> str:
+    """Turn namespace/Kind/name into "Kind namespace/name". With `namespace`, one of another namespace is not named."""
+    own_namespace, _, kind_and_name = workload.partition("/")
+    if own_namespace == HIDDEN or namespace not in ("", own_namespace):
+        return "a workload in another namespace"
+    kind, _, name = kind_and_name.partition("/")
+    return f"{kind} {own_namespace}/{name}"
+
+
+def is_in_wave(pod: Standing) -> bool:
+    """Return whether the pod is in the canary, and its application gets the new version while it runs."""
+    return pod.in_canary and not pod.pinned
+
+
+def describe_wave(canary: Canary, pods: Iterable[Standing]) -> str:
+    """Number the present wave. A canary ends early once all pods are in it, so few pods have fewer waves."""
+    running = sum(1 for pod in pods if not (pod.pinned or pod.outside_canary))
+    return f"wave {canary.wave} of {max(canary.wave, min(canary.waves, running))}"
 
 
 def describe_later_start(canary: Canary | None) -> str:

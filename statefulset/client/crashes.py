@@ -52,9 +52,10 @@ class Failure(NamedTuple):
         """Say what happened. `_RECORD` reads this back from an Event."""
         pod, names = self.pods[0], output.few(sorted(pod.name for pod in self.pods), MAX_NAMED)
         before = f"version {self.working}" if self.working else "an older one"
+        how = f"exited with code {self.crash.exit_code}" if self.crash.exit_code else "ended, or was stopped by a probe"
         return (
             f"{pod.workload} in {pod.namespace} crashes with version {self.version} of {self.secret}, and was healthy "
-            f"with {before}: container {self.crash.container} exited with code {self.crash.exit_code} ({names})"
+            f"with {before}: container {self.crash.container} {how} ({names})"
         )
 
     def remedy(self) -> str:

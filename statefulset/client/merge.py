@@ -170,6 +170,10 @@ class Rollout:
     """Why each other pod that asks for a restart gets none, by namespace/name."""
     unlisted: str = ""
     """Why neither the store nor the user could list the running pods, so that a cut-off one may be missing."""
+    has_passed_a_stage: bool = False
+    """Whether a pod has tried the version of the running canary, and passed."""
+    passed_version: int = 0
+    """The last version whose canary is known to have passed, or 0."""
 
     @property
     def is_held(self) -> bool:
@@ -324,6 +328,8 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         skipped=newest.skipped,
         stale=all(answer.stale for answer in answers),
         listed=sorted(last_pod_lists),
+        has_passed_a_stage=newest.has_passed_a_stage,
+        passed_version=max(answer.passed_version for answer in answers),
     )
 
 

@@ -32,6 +32,7 @@ from statefulset.client import appliers, canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
+    from statefulset.cli._canary_story import CanaryStory
     from statefulset.client.connection import Connection
     from statefulset.client.http import Client
     from statefulset.client.merge import Rollout
@@ -43,14 +44,18 @@ CENSUS_INTERVAL_SECONDS = 2.0
 UNDO_DELIVERY_SECONDS = 5.0
 """How long to wait for an undo to reach the connected pods, so that the result does not look like a second failure."""
 MAX_NAMES_SHOWN = 5
+_NORMAL_START_SECONDS = 60.0
 
 
-def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = False) -> Rollout:
+def watch(
+    client: Client, name: str, deadline: float, *, follows_canary: bool = False, story: CanaryStory | None = None
+) -> Rollout:
     """Poll the rollout until it completes, expires or is undone, and return its last state. Raises ClientError.
 
     It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
     Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
-    With `follows_canary`, the deadline moves while a canary or a restart makes progress.
+    With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
+    progress of a canary.
     """
     from statefulset.client import evidence, rollouts
     from statefulset.client.pending_restarts import PendingRestarts
@@ -77,9 +82,13 @@ def watch(client: Client, name: str, deadline: float, *, follows_canary: bool = 
             pause = CENSUS_INTERVAL_SECONDS
         if progress.complete or progress.expired or progress.undone or seconds_left <= 0:
             return progress
-        if (line := _summarize(progress)) != last_printed:
-            output.note(line)
-            last_printed = line
+        summary = _summarize(progress)
+        if story is not None and progress.tried and not progress.is_held:
+            for line in story.tell(progress, summary, time.monotonic()):
+                output.note(line)
+        elif summary != last_printed:
+            output.note(summary)
+        last_printed = summary
         time.sleep(min(pause, seconds_left))
 
 
@@ -89,7 +98,9 @@ def _is_behind(progress: Rollout) -> bool:
 
 
 def _is_undo_on_its_way(progress: Rollout) -> bool:
-    return progress.undone and any(pod.reason == reasons.POD_BEHIND for pod in progress.counted)
+    """Return whether a pod still has the undone version in its files, or has yet to recover from it."""
+    recovering = (pod for pod in progress.counted if pod.well is False and not pod.pinned)
+    return progress.undone and (any(recovering) or any(pod.reason == reasons.POD_BEHIND for pod in progress.counted))
 
 
 def _summarize(progress: Rollout) -> str:
@@ -101,7 +112,7 @@ def _summarize(progress: Rollout) -> str:
         waiting += f"; applications do not get it until the applier confirms it{why}: safe get {progress.name}"
     if progress.locked_out:
         waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
-    elif progress.restarting:
+    elif progress.restarting and not _on_undone_version(progress):
         waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
     return _summarize_pods(progress) + waiting
 
@@ -126,9 +137,18 @@ def _summarize_pods(progress: Rollout) -> str:
         return f"{subject}, {_describe_restarts(canary)}: {started} of {total} started with it{failures}"
     if progress.tried and canary is not None:
         return f"{subject}, {_describe_wave(canary, pods)}{failures}"
-    verb = "has" if len(pods) == 1 else "have"
-    summary = f"{subject}: {progress.current} of {total} {verb} it{failures}"
-    return "; ".join([summary, *_describe_uncounted(progress)])
+    verb, undone = "has" if len(pods) == 1 else "have", _on_undone_version(progress)
+    current = progress.current - sum(1 for pod in undone if not pod.reason)
+    parts = [f"{subject}: {current} of {total} {verb} it{failures}"]
+    if undone:
+        parts.append(f"{output.counted(len(undone), 'still runs', 'still run')} with the undone version")
+    return "; ".join([*parts, *_describe_uncounted(progress)])
+
+
+def _on_undone_version(progress: Rollout) -> list[Standing]:
+    """Return the pods whose application started with the version that was undone, whatever their files have now."""
+    undone = progress.canary.version if progress.canary and progress.undone else None
+    return [pod for pod in progress.counted if pod.pinned and undone and pod.in_use == undone]
 
 
 def _describe_restarts(canary: Canary) -> str:
@@ -140,18 +160,17 @@ def _describe_restarts(canary: Canary) -> str:
 
 
 def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
-    """Describe the present wave of a canary. It ends early once all pods are in it, so few pods have fewer waves."""
+    """Describe the present wave of a canary."""
     pods = [pod for pod in pods if not pod.outside_canary]
     running = [pod for pod in pods if not pod.pinned]
     if not running and any(pod.tries_at_startup for pod in pods):
         return "in a canary: only a new pod can try it"
     if not running:
         return "in a canary: no running pod can take it, and no workload has been restarted"
-    members = [pod for pod in pods if _is_live_canary(pod)]
+    members = [pod for pod in pods if canaries.is_in_wave(pod)]
     healthy = sum(1 for pod in members if pod.well)
-    waves = max(canary.wave, min(canary.waves, len(running)))
     total = output.counted(len(pods), "pod is", "pods are")
-    summary = f"wave {canary.wave} of {waves}: {len(members)} of {total} in the canary, healthy: {healthy}"
+    summary = f"{canaries.describe_wave(canary, pods)}: {len(members)} of {total} in the canary, healthy: {healthy}"
     return f"{summary}; watching for failed probes and crashes" if 0 < healthy == len(members) else summary
 
 
@@ -193,11 +212,6 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     )
 
 
-def _is_live_canary(pod: Standing) -> bool:
-    """Return whether the pod is in the canary, and its application gets the new version while it runs."""
-    return pod.in_canary and not pod.pinned
-
-
 def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
     """Describe which version a pod that reads the secret only at startup uses; "" if there is nothing to report."""
     if not pod.pinned:
@@ -219,7 +233,7 @@ def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
 
 def _describe_canary_health(pod: Standing) -> str:
     """Describe a canary pod's health; "" for any other pod."""
-    if not _is_live_canary(pod):
+    if not canaries.is_in_wave(pod):
         return ""
     if pod.well is None:
         return "in the canary, and has not reported healthy yet"
@@ -228,7 +242,7 @@ def _describe_canary_health(pod: Standing) -> str:
 
 def _describe_failed_check(pod: Standing) -> str:
     """Describe a failed health check that no other part of the pod's row reports; "" if there is none."""
-    if pod.well is not False or _is_live_canary(pod) or pod.started_on_trial or pod.unwell in pod.detail:
+    if pod.well is not False or canaries.is_in_wave(pod) or pod.started_on_trial or pod.unwell in pod.detail:
         return ""
     return f"unhealthy: {pod.unwell}"
 
@@ -278,19 +292,19 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
         output.say(canaries.describe_canary(progress.canary))
     output.say(_summarize(progress))
     _print_untried(progress)
-    if progress.outdated:
+    is_recovering = bool(_on_undone_version(progress))  # the summary has said so, and the table names the pods
+    if progress.outdated and not is_recovering:
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _table_rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
-    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
-    if progress.canary is not None and progress.canary.is_replacing_pods and is_pending:
+    if progress.canary is not None and _is_held_up_by_pending_pod(progress, progress.canary):
         output.note(canaries.pending_hint(progress.name, progress.canary))
     if any(workload.reason == "cut_off" for workload in progress.waiting):
         output.note(
             "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
             f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
         )
-    if progress.restarting:
+    if progress.restarting and not is_recovering:
         output.note(
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
         )
@@ -303,6 +317,12 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     if progress.unasked:  # store nodes that did not respond, and whose pods are not known
         output.note(f"not complete: {', '.join(progress.unasked)} may serve pods that are not listed here")
         output.note(f"hint: {absent_hint(progress, connection)}")
+
+
+def _is_held_up_by_pending_pod(progress: Rollout, canary: Canary) -> bool:
+    """Return whether a new pod may be Pending for longer than a normal start takes."""
+    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
+    return canary.is_replacing_pods and is_pending and time.time() - canary.since_ms / 1000 >= _NORMAL_START_SECONDS
 
 
 def _warn_of_failing_applier(progress: Rollout) -> None:
@@ -358,11 +378,14 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
       3  Not all pods have it yet, it waits for its applier or for a
          restart, or the pods of a lost member are not accounted for.
     """
+    from statefulset.cli._canary_story import CanaryStory
     from statefulset.client import gather_crashes
 
+    story = CanaryStory()
     with options.client(10.0) as client:
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
-        progress = watch(client, name, time.monotonic() + timeout if wait else 0.0, follows_canary=follows_canary)
+        deadline = time.monotonic() + timeout if wait else 0.0
+        progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())
@@ -375,6 +398,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     for failure in failures:
         output.note(f"warning: {failure.describe()}")
         output.note(f"hint: {failure.remedy()}")
+    if wait and not as_json and (outcome := story.outcome(progress)):
+        output.say(outcome)
     if progress.expired:
         hint = f"put a new value, or `safe patch {name} --expires TIME` (or never)"
         raise ClientError(

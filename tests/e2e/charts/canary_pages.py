@@ -33,8 +33,8 @@ def steps(page: Path) -> list[Step]:
 
 
 def _comparable(line: str) -> str:
-    """Remove what differs between runs: the names of pods, and times."""
-    return re.sub(r"\bweb-[\w-]+|\S+T\S+Z", "*", line)
+    """Remove what differs between runs: the names of pods, times and durations."""
+    return re.sub(r"\bweb-[\w-]+|\S+T\S+Z|about \d+ s", "*", line)
 
 
 class Reader:
@@ -88,7 +88,7 @@ class Reader:
 
         with repeating(look, 1):
             self.type(put)
-            printed = self.namespace.wait("the status is that of the page", lambda: self.type(status), pause=3)
+            printed = self.type(status)
             after = self.wait_for_replicas()
         require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()

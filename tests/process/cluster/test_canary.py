@@ -33,10 +33,12 @@ one pod gets it first, then a quarter, then all; follow it: safe rollout status 
 $ safe rollout status demo/db --wait
 the canary of version 2 was undone: demo/web-3: GET http://127.0.0.1:8080/healthz: the answer was 503
 demo/db version 3: 5 of 5 pods have it
+undone: version 2 is withdrawn; keep the value of version 1
 $ printf second | safe put demo/db --canary
 demo/db is at version 4 (6 bytes)
 $ safe rollout status demo/db --wait
 demo/db version 4: 5 of 5 pods have it
+passed: version 4 has passed its canary
 $ safe history demo/db --pods
 all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check:
 you can revoke any other value, unless an application keeps one in memory or its pod is in mode init
@@ -161,6 +163,8 @@ def test_a_wrong_value_and_a_right_one_as_they_are_typed(cluster: Cluster, watch
             return alike(shown) in alike(answers[-1])
 
         assert typed() if value else poll(typed), answers[-1]
+        if "passed: " in shown:
+            assert re.search(r"wave 3 of 3: .* get it, and must stay healthy", answers[0])
     assert (len(watcher.having(b"wrong")), len(watcher.having(b"second"))) == (1, PODS)
     put(cluster, b"good one")
 

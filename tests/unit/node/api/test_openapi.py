@@ -69,7 +69,10 @@ async def test_responses_have_the_documented_keys(api):
     assert written | conditional == set(schemas["Written"]["properties"])
     for word in ("history", "value"):
         answer = await api.call("GET", f"/v1/secrets/a/b/{word}")
-        assert set(answer.json) == set(schemas[word.capitalize()]["properties"]) - {"waits_for_applier"}
+        assert set(answer.json) == set(schemas[word.capitalize()]["properties"]) - {
+            "waits_for_applier",
+            "previous_removed",
+        }
     grants = await api.call("POST", "/v1/secrets/a/b/grants", {"add": ["a/x"]})
     assert (
         set(grants.json) == set(schemas["Granted"]["properties"]) - conditional == set(schemas["Granted"]["required"])

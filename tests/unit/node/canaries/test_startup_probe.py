@@ -1,4 +1,4 @@
-"""The reason of an undo points to a startup probe, because the exit code of a container that fails it misleads."""
+"""The reason of an undo points to a probe, because the exit code of a container that fails it misleads."""
 
 from __future__ import annotations
 
@@ -33,7 +33,13 @@ def last_crash(code: int = 137, reason: str = "Error", probe: str = "startupProb
 
 @pytest.mark.parametrize(("code", "reason"), [(137, "Error"), (143, "Error"), (0, "Completed")])
 def test_container_that_was_stopped_before_it_was_ready(code: int, reason: str) -> None:
-    assert last_crash(code, reason) == f"container web exited with code {code}, probably stopped by its startup probe"
+    assert last_crash(code, reason) == f"container web was probably stopped by its startup probe (exit code {code})"
+
+
+@pytest.mark.parametrize("unready", [CREATED, ENDED])
+def test_container_that_was_stopped_and_has_a_liveness_probe(unready: str) -> None:
+    said = last_crash(0, "Completed", "livenessProbe", unready)
+    assert said == "container web was probably stopped by its liveness probe (exit code 0)"
 
 
 @pytest.mark.parametrize(

@@ -24,8 +24,8 @@ pytestmark = pytest.mark.slow
     [
         ("observed", (), 0, 900, "did not try it: Deployment shop/batch is paused"),
         ("observed", ("--timeout", "60"), 3, 60, "waiting: Deployment shop/web is being observed"),
-        ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that is Pending"),
-        ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that is Pending"),
+        ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
+        ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
     ],
 )
 def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reason, options, code, seconds, shown):

@@ -1,0 +1,209 @@
+"""Words the progress of a canary for `safe rollout status --wait`: a line for each stage, and the outcome. Pure.
+
+Pods that reload the secret get it in *waves*. A workload whose pods read it only at startup tries it in a *first pod*,
+and is then restarted. A line says only what a poll has shown, so a stage that ends between two polls has none.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, Standing
+from node.model.evidence import MIN_WAVE_SECONDS, proof_of, reported_facts
+from statefulset import output
+from statefulset.client import canaries
+from statefulset.client.merge import Rollout, few_pods, full_name
+
+MAX_NAMES_SHOWN: Final = 3
+SILENCE_SECONDS: Final = 45.0
+"""How long after the announced time the user learns what the canary is waiting for. A pod may take 30 s to stop."""
+_GENERATED_PREFIX_CHARACTERS: Final = 58
+"""Kubernetes cuts the prefix of a generated name to this length."""
+
+
+@dataclass(frozen=True)
+class _Line:
+    event: Hashable
+    """Identifies what has happened, so that it is told once."""
+    text: str
+    seconds: float = 0.0
+    """For how long nothing else is expected to happen."""
+
+
+@dataclass
+class _Stage:
+    """One wave, the first pod of one workload, or the restart of all workloads, as of the last poll."""
+
+    label: str
+    lines: list[_Line] = field(default_factory=list)
+    pods: Sequence[str] = ()
+    """In a wave, the pods that it has added."""
+    proving: Sequence[str] = ()
+    """The pods that have passed if the canary moves on from here."""
+
+
+class CanaryStory:
+    """Follows the canaries of one secret across the polls of its rollout."""
+
+    def __init__(self) -> None:
+        self._version = 0
+        """The version whose canary was last seen running, or 0."""
+        self._told: set[Hashable] = set()
+        self._stages: dict[Hashable, _Stage] = {}
+        self._earlier: set[str] = set()
+        """The pods of the waves that have ended."""
+        self._quiet_until = 0.0
+
+    def tell(self, rollout: Rollout, summary: str, now: float) -> list[str]:
+        """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
+        assert rollout.canary is not None
+        if rollout.version != self._version:
+            self._version, self._told, self._stages, self._earlier = rollout.version, set(), {}, set()
+        lines = [_Line("start", f"following the canary of {rollout.name} version {rollout.version}")]
+        if stages := self._present_stages(rollout, rollout.canary):
+            lines += self._conclude(rollout, [stage for key, stage in self._stages.items() if key not in stages])
+            lines += (line for stage in stages.values() for line in stage.lines)
+            self._stages = stages
+        news = [line for line in lines if line.event not in self._told]
+        if not news and now >= self._quiet_until and summary not in self._told:
+            news = [_Line(summary, summary)]
+        for line in news:
+            self._told.add(line.event)
+            self._quiet_until = now + max(each.seconds for each in news) + SILENCE_SECONDS
+        return [line.text for line in news]
+
+    def outcome(self, rollout: Rollout) -> str:
+        """Return the last line, or "" if no canary is known to have run."""
+        version, canary = self._version or rollout.version, rollout.canary
+        if canary is not None and rollout.undone:
+            kept = "the secret has no value" if canary.absent else f"keep the value of version {canary.before}"
+            return f"undone: version {canary.version} is withdrawn; {kept}"
+        if rollout.tried:
+            return f"not finished: the canary of version {rollout.version} is still running"
+        if rollout.untried:
+            return f"untried: no pod has shown that version {rollout.version} works"
+        if rollout.passed_version == version:
+            return _describe_pass(version, rollout)
+        if not self._version:
+            return ""
+        cause = "as after `safe rollout promote`" if version == rollout.version else "and a newer version exists"
+        return f"ended: the canary of version {version} is not known to have passed, {cause}"
+
+    def _conclude(self, rollout: Rollout, ended: Iterable[_Stage]) -> Iterator[_Line]:
+        """Yield a line for each stage that has ended well. It may also have ended because its pods are gone."""
+        present = {full_name(pod) for pod in rollout.counted if pod.connected}
+        for stage in ended:
+            self._earlier.update(stage.pods)
+            if rollout.has_passed_a_stage and (pods := [pod for pod in stage.proving if pod in present]):
+                yield _Line(tuple(pods), f"{stage.label}: {_name_pods(pods, 'has', 'have')} passed")
+
+    def _present_stages(self, rollout: Rollout, canary: Canary) -> dict[Hashable, _Stage]:
+        """Return the stages that run now, or none if this poll does not show them."""
+        if canary.is_replacing_pods and not rollout.waiting:  # the leader has not answered
+            return {}
+        if canary.restarting:
+            return {"restart": _restart(rollout, canary)}
+        if canary.first_pods:
+            return {first.workload: _first_pod(rollout, first.workload, first.evict) for first in canary.first_pods}
+        earlier = self._earlier.union(*(each.pods for key, each in self._stages.items() if key != canary.wave))
+        wave = _wave(rollout, canary, earlier)
+        return {canary.wave: wave} if wave.lines else {}
+
+
+def _wave(rollout: Rollout, canary: Canary, earlier: set[str]) -> _Stage:
+    """Describe the present wave, without the pods of `earlier` ones."""
+    stage = _Stage(canaries.describe_wave(canary, rollout.counted))
+    members = [pod for pod in rollout.counted if canaries.is_in_wave(pod) and full_name(pod) not in earlier]
+    if not members:
+        return stage
+    stage.pods = [full_name(pod) for pod in members]
+    stage.proving = [full_name(pod) for pod in members if pod.well and proof_of(reported_facts(pod)).tries]
+    subject = _name_pods(stage.pods, "gets", "get")
+    text = f"{stage.label}: {subject} it, and must stay healthy for at least {MIN_WAVE_SECONDS:g} s"
+    stage.lines.append(_Line((canary.wave, canary.pod), text, MIN_WAVE_SECONDS))
+    seconds = max((workload.seconds for workload in rollout.waiting), default=0)
+    if seconds > MIN_WAVE_SECONDS and all(pod.well for pod in members):
+        text = f"{stage.label}: watching for failed probes and crashes for {_about(seconds)}"
+        stage.lines.append(_Line((canary.wave, canary.pod, "observed"), text, seconds))
+    return stage
+
+
+def _first_pod(rollout: Rollout, workload: str, evicted: str) -> _Stage:
+    """Describe the first pod of a workload (namespace/Kind/name). `evicted` is the pod that makes room, if any."""
+    stage = _Stage("first pod")
+    awaited = next((each for each in rollout.waiting if each.workload == workload), None)
+    pods = [pod for pod in _pods_of(workload, rollout) if pod.started_on_trial]
+    newest = max(pods, key=lambda pod: pod.since_ms, default=None)
+    if evicted:
+        text = f"{stage.label}: replacing {workload.partition('/')[0]}/{evicted} with a pod that tries it"
+        stage.lines.append(_Line(("evicted", workload, evicted), text))
+    elif awaited is not None and awaited.reason == "observed":
+        stage.proving = [full_name(newest)] if newest else []
+        subject = full_name(newest) if newest else f"a pod of {_name_workloads([workload])}"
+        text = f"{stage.label}: {subject} is Ready, and must stay healthy for {_about(awaited.seconds)}"
+        stage.lines.append(_Line(("observed", subject), text, awaited.seconds))
+    elif newest is not None and awaited is not None and awaited.reason in ("pending", "starting"):
+        stage.lines.append(_Line(("starting", full_name(newest)), f"{stage.label}: {full_name(newest)} is starting"))
+    return stage
+
+
+def _restart(rollout: Rollout, canary: Canary) -> _Stage:
+    """Describe the restart of all workloads, or of the one that goes first because none can spare a pod."""
+    is_all = canary.restart_stage == "all"
+    stage = _Stage("all pods" if is_all else "first workload")
+    due = [each for each in rollout.waiting if each.reason in ("not_restarted", "updating", "starting", "observed")]
+    if due:
+        # Within a service account, safe-control chooses the workload.
+        subject = _name_workloads(each.workload for each in due) if is_all or len(due) == 1 else "one workload"
+        stage.lines.append(_Line((stage.label, canary.restarting), f"{stage.label}: restarting {subject}"))
+    for workload in due:
+        if workload.reason == "observed" and (text := _describe_new_pods(workload, rollout)):
+            stage.lines.append(_Line(("restarted", workload.workload), f"{stage.label}: {text}", workload.seconds))
+    return stage
+
+
+def _describe_new_pods(workload: CanaryWorkload, rollout: Rollout) -> str:
+    """Say for how long a restarted workload is observed, or return "" while it has an old pod or has just got one."""
+    pods = _pods_of(workload.workload, rollout)
+    if not workload.seconds or not all(pod.started_on_trial for pod in pods):
+        return ""
+    subject = f"the new pods of {_name_workloads([workload.workload])}"
+    return f"{subject} must stay healthy for {_about(workload.seconds)}"
+
+
+def _pods_of(workload: str, rollout: Rollout) -> list[Standing]:
+    """Return the connected pods that are named after a workload, unless a longer name of another one fits too."""
+
+    def prefix(name: str) -> str:
+        namespace, _, kind_and_name = name.partition("/")
+        return f"{namespace}/" + f"{kind_and_name.partition('/')[2]}-"[:_GENERATED_PREFIX_CHARACTERS]
+
+    own = prefix(workload)
+    others = (prefix(each.workload) for each in rollout.waiting)
+    longer = tuple(other for other in others if len(other) > len(own))
+    pods = (pod for pod in rollout.counted if pod.connected and pod.namespace != HIDDEN)
+    return [pod for pod in pods if full_name(pod).startswith(own) and not full_name(pod).startswith(longer)]
+
+
+def _describe_pass(version: int, rollout: Rollout) -> str:
+    rest = "" if rollout.complete else ", but its rollout is not complete"
+    if rollout.skipped:
+        return f"passed in part: version {version} has passed its canary with the exceptions above{rest}"
+    return f"passed: version {version} has passed its canary{rest}"
+
+
+def _name_pods(names: Sequence[str], singular: str, plural: str) -> str:
+    """Name the first few pods, and add the verb."""
+    return f"{few_pods(names, MAX_NAMES_SHOWN)} {singular if len(names) == 1 else plural}"
+
+
+def _name_workloads(workloads: Iterable[str]) -> str:
+    return output.few(list(dict.fromkeys(map(canaries.name_workload, workloads))), MAX_NAMES_SHOWN)
+
+
+def _about(seconds: float) -> str:
+    """Round up to 5 s, because the first poll of an observation comes a moment after its start."""
+    return f"about {5 * max(1, math.ceil(seconds / 5))} s"
