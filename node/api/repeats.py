@@ -53,10 +53,15 @@ def rollbacks(record: Record) -> dict[int, int]:
 
 
 def keeping_way_back(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put:
-    """Make a put spare the way back if the settled value stays, or returns when the put's canary is undone."""
-    if record is None or record.deleted or not record.history or not (put.canary or is_same(put, record.settled())):
+    """Make a put spare the way back if the settled value stays, or returns when the put's canary is undone.
+
+    A put that cancels a canary with the settled value spares nothing. Otherwise a quota could remove the settled
+    version and keep the canary, and a rollback would take the way back for the previous version.
+    """
+    if record is None or record.deleted or not record.history:
         return put
-    return replace(put, keeps=way_back(record, is_same))
+    spares = record.trying is None if is_same(put, record.settled()) else put.canary
+    return replace(put, keeps=way_back(record, is_same)) if spares else put
 
 
 def way_back(record: Record, is_same: IsSame) -> int:

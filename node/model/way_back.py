@@ -32,7 +32,7 @@ def default_version(history: History, *, with_grants: bool) -> Version:
     chosen = settled[0]
     if history.previous_removed:
         message = f"the previous version of {name} was removed, because the namespace is at its quota"
-        hint = f"to restore the last different value: safe rollback {name} --to {chosen.version}"
+        hint = f"if the last different value is still valid, restore it: safe rollback {name} --to {chosen.version}"
         raise Rejected(message, code="not_found", hint=hint)
     if chosen.mark == "deleted" and not history.deleted:
         message = f"{name} was deleted at version {chosen.version}, so that value is restored only with --to"

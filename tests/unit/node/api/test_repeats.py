@@ -133,6 +133,24 @@ async def test_rollback_does_not_pass_over_a_repeat_that_a_quota_has_removed(api
     assert await roll_back(api, to=1) == b"r" * 1000
 
 
+@pytest.mark.parametrize("canary", [False, True])
+async def test_rollback_at_a_quota_keeps_the_value_that_has_cancelled_a_canary(api, canary):
+    await repeat_at_quota(api, 4000)
+    await write(api, b"n" * 1000, canary=True)
+    await write(api, b"w" * 1000, canary=canary)
+    assert await roll_back(api) == b"w" * 1000
+
+
+async def test_last_different_value_outlasts_cancelled_canaries(api):
+    await write(api, b"right")
+    for _ in range(12):
+        await write(api, b"wrong")
+        await write(api, b"other", canary=True)
+    await write(api, b"wrong")
+    assert await roll_back(api) == b"wrong"
+    assert await roll_back(api, to=1) == b"right"
+
+
 async def test_rollback_does_not_pass_over_a_deletion(api):
     await write(api, b"first")
     await write(api, b"same")
