@@ -75,8 +75,10 @@ class Constraints:
         # containers have one and a quota on limits exists, or may exist because the policies are unknown. A quota
         # requires that only for CPU and memory.
         has_quota = resource in SCALE and (options.policies is None or "limits" in self._quota_bounds)
-        has_default = any(resource in (item.get("default") or {}) for item in items)
-        self._needs_limit = has_default or (has_quota and all_set(pod, "limits", resource))
+        defaults = [item["default"][resource] for item in items if resource in (item.get("default") or {})]
+        self._needs_limit = bool(defaults) or (has_quota and all_set(pod, "limits", resource))
+        self.default_limit = min((parse_amount(resource, text) or 0 for text in defaults), default=None)
+        """The lowest limit that a LimitRange gives a container without one."""
 
     def _range(self, items: list[Mapping[str, Any]], limit_type: str, taken: int) -> _Range:
         """Combine the LimitRange items whose type is `limit_type`, which is "Container" or "Pod". `taken` is what

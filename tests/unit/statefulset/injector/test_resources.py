@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from statefulset.injector import resources
+from statefulset.injector import admission, resources
 from statefulset.injector.annotations import MODES, Options
 from statefulset.injector.constraints import Constraints
 from statefulset.kube import scheduling
@@ -294,6 +294,27 @@ def test_ephemeral_storage_follows_the_other_containers(wish, own, policies, exp
     _, warnings, done = outcome(wish, own, policies)
     assert storage("raftsafe-sidecar", done) == expected
     assert warning in "".join(warnings) and bool(warnings) == bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("item", "expected"),
+    [
+        ({"min": {STORAGE: "1Mi"}}, (1, None)),
+        ({"min": {STORAGE: "1Mi"}, "default": {STORAGE: "10Mi"}}, (1, 10)),
+        ({"min": {STORAGE: "1Mi"}, "default": {STORAGE: "1Gi"}}, (1, 64)),
+        ({"maxLimitRequestRatio": {STORAGE: "4"}, "default": {STORAGE: "20Mi"}}, (5, 20)),
+    ],
+)
+def test_sidecar_takes_no_more_storage_from_a_quota_than_a_limit_range_would_give_it(item, expected):
+    policies = ({"status": {"hard": {STORAGE: "330Mi"}}}, *limit_range("Container", **item))
+    assert storage("raftsafe-sidecar", outcome("", ON_DISK, policies)[2]) == expected
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_policies_are_read_for_a_pod_whose_own_container_has_the_name_of_the_gate(mode):
+    what = pod({"raftsafe.io/mode": mode}, initContainers=[{"name": "raftsafe-init", "image": "tools"}])
+    for each, expected in ((what, "shop"), (patched(what, ask(what)), "")):
+        assert admission.policy_namespace({"request": {"namespace": "shop", "object": each}}) == expected
 
 
 def test_gate_has_ephemeral_storage_too_and_the_pod_stays_best_effort():
