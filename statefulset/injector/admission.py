@@ -17,9 +17,8 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
-from node.model.pods import is_injected_init
 from sidecar.wire import names
-from statefulset.injector import backups, gate, merge, needs, pods, restored, vault, workloads
+from statefulset.injector import _late_resources, backups, gate, merge, needs, pods, restored, vault, workloads
 from statefulset.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
@@ -51,13 +50,12 @@ class Injection(NamedTuple):
 
 
 def policy_namespace(body: Mapping[str, Any]) -> str:
-    """Return the namespace whose policies the review needs, or "" if the pod has the sidecar or `body` is invalid."""
+    """Return the namespace whose policies the review needs, or "" if the sidecar is complete or `body` is invalid."""
     try:
         namespace: str = body["request"]["namespace"]
-        containers = pods.containers(body["request"]["object"])
-        # A container that only has the gate's name is the pod's own, and a sidecar is still to be added.
-        has_sidecar = any(each["name"] == pods.SIDECAR or is_injected_init(each) for each in containers)
-        return namespace if names.is_namespace(namespace) and not has_sidecar else ""
+        pod = body["request"]["object"]
+        needs_resources = not any(map(pods.is_ours, pods.containers(pod))) or _late_resources.missing(pod)
+        return namespace if names.is_namespace(namespace) and needs_resources else ""
     except (KeyError, TypeError, AttributeError):
         return ""
 

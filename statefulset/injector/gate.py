@@ -44,12 +44,12 @@ def container(pod: Pod, sidecar: Container, target: str) -> dict[str, Any]:
         "name": pods.init_name(pod),
         **{key: sidecar[key] for key in ("image", "imagePullPolicy", "securityContext")},
         "command": ["sh", "-c", _SCRIPT % {"target": target, "files": pods.FILES_PATH}],
-        "resources": _resources(pod, sidecar["resources"]),
+        "resources": resources_beside(pod, sidecar["resources"]),
         "volumeMounts": [*({**mount, "readOnly": True} for mount in pods.memory_mounts(sidecar)), *token],
     }
 
 
-def _resources(pod: Pod, sidecar: Resources) -> Resources:
+def resources_beside(pod: Pod, sidecar: Resources) -> Resources:
     """Return the smaller of the sidecar's and an application's amounts, and none where either has none.
 
     The gate runs only beside the sidecar, so it then never raises the pod's totals or changes its QoS class. A

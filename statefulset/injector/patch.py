@@ -18,7 +18,17 @@ from typing import Any, Final
 
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW
-from statefulset.injector import checks, gate, mesh, pod_files, pods, resources, security_context, variables
+from statefulset.injector import (
+    _late_resources,
+    checks,
+    gate,
+    mesh,
+    pod_files,
+    pods,
+    resources,
+    security_context,
+    variables,
+)
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
 from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
 from statefulset.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
@@ -75,6 +85,8 @@ def patch(pod: Pod, options: Options, injector: InjectorSettings) -> list[Operat
         variables.check_image(options, injector.image)
         if pod["spec"].get("resources") and (pod_resources := resources.fit(pod, options).pod):
             operations.append({"op": "replace", "path": "/spec/resources", "value": pod_resources})
+    else:
+        operations += _late_resources.operations(pod, options)
     operations += _add_missing("/spec/volumes", pod["spec"].get("volumes"), _volumes(options, injector))
     init_containers, containers = _containers(pod, options, injector)
     inserted = _add_missing("/spec/initContainers", pod["spec"].get("initContainers"), init_containers, at="0")

@@ -68,6 +68,11 @@ def is_injected(container: Container) -> bool:
     return container["name"] in INJECTED_CONTAINERS or is_injected_init(container)
 
 
+def is_ours(container: Container) -> bool:
+    """Return whether it is the sidecar or the added init container. A namesake of the latter is the pod's own."""
+    return container["name"] == SIDECAR or is_injected_init(container)
+
+
 def init_name(pod: Pod) -> str:
     """Return the name of the init container that injection has added, or would add."""
     if added := next(filter(is_injected_init, pod["spec"].get("initContainers") or ()), None):

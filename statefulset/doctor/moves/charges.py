@@ -9,9 +9,8 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
-from node.model.labels import holds
 from statefulset.doctor.moves.objects import dig
-from statefulset.injector import pods, restart
+from statefulset.injector import _quota_scopes, restart
 from statefulset.kube import pod_status, scheduling
 
 _ALIASES: Final = {
@@ -28,9 +27,7 @@ class Charge(NamedTuple):
 
     def toward(self, quota: Mapping[str, Any], name: str) -> Decimal:
         """Return what it adds to one entry of the quota with this `spec`."""
-        required = [{"scopeName": scope, "operator": "Exists"} for scope in quota.get("scopes") or ()]
-        required += dig(quota, "scopeSelector", "matchExpressions") or ()
-        applies = all(holds({**each, "key": each["scopeName"]}, self.scopes) for each in required)
+        applies = _quota_scopes.applies(quota, self.scopes)
         return self.amounts.get(_ALIASES.get(name, name), Decimal(0)) if applies else Decimal(0)
 
 
@@ -64,37 +61,9 @@ def of(spec: Mapping[str, Any]) -> Charge:
         for kind, counted in (("requests", spec), ("limits", limited))
         for name, amount in scheduling.requests(counted).items()
     }
-    return Charge(amounts | {"pods": Decimal(1)}, _scopes(spec))
+    return Charge(amounts | {"pods": Decimal(1)}, _quota_scopes.of(spec))
 
 
 def _limits_as_requests(owner: Mapping[str, Any]) -> dict[str, Any]:
     """Limits add up in the same way."""
     return {**owner, "resources": {"requests": dig(owner, "resources", "limits")}}
-
-
-def _scopes(spec: Mapping[str, Any]) -> dict[str, str]:
-    has_resources = any(
-        scheduling.quantity(dig(owner, "resources", kind, name))
-        for owner in (spec, *pods.containers({"spec": spec}))
-        for kind in ("requests", "limits")
-        for name in ("cpu", "memory")
-    )
-    scopes = {
-        "NotBestEffort" if has_resources else "BestEffort": "",
-        "NotTerminating" if spec.get("activeDeadlineSeconds") is None else "Terminating": "",
-    }
-    if priority := spec.get("priorityClassName"):
-        scopes["PriorityClass"] = priority
-    if _crosses_namespaces(spec):
-        scopes["CrossNamespacePodAffinity"] = ""
-    return scopes
-
-
-def _crosses_namespaces(spec: Mapping[str, Any]) -> bool:
-    terms = (
-        each.get("podAffinityTerm", each)
-        for kind in ("podAffinity", "podAntiAffinity")
-        for listed in (dig(spec, "affinity", kind) or {}).values()
-        for each in listed or ()
-    )
-    return any(term.get("namespaces") or term.get("namespaceSelector") is not None for term in terms)

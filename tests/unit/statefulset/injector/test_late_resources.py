@@ -1,0 +1,91 @@
+"""A webhook that runs after raftsafe's sets the application's resources, as the Vertical Pod Autoscaler does."""
+
+from __future__ import annotations
+
+import copy
+
+import pytest
+
+from statefulset.injector import pods
+from statefulset.injector.admission import policy_namespace
+from statefulset.injector.annotations import MODES
+
+from .conftest import ask, container, patched, pod
+
+REQUESTS = {"requests": {"cpu": "25m", "memory": "64Mi"}}
+BOTH = REQUESTS | {"limits": {"cpu": "1", "memory": "128Mi"}}
+ON_REQUESTS = {"cpu": "4", "requests.memory": "4Gi"}
+ON_LIMITS = {"limits.cpu": "4", "limits.memory": "4Gi"}
+
+
+def quota(hard, used=(), **spec):
+    return ({"spec": spec, "status": {"hard": hard, "used": dict(used)}},)
+
+
+def reviewed(document, policies):
+    """Like the server, read the policies only if the review needs them."""
+    needs_policies = policy_namespace({"request": {"namespace": "shop", "object": document}})
+    return patched(document, ask(document, policies=policies if needs_policies else None))
+
+
+def sized_later(policies, late, own=(), annotations=None, **spec):
+    """Return the pod before and after its reinvocation."""
+    application = {"name": "web", "image": "web:1", "resources": dict(own)}
+    before = reviewed(pod(annotations, containers=[application], **spec), policies)
+    container(before, "web")["resources"] = late
+    return before, reviewed(copy.deepcopy(before), policies)
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize(
+    ("hard", "own", "late", "annotations"),
+    [
+        (ON_REQUESTS, {}, REQUESTS, {}),
+        (ON_REQUESTS | ON_LIMITS, {}, BOTH, {}),
+        (ON_LIMITS, REQUESTS, BOTH, {}),
+        (ON_REQUESTS, {}, REQUESTS, {"raftsafe.io/resources": "requests.cpu=50m"}),
+    ],
+)
+def test_every_container_has_what_the_quota_requires(mode, hard, own, late, annotations):
+    _, after = sized_later(quota(hard), late, own, {"raftsafe.io/mode": mode, **annotations})
+    for name in hard:
+        kind, _, resource = name.rpartition(".")
+        assert all(resource in each["resources"][kind or "requests"] for each in pods.containers(after))
+    assert container(after, "web")["resources"] == late
+    assert "patch" not in ask(after, policies=quota(hard))
+
+
+@pytest.mark.parametrize(
+    ("policies", "spec"),
+    [
+        ((), {}),
+        (None, {}),
+        (quota({"pods": "10"}), {}),
+        (quota(ON_LIMITS), {}),
+        (quota(ON_REQUESTS, scopes=["Terminating"]), {}),
+        (quota(ON_REQUESTS), {"resources": {"requests": {"cpu": "1", "memory": "1Gi"}}}),
+    ],
+)
+def test_pod_that_no_quota_would_reject_stays_as_it_is(policies, spec):
+    before, after = sized_later(policies, REQUESTS, **spec)
+    assert after == before
+
+
+def test_sidecar_yields_if_only_the_application_fits():
+    _, after = sized_later(quota(ON_REQUESTS, {"cpu": "3975m"}), REQUESTS)
+    assert container(after, "raftsafe-sidecar")["resources"]["requests"] == {"cpu": "0", "memory": "32Mi"}
+
+
+def test_request_that_the_other_webhook_gave_the_sidecar_stays_within_its_limit():
+    before, _ = sized_later(quota(ON_LIMITS), BOTH, annotations={"raftsafe.io/mode": "classic"})
+    container(before, "raftsafe-sidecar")["resources"] = {"requests": {"cpu": "25m", "memory": "250Mi"}}
+    assert container(reviewed(before, quota(ON_LIMITS)), "raftsafe-sidecar")["resources"] == {
+        "requests": {"cpu": "25m", "memory": "250Mi"},
+        "limits": {"cpu": "250m", "memory": "250Mi"},
+    }
+
+
+@pytest.mark.parametrize("own", [{}, REQUESTS, BOTH])
+def test_second_review_of_an_ordinary_pod_reads_no_policies(own):
+    _, after = sized_later((), own, own)
+    assert policy_namespace({"request": {"namespace": "shop", "object": after}}) == ""
