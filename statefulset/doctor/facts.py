@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,6 +11,7 @@ from node.model.answers_cluster import Quotas, Status
 from statefulset.client.census import Census
 from statefulset.client.crashes import Failure
 from statefulset.client.cut_off import RunningPod
+from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.hung_pods import HungPods
 from statefulset.client.unrequested import Reader
 from statefulset.controller.replacement.facts import Member
@@ -28,6 +29,18 @@ class Unknown:
     remedy: str = ""
     refused: bool = False
     """Whether the user lacks permission, which says nothing about the store's health."""
+    unavailable: bool = False
+    """Whether the store or the API server did not answer, or failed. Trying again may help."""
+
+    @classmethod
+    def of(cls, error: ClientError) -> Unknown:
+        """Return what stands in for the answer to a failed request to the store."""
+        return cls(error.message, unavailable=error.exit_code == UNAVAILABLE)
+
+
+def why_unavailable(facts: Iterable[object]) -> list[str]:
+    """Return the reason for each of these facts that is unknown because something did not answer."""
+    return [each.why for each in facts if isinstance(each, Unknown) and each.unavailable]
 
 
 @dataclass(frozen=True)
@@ -170,3 +183,8 @@ class Facts:
     """The metadata of all secrets."""
     login_risks: Mapping[str, LoginRisks] | Unknown = field(default_factory=dict)
     """The logins that a rotation will break, by secret."""
+
+    @property
+    def outages(self) -> list[str]:
+        """Why facts are missing that another attempt may get."""
+        return why_unavailable([*vars(self).values(), *vars(self.installed).values()])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
 from node.model.answers import Sidecar
@@ -22,7 +22,7 @@ MAX_NAMED: Final = 3
 
 @dataclass(frozen=True)
 class Finding:
-    """One result of a check. The field names are keys of the JSON output."""
+    """One result of a check. The names of the fields up to `subject` are keys of the JSON output."""
 
     check: str
     level: Level
@@ -31,6 +31,12 @@ class Finding:
     remedy: str = ""
     subject: str = ""
     """A few words for the summary line, if the name of the check is not specific enough."""
+    cause: str = field(default="", compare=False, repr=False)
+    """What it shares with the findings that `safe doctor -f` reports together with it."""
+    label: str = field(default="", compare=False, repr=False)
+    """What stands for it there, unless it is the first of them."""
+    note: str = field(default="", compare=False, repr=False)
+    """The part of an `ok` finding that `safe doctor -f` shows."""
 
 
 Check = Callable[[Facts], Iterator[Finding]]

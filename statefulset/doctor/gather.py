@@ -29,7 +29,7 @@ from statefulset.client import (
     merge,
 )
 from statefulset.client.connection import ClusterOptions, Connection
-from statefulset.client.errors import USAGE, ClientError
+from statefulset.client.errors import UNAVAILABLE, USAGE, ClientError
 from statefulset.client.http import Answer, Client
 from statefulset.client.links import FORWARD_GRACE_SECONDS, tls
 from statefulset.client.retries import Failure
@@ -129,7 +129,9 @@ def _unknown_store(error: ClientError | None) -> dict[str, Any]:
     unknown = Unknown("")
     if error is not None:
         is_user_problem = error.exit_code == USAGE or error.code == "forbidden"
-        unknown = Unknown(error.message, error.hint, refused=is_user_problem)
+        unknown = Unknown(
+            error.message, error.hint, refused=is_user_problem, unavailable=error.exit_code == UNAVAILABLE
+        )
     not_queried = Unknown("no node can be queried")
     return {
         "nodes": unknown,
@@ -184,7 +186,7 @@ def _or_unknown(query: Callable[[], Result]) -> Result | Unknown:
     try:
         return query()
     except ClientError as error:
-        return Unknown(error.message)
+        return Unknown.of(error)
 
 
 def _node_facts(result: Answer[Status] | Failure, target: Connection, server: str) -> Node:
@@ -258,9 +260,11 @@ def _ca_expiries(target: Connection) -> list[int] | Unknown:
 
 def _sidecars(client: Client, servers: Sequence[str]) -> list[Sidecar] | Unknown:
     """Return the merged sidecar lists of all servers that respond."""
-    answers = [result for result in client.get_each(routes.SIDECARS, servers=servers) if isinstance(result, Answer)]
+    results = client.get_each(routes.SIDECARS, servers=servers)
+    answers = [result for result in results if isinstance(result, Answer)]
     if not answers:
-        return Unknown("no node reports its sidecars")
+        is_refused = any(isinstance(each, Failure) and each.code == "forbidden" for each in results)
+        return Unknown("no node reports its sidecars", unavailable=not is_refused)
     return merge.sidecars([item for answer in answers for item in answer.data])
 
 
@@ -291,7 +295,7 @@ def _installation_or_unknown(
     try:
         return _read_installation(user, cluster, store, forward_timeout)
     except UnavailableError as error:
-        return Unknown(str(error))
+        return Unknown(str(error), unavailable=True)
     except manifests.ManifestError:
         return Unknown(f"`safe install` does not install into namespace {cluster.namespace}")
 

@@ -45,7 +45,7 @@ def _or_unknown(description: str, query: Callable[[], object]) -> object:
     except ForbiddenError:
         return Unknown(f"you may not list {description}", refused=True)
     except UnavailableError as error:
-        return Unknown(str(error))
+        return Unknown(str(error), unavailable=True)
 
 
 def _namespaces(api: Api) -> dict[str, int]:

@@ -224,6 +224,6 @@ def verdicts(client: Client, sidecars: Iterable[Sidecar] | Unknown) -> dict[tupl
         try:
             answer = client.get(routes.EXPLAIN, workload, queries.ExplainQuery(secret=name, consistency="local")).data
         except ClientError as error:
-            return Unknown(error.message)
+            return Unknown.of(error)
         explanations[workload, name] = answer.verdicts[0]
     return explanations

@@ -22,9 +22,7 @@ def read(client: Client, namespace: str) -> dict[str, Any]:
         try:
             return query(where)
         except ClientError as error:
-            return (
-                listed(query, namespace) if error.code == "forbidden" and where != namespace else Unknown(error.message)
-            )
+            return listed(query, namespace) if error.code == "forbidden" and where != namespace else Unknown.of(error)
 
     facts: dict[str, Any] = {
         "canaries": listed(lambda where: canaries.list_canaries(client, where)),

@@ -26,6 +26,8 @@ from statefulset.transport.stream import Stream, dial, secured
 CONNECT_TIMEOUT_SECONDS: Final = 3.0
 READ_TIMEOUT_SECONDS: Final = 10.0
 """The longest silence on an open connection."""
+_ADMISSION_TIMEOUT_SECONDS: Final = 40.0
+"""Other webhooks can be slow. The API server itself gives a creation up after 34 seconds."""
 PAGE_SIZE: Final = 500
 """Objects in one page of a list, as kubectl requests."""
 MAX_IDLE: Final = 4
@@ -79,7 +81,9 @@ class Session:
         warnings: list[str] = []
         data = json.dumps(body, default=str).encode()
         try:
-            with self._request("POST", f"{path}?dryRun=All", data, JSON, warnings.append) as response:
+            with self._request(
+                "POST", f"{path}?dryRun=All", data, JSON, warnings.append, _ADMISSION_TIMEOUT_SECONDS
+            ) as response:
                 document = json.loads(response.read())
         except OSError as error:
             raise UnavailableError(describe_connection_error(error)) from None
@@ -99,9 +103,15 @@ class Session:
 
     @contextlib.contextmanager
     def _request(
-        self, method: str, path: str, body: bytes | None, kind: str, on_warning: Callable[[str], None] | None = None
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        kind: str,
+        on_warning: Callable[[str], None] | None = None,
+        silence: float | None = None,
     ) -> Iterator[Response]:
-        """Send a request, and yield its unread response."""
+        """Send a request, and yield its unread response. `silence` replaces the read timeout, in seconds."""
         endpoint = self.endpoint
         base_headers = [("Host", endpoint.netloc), ("Accept", JSON), *([("Content-Type", kind)] if body else [])]
         tls_context: ssl.SSLContext | None = None
@@ -116,7 +126,7 @@ class Session:
                 tls_context = endpoint.tls()
                 link = self.take(tls_context, CONNECT_TIMEOUT_SECONDS)
             try:
-                link.stream.settimeout(READ_TIMEOUT_SECONDS)
+                link.stream.settimeout(silence or READ_TIMEOUT_SECONDS)
                 return link.request(method, target, base_headers + headers, body)
             except BaseException:
                 link.close()

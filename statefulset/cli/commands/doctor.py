@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 import os
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ import click
 
 from statefulset import hints, output
 from statefulset.cli import arguments, options, parsing
-from statefulset.client.errors import DONE, REFUSED
+from statefulset.client.errors import DONE, REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
     from statefulset.doctor.finding import Finding
@@ -54,51 +54,71 @@ def doctor(
     \b
       helm upgrade web ./chart -n shop --dry-run=server -o json | safe doctor -f -
 
-    Exit code 0: no check failed (warnings are allowed); 1: a check failed; 3: neither a node nor the API server could
-    be reached, or with -f, one of them.
+    Exit code 0: no check failed (warnings are allowed); 1: a check failed; 3: a check was skipped because the store,
+    the API server or a webhook did not answer. A check that you lack a permission for is skipped with exit code 0.
     """
-    from statefulset.doctor.findings import report, summary
+    from statefulset.doctor.findings import summary
     from statefulset.doctor.target import find_target
 
     target = find_target(os.environ, os.getuid(), options.cluster())
-    where = target.describe()
     if paths:
-        findings = shown = _check_manifests(target, paths, namespace or target.default_namespace, timeout)
+        result = _check_manifests(target, paths, namespace or target.default_namespace, timeout)
     else:
-        findings, shown = _check_installation(target, namespace or "", timeout)
-    failed = any(finding.level == "FAIL" for finding in findings)
+        result = _check_installation(target, namespace or "", timeout)
+    failed = any(finding.level == "FAIL" for finding in result.findings)
     if as_json:
-        checks = [
-            dataclasses.asdict(finding) | {"remedy": hints.for_selected_store(finding.remedy)} for finding in findings
-        ]
-        output.say_json({"ok": not failed, "summary": summary(findings), "where": where, "checks": checks})
+        is_ok, checks = not (failed or result.outages), list(map(_as_json, result.findings))
+        output.say_json(
+            {"ok": is_ok, "summary": summary(result.findings), "where": target.describe(), "checks": checks}
+        )
     else:
-        output.say(report(shown, where))
+        output.say(result.text)
+    if result.outages and not failed:
+        message = f"not everything could be checked: {result.outages[0]}"
+        raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="check again before you continue")
     ctx.exit(REFUSED if failed else DONE)
 
 
-def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, timeout: float) -> list[Finding]:
+@dataclass(frozen=True)
+class _Result:
+    findings: Sequence[Finding]
+    text: str
+    outages: Sequence[str]
+    """Why checks were skipped that another attempt may complete."""
+
+
+def _as_json(finding: Finding) -> dict[str, str]:
+    fields = {name: getattr(finding, name) for name in ("check", "level", "what", "remedy", "subject")}
+    return fields | {"remedy": hints.for_selected_store(finding.remedy)}
+
+
+def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, timeout: float) -> _Result:
     from statefulset.cli.input.manifest_files import read_objects
-    from statefulset.doctor.moves import checks, gather
+    from statefulset.doctor.moves import _report, checks, gather
 
-    return _worst_first(checks.examine(*gather.for_manifests(target, read_objects(paths, namespace), timeout)))
+    scene, workloads = gather.for_manifests(target, read_objects(paths, namespace), timeout)
+    findings, outages = _worst_first(checks.examine(scene, workloads)), scene.outages
+    # SAFE_SERVER is a choice to do without the API server. A running `safe dev` takes the cluster's place unasked.
+    if target.user is None and not os.environ.get("SAFE_SERVER"):
+        outages = [f"no cluster was asked: {target.why_no_api_access()}"]
+    return _Result(findings, _report.report(findings, target.describe(), is_complete=not outages), outages)
 
 
-def _check_installation(target: Target, namespace: str, timeout: float) -> tuple[list[Finding], list[Finding]]:
-    """Return all findings, and those that are worth showing as text."""
+def _check_installation(target: Target, namespace: str, timeout: float) -> _Result:
     from statefulset.doctor import scope
-    from statefulset.doctor.facts import Unknown
-    from statefulset.doctor.findings import examine, relevant
+    from statefulset.doctor.facts import Unknown, why_unavailable
+    from statefulset.doctor.findings import examine, relevant, report
     from statefulset.doctor.gather import gather_from
     from statefulset.doctor.moves import checks, gather
 
     facts = gather_from(target, timeout, namespace)
     live = gather.for_cluster(target, namespace, facts, timeout)
+    outages = [*facts.outages, *(why_unavailable([live]) if isinstance(live, Unknown) else live.scene.outages)]
     if namespace:
         facts = scope.only_in(namespace, facts)
     of_workloads = checks.skipped(live.why) if isinstance(live, Unknown) else checks.examine(*live)
     findings = _worst_first(checks.merge(examine(facts), of_workloads))
-    return findings, relevant(facts, findings)
+    return _Result(findings, report(relevant(facts, findings), target.describe()), outages)
 
 
 def _worst_first(findings: Sequence[Finding]) -> list[Finding]:

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from statefulset.client.errors import usage
-from statefulset.doctor.moves.objects import dig, dig_list
+from statefulset.doctor.moves.objects import Operation, dig, dig_list
 
 _PREAMBLE: Final = re.compile(r"\A(?:(?:Pulled|Digest): \S+\r?\n)+")
 """What Helm prints before a chart from an OCI registry."""
 _HEADER: Final = re.compile(r"^NAMESPACE: (\S+)\s*\nSTATUS: (\S+)\s*\nREVISION: ", re.MULTILINE)
 _ERROR: Final = re.compile(r"^Error: (UPGRADE|INSTALLATION) FAILED: ", re.MULTILINE)
 _HIDDEN: Final = re.compile(r"^# HIDDEN: The Secret output has been suppressed", re.MULTILINE)
-_USABLE: Final = ("pending-install", "pending-upgrade", "deployed")
+_OPERATIONS: Final[dict[str, Operation]] = {"pending-install": "install", "pending-upgrade": "upgrade", "deployed": ""}
 """The statuses of a dry run, and of the release that `helm get all` prints."""
 
 
@@ -62,8 +62,14 @@ def from_document(value: Any, file: str) -> Release | None:
     return _checked(Release(str(value["namespace"]), manifests, inputs), dig(value, "info", "status"), file)
 
 
+def operation(output: str | dict[str, Any]) -> Operation:
+    """Return what Helm does with the release that `from_text` or `from_document` has found in this output."""
+    header = _HEADER.search(output) if isinstance(output, str) else None
+    return _OPERATIONS[header[2] if header else dig(output, "info", "status")]
+
+
 def _checked(release: Release, status: object, file: str) -> Release:
-    if status not in _USABLE:
+    if str(status) not in _OPERATIONS:
         raise usage(
             f"{file} describes a Helm release that has failed or ended", "check `helm upgrade --dry-run=server`"
         )

@@ -20,7 +20,7 @@ from statefulset.cli.input import apply_files, files, helm_output, manifest_shap
 from statefulset.cli.input.manifest_shapes import ShapeError
 from statefulset.cli.input.tree import MAX_NODES
 from statefulset.client.errors import ClientError, reading, usage
-from statefulset.doctor.moves.objects import FieldPath, Object, Rendering
+from statefulset.doctor.moves.objects import HOOK_ANNOTATIONS, FieldPath, Object, Operation, Rendering
 
 _HINT: Final = "-f takes rendered manifests, as `helm upgrade --dry-run=server` or `kubectl kustomize` prints them"
 _SOURCE: Final = re.compile(r"# Source: ([\w./@+-]{1,200})\s*")
@@ -78,6 +78,7 @@ class _Document(NamedTuple):
     """The chart's file that it was rendered from."""
     inputs: bytes | None = None
     """See `Rendering`."""
+    operation: Operation = ""
 
     def __repr__(self) -> str:
         return "_Document()"
@@ -126,7 +127,7 @@ def parse(text: str, file: str, namespace: str) -> list[Object]:
     """
     text = helm_output.without_preamble(text)
     if release := helm_output.from_text(text, file):
-        return _of_release(release, file)
+        return _of_release(release, helm_output.operation(text), file)
     try:
         documents = _yaml_documents(text, file)
     except ClientError:
@@ -135,16 +136,22 @@ def parse(text: str, file: str, namespace: str) -> list[Object]:
     objects = []
     for document, value in documents:
         release = helm_output.from_document(value, file)
-        objects += _of_release(release, file) if release else _objects(document, value, (), namespace)
+        objects += (
+            _of_release(release, helm_output.operation(value), file)
+            if release
+            else _objects(document, value, (), namespace)
+        )
     return objects
 
 
-def _of_release(release: helm_output.Release, file: str) -> list[Object]:
+def _of_release(release: helm_output.Release, operation: Operation, file: str) -> list[Object]:
     """Raises ClientError."""
     return [
         each
         for document, value in _yaml_documents(release.manifests, file)
-        for each in _objects(document._replace(inputs=release.inputs), value, (), release.namespace)
+        for each in _objects(
+            document._replace(inputs=release.inputs, operation=operation), value, (), release.namespace
+        )
     ]
 
 
@@ -223,11 +230,15 @@ def _object(document: _Document, value: Any, path: FieldPath, namespace: str) ->
     if kind != "Secret":
         locate, nested = functools.partial(document.locate, path), manifest_shapes.nested_templates(body)
         orders = [(*nested[first:], *nested[:first]) for first in range(len(nested))]
-        return [Object(kind, namespace, name, body, locate, order) for order in orders or [()]]
+        return [
+            Object(kind, namespace, name, body, locate, order, operation=document.operation) for order in orders or [()]
+        ]
     values = {key: value for key, value in _values(body).items() if names.is_field(key)}
     place, rendering = document.locate(path, ()), Rendering(values, document.inputs)
-    body = {"metadata": {"name": name}, "keys": sorted(values)}
-    return [Object(kind, namespace, name, body, lambda _: place, rendering=rendering)]
+    # Other annotations can hold the values.
+    hooks = {key: text for key, text in (metadata.get("annotations") or {}).items() if key in HOOK_ANNOTATIONS}
+    body = {"metadata": {"name": name, "annotations": hooks}, "keys": sorted(values)}
+    return [Object(kind, namespace, name, body, lambda _: place, rendering=rendering, operation=document.operation)]
 
 
 def _values(secret: dict[str, Any]) -> dict[str, bytes]:

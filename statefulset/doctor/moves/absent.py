@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from statefulset.doctor.finding import Finding, Level
 from statefulset.doctor.moves import leftovers, references
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import REPLACE, Workload
 from statefulset.doctor.moves.scene import Scene
@@ -21,8 +22,8 @@ _SERVING_CERTIFICATE: Final = "service.beta.openshift.io/serving-cert-secret-nam
 
 def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report each required Secret that exists nowhere, and each that has lost its replacement with its name."""
-    declared = {references.written_by(each) for each in scene.manifests}
-    declared |= {f"{each.namespace}/{each.annotations.get(_SERVING_CERTIFICATE)}" for each in scene.manifests}
+    declared = _declared(each for each in scene.manifests if not each.is_idle_hook)
+    declared_later = _declared(scene.manifests)
     creator = next(filter(_may_create_secrets, scene.manifests), None)
     replaced = leftovers.replaced_secrets(workloads)
     for workload in workloads:
@@ -32,17 +33,34 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             if reference.use != "replaceable" or name in replaced or leftovers.is_stored(scene, name):
                 continue  # `leftovers` reports these
             subject, short_name = source.at(*reference.path), name.partition("/")[2]
-            if name not in declared and scene.has_kubernetes_secret(name) is False:
+            is_declared = name in (declared_later if source.is_idle_hook else declared)
+            if not is_declared and scene.has_kubernetes_secret(name) is False:
                 what = f"{subject} needs the Secret {short_name}, which is in neither the cluster nor the input"
                 remedy = f"correct the name or create it, unless {creator.title} does" if creator else ""
                 level: Level = "warn" if creator or source.is_test else "FAIL"
-                yield Finding("references", level, what, remedy or "correct the name, or create the Secret")
+                yield about(
+                    source,
+                    "references",
+                    level,
+                    what,
+                    remedy or "correct the name, or create the Secret",
+                    cause=f"no {name}",
+                )
             elif former := _former_name(name, workload):
                 what = f"{subject} reads the Kubernetes Secret {short_name}, while {REPLACE} lists {former}"
                 remedy = (
                     "Kustomize renames a Secret whose generator changes; refer to the stored name, without a generator"
                 )
-                yield Finding("references", "FAIL", what, remedy)
+                yield about(source, "references", "FAIL", what, remedy, cause=f"{name} is renamed")
+
+
+def _declared(manifests: Iterable[Object]) -> set[str]:
+    """Return the Secrets that these objects are or produce."""
+    return {
+        name
+        for each in manifests
+        for name in (references.written_by(each), f"{each.namespace}/{each.annotations.get(_SERVING_CERTIFICATE)}")
+    }
 
 
 def _former_name(name: str, workload: Workload) -> str:

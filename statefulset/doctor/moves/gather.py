@@ -14,7 +14,7 @@ from statefulset.client.errors import ClientError
 from statefulset.client.http import Client
 from statefulset.doctor import commands
 from statefulset.doctor.egress import Destination
-from statefulset.doctor.facts import Facts, Unknown
+from statefulset.doctor.facts import Facts, Unknown, why_unavailable
 from statefulset.doctor.finding import node_statuses
 from statefulset.doctor.moves import gather_admission, gather_renderings, leftovers, prediction, summary, supply
 from statefulset.doctor.moves.objects import Object, dig
@@ -74,7 +74,7 @@ _RESOURCES: Final = {
 _ALL_OR_NONE: Final = frozenset({"ServiceAccount", "LimitRange", "ResourceQuota", "NetworkPolicy"})
 """A part of these would mislead: a policy that was left out may allow what the others deny."""
 _RETRY_SECONDS: Final = 3.0
-"""The timeout for one namespace's secrets, after the list of all has failed: the store may be down."""
+"""The timeout for one namespace's secrets, after a request has gone unanswered: the store may be down."""
 _ALL: Final = ""
 """In place of a namespace."""
 
@@ -98,6 +98,10 @@ class _Cluster:
     def gaps(self) -> dict[tuple[str, str], str]:
         """Return why each (kind, namespace) is incomplete: its request failed, or its objects are too large."""
         return {(kind, namespace): why_left_out(namespace) for kind, namespace in self._budget.left_out} | self.unread
+
+    def outages(self) -> list[str]:
+        """Return why the API server has stopped answering, if it was asked at all."""
+        return [self.outage] if self._user and self.outage else []
 
     def _read(self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[_Item]]) -> list[_Item]:
         """Return the results of a request, which gets the path of the list. Return none if it fails."""
@@ -204,7 +208,7 @@ def for_manifests(target: Target, objects: Sequence[Object], timeout: float) -> 
     namespaces = {each.namespace for each in objects if each.template_path is not None}
     scene = replace(_installation(cluster, target), manifests=objects, live=cluster.objects(_WORKLOADS, namespaces))
     examined = _complete(cluster, scene, namespaces, lambda wanted: _list_stored(target, wanted, timeout))
-    if target.user and cluster.outage:
+    if cluster.outages():
         raise ClientError(cluster.outage, code="unavailable", exit_code=3, hint="nothing was checked; try again")
     changes = gather_renderings.changes(target, *examined, timeout)
     return examined._replace(scene=replace(gather_admission.complete(target, *examined), changes=changes))
@@ -219,9 +223,9 @@ def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) ->
         if not isinstance(facts.nodes, Unknown) and not node_statuses(facts):
             return dict.fromkeys(wanted, facts.secrets)
         try:
-            return _list_stored(target, wanted, min(timeout, _RETRY_SECONDS))
+            return _list_stored(target, wanted, min(timeout, _RETRY_SECONDS) if facts.outages else timeout)
         except ClientError as error:
-            return dict.fromkeys(wanted, Unknown(error.message))
+            return dict.fromkeys(wanted, Unknown.of(error))
 
     if isinstance(facts.installed, Unknown):
         return facts.installed
@@ -232,7 +236,9 @@ def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) ->
         if len(cluster.unread) < len(_WORKLOADS):
             scene = replace(_installation(cluster, target), live=live, only_namespace=scope)
             return _complete(cluster, scene, [scope], stored)
-    return Unknown(cluster.outage or f"you may not list workloads in {scope}; name your namespace with -n")
+    if cluster.outage:
+        return Unknown(cluster.outage, unavailable=True)
+    return Unknown(f"you may not list workloads in {scope}; name your namespace with -n")
 
 
 def for_references(target: Target, namespace: str) -> Scene:
@@ -257,7 +263,8 @@ def _complete(
     listed = moving | (_namespaces(referenced) if scene.manifests else set())
     secrets = {name: each for namespace in listed for name, each in cluster.secrets(namespace, replaced).items()}
     live = [*scene.live, *_pods(cluster, scene, moving), *cluster.scalers(_namespaces(replaced))]
-    return Examined(replace(scene, live=live, live_secrets=secrets, unread=cluster.gaps()), workloads)
+    outages = [*cluster.outages(), *why_unavailable(scene.stored.values())]
+    return Examined(replace(scene, live=live, live_secrets=secrets, unread=cluster.gaps(), outages=outages), workloads)
 
 
 def _pods(cluster: _Cluster, scene: Scene, moving: set[str]) -> list[Object]:

@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Any, Final
 
 from node.model import kube_paths
-from statefulset.doctor.facts import Unknown
-from statefulset.doctor.moves import charges, first_pod
+from statefulset.doctor.facts import Unknown, why_unavailable
+from statefulset.doctor.moves import charges, first_pod, verdicts
 from statefulset.doctor.moves.charges import LivePod
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import Workload
@@ -19,7 +19,7 @@ from statefulset.doctor.moves.scene import Answer, Scene, Trial
 from statefulset.doctor.target import Target
 from statefulset.injector import pods
 from statefulset.kube import scheduling
-from statefulset.kube.errors import ForbiddenError, UnavailableError, error_for_status
+from statefulset.kube.errors import CredentialsError, ForbiddenError, UnavailableError, error_for_status
 from statefulset.kube.session import MAX_IDLE, Session
 
 _POLICY_GROUPS: Final = re.compile(
@@ -44,13 +44,25 @@ def complete(target: Target, scene: Scene, workloads: Sequence[Workload]) -> Sce
     limited = {each.namespace for each in scene.objects.values() if each.kind == "ResourceQuota"}
     limited &= {each.namespace for each in sources}
     daemons = [each for each in scene.manifests if each.kind == "DaemonSet" and each.namespace in limited]
+    is_new = {each: _is_new_policy(session, scene, each) for each in scene.manifests}
+    live_pods = {namespace: _live_pods(session, namespace) for namespace in sorted(limited)}
+    daemon_counts = {each: _daemon_count(session, scene, each) for each in daemons}
+    answers = [*trials.values(), *is_new.values(), *live_pods.values(), *daemon_counts.values()]
     return replace(
         scene,
         trials=trials,
-        new_policies=[each for each in scene.manifests if _is_new_policy(session, scene, each)],
-        live_pods={namespace: _live_pods(session, namespace) for namespace in sorted(limited)},
-        daemon_counts={each: _daemon_count(session, scene, each) for each in daemons},
+        new_policies=[each for each in scene.manifests if is_new[each] is not False],
+        live_pods=live_pods,
+        daemon_counts=daemon_counts,
+        outages=[*scene.outages, *why_unavailable(answers)],
     )
+
+
+def _unknown(error: UnavailableError | ForbiddenError, refusal: str) -> Unknown:
+    """Return what stands in for the answer to a failed request. `refusal` describes a missing permission."""
+    if isinstance(error, UnavailableError | CredentialsError):
+        return Unknown(str(error), unavailable=True)
+    return Unknown(refusal, refused=True)
 
 
 class _DryRuns:
@@ -60,18 +72,33 @@ class _DryRuns:
         """Why no further request is made. Each could wait for a timeout."""
 
     def trial(self, source: Object) -> Trial | Unknown:
+        if self._outage:
+            return self._outage
         pod = first_pod.moved(source, self._scene.live_objects.get(source.key))
+        path = kube_paths.PODS.within(source.namespace)
+        answers, statuses = [], []
         try:
-            return self._outage or Trial(*(self._ask(source.namespace, each) for each in (pod, first_pod.twin(pod))))
-        except UnavailableError as error:
-            self._outage = Unknown(str(error))
+            for each in (pod, first_pod.twin(pod)):
+                status, document, warnings = self._session.dry_run(path, each)
+                answers.append(self._answer(source.namespace, each, status, document, warnings))
+                statuses.append(status)
+        except (UnavailableError, CredentialsError) as error:
+            self._outage = Unknown(str(error), unavailable=True)
             return self._outage
         except ForbiddenError as error:
             return Unknown(str(error))
+        trial = Trial(*answers)
+        # A webhook that is down ends admission. If only the moved pod needs it, that is a verdict.
+        if trial.moved.denial and trial.twin.denial and max(statuses) >= 500:
+            message = answers[statuses.index(max(statuses))].denial
+            return Unknown(f"admission fails: {verdicts.quoted(self._scene, source, message)}", unavailable=True)
+        return trial
 
-    def _ask(self, namespace: str, pod: Mapping[str, Any]) -> Answer:
-        """Raises UnavailableError or ForbiddenError if the response is no verdict of admission."""
-        status, document, said = self._session.dry_run(kube_paths.PODS.within(namespace), pod)
+    @staticmethod
+    def _answer(
+        namespace: str, pod: Mapping[str, Any], status: int, document: dict[str, Any], said: Sequence[str]
+    ) -> Answer:
+        """Raises ForbiddenError if the user cannot have a dry run, and UnavailableError if it has no verdict."""
         warnings = tuple(_without_random_name(pod, each) for each in said)
         if 200 <= status < 300 and dig(document, "spec", "containers"):
             return Answer("", warnings, charges.of(document["spec"]), pods.sidecar(document) is not None)
@@ -85,7 +112,7 @@ class _DryRuns:
         if status == 404 and dig(document, "details", "kind") == "namespaces":
             raise ForbiddenError(f"the namespace {namespace} does not exist yet")
         if not message or (status not in (400, 403, 413, 422) and "webhook" not in message):
-            raise error_for_status(status)
+            raise UnavailableError(str(error_for_status(status)))
         return Answer(message, warnings)
 
 
@@ -94,8 +121,8 @@ def _without_random_name(pod: Mapping[str, Any], text: str) -> str:
     return re.sub(rf"(?<={re.escape(prefix)})[a-z0-9]{{5}}\b", "xxxxx", text) if prefix else text
 
 
-def _is_new_policy(session: Session, scene: Scene, source: Object) -> bool:
-    """Return whether a manifest changes how pods are admitted. One that cannot be compared is assumed to."""
+def _is_new_policy(session: Session, scene: Scene, source: Object) -> bool | Unknown:
+    """Return whether a manifest changes how pods are admitted."""
     if source.kind == "Namespace":
         labels = dig(source.body, "metadata", "labels") or {}
         wanted = {key: text for key, text in labels.items() if key.startswith(_POD_SECURITY)}
@@ -114,8 +141,8 @@ def _is_new_policy(session: Session, scene: Scene, source: Object) -> bool:
     )
     try:
         found = session.get(resource.named(source.name)) or session.get(resource.one(source.namespace, source.name))
-    except (UnavailableError, ForbiddenError):
-        return True
+    except (UnavailableError, ForbiddenError) as error:
+        return _unknown(error, f"you may not read {source.title}")
     return found is None or not _is_part(content, found)
 
 
@@ -131,10 +158,8 @@ def _is_part(declared: object, live: object) -> bool:
 def _live_pods(session: Session, namespace: str) -> list[LivePod] | Unknown:
     try:
         return list(filter(None, map(charges.of_live_pod, session.items(kube_paths.PODS.within(namespace)))))
-    except ForbiddenError:
-        return Unknown(f"you may not read pods in {namespace}")
-    except UnavailableError as error:
-        return Unknown(str(error))
+    except (UnavailableError, ForbiddenError) as error:
+        return _unknown(error, f"you may not read pods in {namespace}")
 
 
 def _daemon_count(session: Session, scene: Scene, source: Object) -> int | Unknown:
@@ -144,9 +169,7 @@ def _daemon_count(session: Session, scene: Scene, source: Object) -> int | Unkno
     machines = map(scheduling.Machine.of, session.items(kube_paths.NODES.everywhere()))
     try:
         return sum(not scheduling.why_not(source.template["spec"], each) for each in machines)
-    except ForbiddenError:
-        return Unknown("you may not read nodes")
-    except UnavailableError as error:
-        return Unknown(str(error))
+    except (UnavailableError, ForbiddenError) as error:
+        return _unknown(error, "you may not read nodes")
     except (KeyError, TypeError, AttributeError):
         return Unknown("its pod template is not valid")

@@ -7,6 +7,7 @@ from typing import Final
 
 from node.model.evidence import JOB_KINDS
 from statefulset.doctor.finding import Finding
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector.annotations import PREFIX
@@ -34,7 +35,7 @@ def recreated(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
                 f"{workload.at('spec', 'serviceAccountName')}: its service account {account.name} is a hook, so each "
                 "upgrade recreates it, and pods that keep running get no change for up to 50 minutes"
             )
-            yield Finding("secrets", "warn", what, _REMEDY)
+            yield about(source, "secrets", "warn", what, _REMEDY, cause=f"{account.title} is a hook")
 
 
 def _stays_connected(workload: Workload) -> bool:

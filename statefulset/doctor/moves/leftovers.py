@@ -12,6 +12,7 @@ from node.model.answers import Secret
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves import references, supply
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import REPLACE, Workload, why_unserved
 from statefulset.doctor.moves.references import Reference
@@ -72,12 +73,14 @@ def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findin
     if scene.manifests:
         yield from _nothing_moved(scene, workloads, kept)
         yield from _mistyped_names(scene, workloads)
-    what = f"no workload needs the replaced Secrets: {few(sorted(replaced))}" if replaced else "no Secret is replaced"
+    # In one namespace, a person looks for a name here before they delete that Secret.
+    names = ", ".join(sorted(replaced)) if scene.only_namespace else few(sorted(replaced))
+    what = f"no workload needs the replaced Secrets: {names}" if replaced else "no Secret is replaced"
     if on_purpose:
         what = f"only a database or a Helm test needs a Secret that the store has too: {few(on_purpose)}"
-    note = f" (still read from Kubernetes: {few(sorted(kept))})" if kept else ""
-    note += "; most live custom resources, and clients of the Kubernetes API, are not examined" if replaced else ""
-    yield Finding("references", "ok", what + note)
+    what += f" (still read from Kubernetes: {few(sorted(kept))})" if kept else ""
+    limits = "; most live custom resources, and clients of the Kubernetes API, are not examined" if replaced else ""
+    yield Finding("references", "ok", what + limits, note=what if on_purpose or kept else "")
 
 
 def is_stored(scene: Scene, name: str) -> bool:
@@ -117,7 +120,7 @@ def _reference_finding(scene: Scene, source: Object, reference: Reference, *, is
     is_kept = _replaces_any(source) and not is_replaced and not is_broken
     level: Level = "warn" if source.is_live or source.is_test or is_kept or reference.use == "possible" else "FAIL"
     remedy = _advice_for_database(source, reference, is_broken) + _reference_remedy(source, reference, name)
-    return Finding("references", level, what, remedy)
+    return about(source, "references", level, what, remedy, cause=f"{verb} {reference.secret}, {reference.use}")
 
 
 @functools.lru_cache(maxsize=1)  # asked for each of an object's references in turn
@@ -155,7 +158,8 @@ def _reference_remedy(source: Object, reference: Reference, name: str) -> str:
         return f"keep the Secret until this pod is replaced by one with `{REPLACE}: {name}`"
     if _replaces_any(source):
         return f"add {name} to {REPLACE}, or keep the Secret"
-    place = ".".join(map(str, (*(source.template_path or ()), "metadata", "annotations")))
+    path = (*(source.template_path or ()), "metadata", "annotations")
+    place = ".".join(map(str, path)) if source.nested_templates else "the pod template"
     return (
         f'keep the Secret until {place} has `{INJECT}: "true"` and `{REPLACE}: {name}`; a chart may take this '
         "workload's pod annotations from another key of its values"
@@ -189,7 +193,7 @@ def _mistyped_names(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Fin
             what = f"{listed[name].at_annotation(REPLACE)} replaces {name}, to which no pod template refers"
             remedy = f"correct the name in {REPLACE}{note}"
             remedy += "; a Secret that is read through the Kubernetes API must stay"
-            yield Finding("references", "FAIL" if is_idle else "warn", what, remedy)
+            yield about(listed[name].source, "references", "FAIL" if is_idle else "warn", what, remedy, cause=what)
 
 
 def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
@@ -218,16 +222,18 @@ def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield Finding("writers", "warn", what, f"change values with `safe patch {name}`")
         elif live:
             remaining.append(name)
-    yield Finding("writers", "ok", f"no controller is known to write a replaced Secret{_notes(scene, remaining)}")
+    yield _no_writer(scene, remaining)
 
 
-def _notes(scene: Scene, remaining: Sequence[str]) -> str:
+def _no_writer(scene: Scene, remaining: Sequence[str]) -> Finding:
     known = {name: changes for name, changes in scene.changes.items() if not isinstance(changes, Unknown)}
     generated = [f"{key} of {name}" for name in known for key in sorted(known[name]) if known[name][key] == "generated"]
     note = f", and the input changes nothing that pods read in {few(sorted(known))}" if known else ""
     note += f" except what each rendering seems to generate ({few(generated)})" if generated else ""
     unrendered = [name for name in remaining if name not in known]
-    return note + (f" (still in Kubernetes, where a change reaches no pod: {few(unrendered)})" if unrendered else "")
+    note += f" (still in Kubernetes, where a change reaches no pod: {few(unrendered)})" if unrendered else ""
+    ignored = f"pods do not get what each rendering seems to generate: {few(generated)}" if generated else ""
+    return Finding("writers", "ok", f"no controller is known to write a replaced Secret{note}", note=ignored)
 
 
 def _upgraded_releases(scene: Scene) -> list[Writer | None]:

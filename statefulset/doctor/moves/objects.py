@@ -5,15 +5,18 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 FieldPath = tuple[str | int, ...]
 """The keys and list positions that lead to a field."""
 Key = tuple[str, str, str]
 """An object's kind, namespace and name."""
+Operation = Literal["install", "upgrade", ""]
+"""What Helm does with a release, or "" if the input does not say how it is deployed."""
 
 _HOOKS: Final = ("helm.sh/hook", "argocd.argoproj.io/hook")
 _HOOK_WEIGHTS: Final = ("helm.sh/hook-weight", "argocd.argoproj.io/sync-wave")
+HOOK_ANNOTATIONS: Final = (*_HOOKS, *_HOOK_WEIGHTS)
 _EARLY_HOOKS: Final = frozenset({"pre-install", "pre-upgrade", "PreSync"})
 _PHASES: Final = (_EARLY_HOOKS, frozenset({"Sync"}), frozenset({"post-install", "post-upgrade", "PostSync"}))
 """The events of an upgrade, in their order. Ordinary objects belong to the second."""
@@ -58,6 +61,7 @@ class Object:
     nested_templates: tuple[FieldPath, ...] = ()
     """The pod templates of a custom resource. It is one Object for each, which has that template first."""
     rendering: Rendering | None = None
+    operation: Operation = ""
 
     @property
     def key(self) -> Key:
@@ -105,12 +109,24 @@ class Object:
     @functools.cached_property
     def hooks(self) -> set[str]:
         """The events on which Helm or Argo CD creates it."""
-        return {event for key in _HOOKS for event in self.annotations.get(key, "").replace(",", " ").split()}
+        keys = _HOOKS[:1] if self.operation else _HOOKS
+        return {event for key in keys for event in self.annotations.get(key, "").replace(",", " ").split()}
+
+    @functools.cached_property
+    def _due_hooks(self) -> set[str]:
+        """Those of its events that this deployment has."""
+        events = {f"pre-{self.operation}", f"post-{self.operation}"} if self.operation else set().union(*_PHASES)
+        return self.hooks & events
+
+    @property
+    def is_idle_hook(self) -> bool:
+        """Whether it is a hook that this deployment does not create, such as a test."""
+        return not self.is_live and bool(self.hooks) and not self._due_hooks
 
     @property
     def is_early_hook(self) -> bool:
         """Whether it will be created before the release's ordinary objects."""
-        return not self.is_live and not _EARLY_HOOKS.isdisjoint(self.hooks)
+        return not self.is_live and not _EARLY_HOOKS.isdisjoint(self._due_hooks)
 
     @property
     def is_test(self) -> bool:
@@ -120,7 +136,7 @@ class Object:
     def exists_for(self, workload: Object) -> bool:
         """Return whether this object exists when the workload's pods start."""
         if self.is_live or workload.is_live:
-            return True
+            return not self.is_idle_hook
         own, other = self._phase(), workload._phase()
         if own != other or not (self.hooks and workload.hooks):
             return own <= other
@@ -128,7 +144,7 @@ class Object:
 
     def _phase(self) -> int:
         """Return when it is first created. Tests and other hooks come after the upgrade."""
-        events = self.hooks or _PHASES[1]
+        events = self._due_hooks if self.hooks else _PHASES[1]
         return next((number for number, phase in enumerate(_PHASES) if phase & events), len(_PHASES))
 
     def _hook_order(self) -> tuple[int, str, int]:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from node.model import rolling_update
 from statefulset import output
 from statefulset.doctor.facts import Unknown
-from statefulset.doctor.finding import Finding, few
+from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves import charges, prediction
 from statefulset.doctor.moves.charges import Charge, LivePod
 from statefulset.doctor.moves.objects import Object, dig
@@ -20,6 +23,7 @@ from statefulset.injector.workloads import KINDS
 from statefulset.kube import scheduling
 
 _BUILT_IN: Final = KINDS | {"Pod", "ReplicaSet", "ReplicationController"}
+_AMPLE: Final = "1Pi"
 _REMEDY: Final = f"raise the quota, or give the sidecars less with the annotation {PREFIX}resources"
 
 
@@ -29,6 +33,8 @@ class _Pods(NamedTuple):
     number: int
     moved: Charge
     twin: Charge
+    full: Charge
+    """That of a moved pod once the quota is raised. Until then, the webhook may make the sidecar smaller."""
 
 
 class _Demand(NamedTuple):
@@ -50,10 +56,12 @@ class _Demand(NamedTuple):
 
 
 class _Moment(NamedTuple):
-    """The pods that a namespace has at one time."""
+    """The pods that a namespace has at one time, and the quotas that it has then."""
 
     when: str
-    pods: Sequence[_Pods]
+    quotas: Sequence[Object]
+    states: Sequence[Sequence[_Pods]]
+    """A rollout passes through several."""
     is_required: bool = True
 
 
@@ -62,9 +70,11 @@ class _Usage(NamedTuple):
 
     quota: Object
     name: str
+    moment: _Moment
     hard: Decimal
     moved: Decimal
     twin: Decimal
+    full: Decimal
 
 
 def quotas(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
@@ -75,7 +85,7 @@ def quotas(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             continue
         own = [each for each in workloads if each.source.namespace == namespace and not (each.denial or each.unserved)]
         try:
-            yield from _in_namespace(scene, own, live)
+            yield from _in_namespace(scene, [each for each in own if not each.source.is_idle_hook], live)
         except (KeyError, TypeError, AttributeError, ValueError, ArithmeticError):
             what = f"the quotas of {namespace} are not counted: a quota or a workload is not valid"
             yield Finding("admission", "skipped", what, "`kubectl apply --dry-run=server` says why")
@@ -89,74 +99,109 @@ def _in_namespace(scene: Scene, workloads: Sequence[Workload], live: Sequence[Li
         if isinstance(nodes := scene.daemon_counts.get(workload.source), Unknown):
             what = f"only one pod of {workload.source.title} is counted against quotas: {nodes.why}"
             yield Finding("admission", "skipped", what)
+    moments = []
     for demand in (each for each in demands if each.source.is_early_hook):
         limits = list(scene.seen_by(demand.source, "ResourceQuota").values())
         kept = _unchanged([pod for pod in live if not _owns(Workload(demand.source), pod)])
-        yield from _judge(limits, _Moment(f"while {demand.source.title} runs", [*kept, demand.new]))
-    if demands:
-        place = "ResourceQuota", demands[0].source.namespace
-        limits = [each for each in scene.objects.values() if each.key[:2] == place]
-        moments = _moments([each for each in demands if not each.source.is_early_hook], _unchanged(others))
-        # Each later moment has more pods than the first, and would only repeat its finding.
-        yield from next(filter(None, (list(_judge(limits, moment)) for moment in moments)), ())
+        moments.append(_Moment(f"while {demand.source.title} runs", limits, [[*kept, demand.new]]))
+    if later := [each for each in demands if not each.source.is_early_hook]:
+        limits = [
+            each for each in scene.objects.values() if each.key[:2] == ("ResourceQuota", later[0].source.namespace)
+        ]
+        moments += _moments(limits, later, _unchanged(others))
+    yield from _judge(moments)
 
 
-def _moments(demands: Sequence[_Demand], others: Sequence[_Pods]) -> Iterator[_Moment]:
+def _moments(limits: Sequence[Object], demands: Sequence[_Demand], others: Sequence[_Pods]) -> Iterator[_Moment]:
     """Yield the moments after the early hooks, the most important first. Jobs need not run at the same time."""
     lasting = [each for each in demands if not each.is_passing]
     settled = [*others, *(each.new for each in lasting)]
     titles = [f"{each.source.title} ({output.counted(each.new.number, 'pod')})" for each in lasting]
     if lasting:
-        yield _Moment(f"for {few(titles)}", settled)
+        yield _Moment(f"for {few(titles)}", limits, [settled])
     for each in demands:
         if each.is_passing:
-            yield _Moment(
-                f"while {each.source.title} runs {output.counted(each.new.number, 'pod')}", [*settled, each.new]
-            )
+            when = f"while {each.source.title} runs {output.counted(each.new.number, 'pod')}"
+            yield _Moment(when, limits, [[*settled, each.new]])
         elif each.needs_surge:
             when = f"for the extra pod without which {each.source.title} cannot roll out"
-            yield _Moment(when, [*settled, each.more(1)])
             # At the rollout's start, old pods are in place of the new ones. They may be larger.
             old = each.old[: each.new.number]
-            yield _Moment(when, [*settled, each.more(1 - len(old)), *old])
+            yield _Moment(when, limits, [[*settled, each.more(1)], [*settled, each.more(1 - len(old)), *old]])
     if surging := [each for each in lasting if each.surge]:
         when = f"for the surge of {few([each.source.title for each in surging])}, so a rollout is slower"
-        yield _Moment(when, [*settled, *(each.more(each.surge) for each in surging)], is_required=False)
+        yield _Moment(when, limits, [[*settled, *(each.more(each.surge) for each in surging)]], is_required=False)
 
 
-def _judge(limits: Sequence[Object], moment: _Moment) -> Iterator[Finding]:
+def _judge(moments: Sequence[_Moment]) -> Iterator[Finding]:
     """Report the entries that only sidecars exceed. If the twins exceed one too, the move is not to blame."""
-    usages = [_usage(quota, name, moment.pods) for quota in limits for name in dig(quota.body, "spec", "hard") or ()]
-    exceeded = [each for each in usages if each.moved > max(each.hard, each.twin)]
-    if exceeded and (full := next((each for each in usages if each.twin > each.hard), None)):
-        if moment.is_required:
-            what = f"{full.quota.title} has too little {full.name} {moment.when}, even without sidecars"
-            yield Finding("admission", "skipped", what, "check again when the quota has room")
-        return
-    for each in exceeded:
-        hard, moved, twin = (_format(each.name, amount) for amount in (each.hard, each.moved, each.twin))
-        what = (
-            f"{each.quota.at('spec', 'hard', each.name)} has too little {each.name} {moment.when}: it allows {hard}, "
-            f"and the namespace needs {moved} with sidecars and {twin} without"
-        )
-        yield Finding("admission", "FAIL" if moment.is_required else "warn", what, _REMEDY)
+    usages: list[_Usage] = []
+    blamed: list[_Usage] = []
+    excused: list[_Usage] = []
+    for moment in moments:
+        found = [
+            _usage(quota, name, moment) for quota in moment.quotas for name in dig(quota.body, "spec", "hard") or ()
+        ]
+        usages += found
+        exceeded = [each for each in found if each.moved > max(each.hard, each.twin)]
+        if not (without_sidecars := [each for each in found if each.twin > each.hard]):
+            blamed += exceeded
+        elif exceeded and moment.is_required:
+            excused += without_sidecars
+    if any(each.moment.is_required for each in blamed):
+        # A larger quota lets the twins through later moments, and the sidecars grow. So name all that it needs.
+        yield from map(_finding, _peaks(each for each in usages if each.full > max(each.hard, each.twin)))
+    elif excused:
+        first = excused[0]
+        what = f"{first.quota.title} has too little {first.name} {first.moment.when}, even without sidecars"
+        yield Finding("admission", "skipped", what, "check again when the quota has room")
+    else:
+        yield from map(_finding, blamed)
 
 
-def _usage(quota: Object, name: str, pods: Sequence[_Pods]) -> _Usage:
+def _peaks(usages: Iterable[_Usage]) -> Iterator[_Usage]:
+    """Yield the most that each entry must allow, and what a rollout at full speed needs beyond that."""
+    entries: dict[tuple[Object, str], list[_Usage]] = {}
+    for each in usages:
+        entries.setdefault((each.quota, each.name), []).append(each)
+    for entry in entries.values():
+        peak = max(entry, key=lambda each: (each.moment.is_required, each.full))
+        yield peak
+        yield from (each for each in entry if each.full > peak.full)
+
+
+def _finding(usage: _Usage) -> Finding:
+    hard, full, twin = (_format(usage.name, amount) for amount in (usage.hard, usage.full, usage.twin))
+    what = (
+        f"{usage.quota.at('spec', 'hard', usage.name)} has too little {usage.name} {usage.moment.when}: it allows "
+        f"{hard}, and the namespace needs {full} with sidecars and {twin} without"
+    )
+    level: Level = "FAIL" if usage.moment.is_required else "warn"
+    label = f"too little {usage.name} (needs {full} with sidecars)"
+    return Finding("admission", level, what, _REMEDY, cause=usage.quota.at(), label=label)
+
+
+def _usage(quota: Object, name: str, moment: _Moment) -> _Usage:
     spec = quota.body["spec"]
-    moved = sum((each.number * each.moved.toward(spec, name) for each in pods), Decimal(0))
-    twin = sum((each.number * each.twin.toward(spec, name) for each in pods), Decimal(0))
-    return _Usage(quota, name, scheduling.quantity(spec["hard"][name]), moved, twin)
+
+    def peak(charge: Callable[[_Pods], Charge]) -> Decimal:
+        return max(
+            sum((each.number * charge(each).toward(spec, name) for each in pods), Decimal(0)) for pods in moment.states
+        )
+
+    moved, twin, full = (peak(attrgetter(field)) for field in ("moved", "twin", "full"))
+    return _Usage(quota, name, moment, scheduling.quantity(spec["hard"][name]), moved, twin, max(moved, full))
 
 
 def _format(name: str, amount: Decimal) -> str:
+    """Round up, so that a quota of the printed amount is enough."""
     if name.endswith("cpu"):
-        return f"{amount * 1000:.0f}m"
-    return f"{amount / (1 << 20):.0f}Mi" if name.endswith(("memory", "storage")) else f"{amount:.0f}"
+        return f"{math.ceil(amount * 1000)}m"
+    return f"{math.ceil(amount / (1 << 20))}Mi" if name.endswith(("memory", "storage")) else str(math.ceil(amount))
 
 
 def _unchanged(live: Sequence[LivePod]) -> list[_Pods]:
-    return [_Pods(1, pod.charge, pod.charge) for pod in live]
+    return [_Pods(1, pod.charge, pod.charge, pod.charge) for pod in live]
 
 
 def _owns(workload: Workload, pod: LivePod) -> bool:
@@ -182,7 +227,19 @@ def _demand(scene: Scene, workload: Workload, old: Sequence[LivePod]) -> _Demand
         sized = {"spec": source.body["spec"] | {"replicas": number}, "status": {"desiredNumberScheduled": number}}
         step = rolling_update.first_step(source.kind, sized)
         surge, needs_surge = step.started - step.stopped, not step.stopped
-    return _Demand(source, _Pods(number, *_charges(scene, workload)), _unchanged(old), surge, needs_surge)
+    full, _ = _charges(scene, _with_ample_quotas(workload))
+    return _Demand(source, _Pods(number, *_charges(scene, workload), full), _unchanged(old), surge, needs_surge)
+
+
+def _with_ample_quotas(workload: Workload) -> Workload:
+    """Return the workload as the webhook would see it if no quota limited its sidecar."""
+    if workload.options is None:
+        return workload
+    policies = tuple(
+        {**each, "status": {"hard": dict.fromkeys(dig(each, "status", "hard") or (), _AMPLE)}}
+        for each in workload.options.policies or ()
+    )
+    return replace(workload, options=replace(workload.options, policies=policies))
 
 
 def _number(scene: Scene, source: Object, running: int) -> int:

@@ -77,17 +77,19 @@ class Scene:
     """The pods of each namespace that has a quota and a moved workload among the manifests."""
     daemon_counts: Mapping[Object, int | Unknown] = field(default_factory=dict)
     """How many pods each DaemonSet among the manifests of those namespaces has."""
+    outages: Sequence[str] = ()
+    """Why requests to the store or the API server went unanswered. The checks that needed them have not passed."""
 
     @functools.cached_property
     def objects(self) -> Mapping[Key, Object]:
-        """All objects. A manifest overrides the live object of its name."""
-        return {each.key: each for each in (*self.live, *self.manifests)}
+        """All objects. A manifest overrides the live object of its name, unless it is a hook that is not run."""
+        return {each.key: each for each in (*self.live, *self.manifests) if not each.is_idle_hook}
 
     @property
     def effective(self) -> list[Object]:
         """Like `objects`, but with each of the hooks that share a name, and each pod template of a custom resource."""
         shared = (each for each in self.manifests if each.hooks or each.nested_templates)
-        return [*self.objects.values(), *(each for each in shared if self.objects[each.key] is not each)]
+        return [*self.objects.values(), *(each for each in shared if self.objects.get(each.key) is not each)]
 
     @functools.cached_property
     def live_objects(self) -> Mapping[Key, Object]:

@@ -12,6 +12,7 @@ from statefulset import VERSION, output
 from statefulset.doctor import egress
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, few
+from statefulset.doctor.moves._causes import about, quoting
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
@@ -33,18 +34,20 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     for each in workloads:
         if each.unserved and scene.manifests:
             remedy = "name the release's namespace with -n after `doctor`, and its store with --store-namespace"
-            yield Finding("admission", "FAIL", f"{each.source.at()} gets no sidecar: {each.unserved}", remedy)
+            what = f"{each.source.at()} gets no sidecar: {each.unserved}"
+            yield about(each.source, "admission", "FAIL", what, remedy, cause=each.unserved)
         if each.denial:
             cause, _, remedy = each.denial.partition("; ")
             what = f"{each.at_annotation(each.denial)}: new pods are denied: {cause}"
-            yield Finding("admission", "FAIL", what, remedy or "correct the pod template")
+            yield quoting(each.source, "FAIL", what, remedy or "correct the pod template", message=cause)
         elif each.replaced:
             yield from _other_obstacles(scene, each)
         if each.unchecked:
-            yield Finding("admission", "skipped", f"{each.source.title}: {each.unchecked}")
+            what = f"{each.source.title}: {each.unchecked}"
+            yield about(each.source, "admission", "skipped", what, cause=each.unchecked)
         for warning in each.warnings if scene.manifests or each.is_moved else ():
             cause, _, remedy = warning.partition("; ")
-            yield Finding("admission", "warn", f"{each.at_annotation(warning)}: {cause}", remedy)
+            yield quoting(each.source, "warn", f"{each.at_annotation(warning)}: {cause}", remedy, message=cause)
     count = output.counted(sum(bool(each.options) for each in workloads), "workload")
     scope = f" in the namespace {scene.only_namespace}" if scene.only_namespace else ""
     scope += ", and the API server's dry run admits them" if scene.trials else ""
@@ -97,12 +100,14 @@ def network(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         if obstacle is None:
             continue
         policy = policies[obstacle.policy].at("spec", "egress")
+        cause = f"{policy} and {obstacle.target}"
         if obstacle.is_certain:
             note = "; this hook runs before the release's policies are applied" if source.is_early_hook else ""
-            yield Finding("egress", "FAIL", f"{policy} blocks {source.title} from {obstacle.target}", remedy + note)
+            what = f"{policy} blocks {source.title} from {obstacle.target}"
+            yield about(source, "egress", "FAIL", what, remedy + note, cause=cause)
         else:
             what = f"{policy} lets {source.title} reach {obstacle.target} only by a rule that cannot be verified"
-            yield Finding("egress", "skipped", what, f"to be certain, {remedy}")
+            yield about(source, "egress", "skipped", what, f"to be certain, {remedy}", cause=cause)
     yield Finding("egress", "ok", "no NetworkPolicy blocks these pods from the store")
 
 
@@ -135,11 +140,12 @@ def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding
             subject = f"{place}: the entrypoint of container {container}"
             if code := codes.get(container):
                 what = f"{subject} exits with code {code}: a command {_LAUNCH_FAILURES[code]} in {image}"
-                yield Finding("entrypoints", "FAIL", what, remedy)
+                yield about(workload.source, "entrypoints", "FAIL", what, remedy, cause=f"{code} in {image}")
             elif earlier is None:
                 unverified.add(image)
             elif earlier_images.get(container) != image:
-                yield Finding("entrypoints", "warn", f"{subject} stays, but its image changes to {image}", remedy)
+                what = f"{subject} stays, but its image changes to {image}"
+                yield about(workload.source, "entrypoints", "warn", what, remedy, cause=f"changes to {image}")
     if unverified:
         what = f"images are not read, so the entrypoint is not verified for {few(sorted(unverified))}"
         yield Finding("entrypoints", "skipped", what, remedy)

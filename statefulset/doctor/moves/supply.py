@@ -15,7 +15,8 @@ from sidecar.wire.names import MAX_FIELDS
 from statefulset import output
 from statefulset.client import merge, unrequested
 from statefulset.doctor.facts import Unknown
-from statefulset.doctor.finding import Finding, few
+from statefulset.doctor.finding import Finding, Level, few
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.objects import Object
 from statefulset.doctor.moves.prediction import REPLACE, Workload
 from statefulset.doctor.moves.scene import Scene
@@ -86,7 +87,8 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         for volume in workload.plan.volumes.values() if workload.plan else ():
             yield from _missing_sub_paths(scene, workload, volume)
     what = f"in the store and granted, with the needed keys: {few(sorted(checked))} (values are not compared)"
-    yield Finding("secrets", "ok", what if checked else "no secret is requested by name")
+    note = f"{few(sorted(checked))} in the store and granted" if checked else "none is requested by name"
+    yield Finding("secrets", "ok", what if checked else "no secret is requested by name", note=note)
 
 
 def accounts(scene: Scene) -> Iterator[Finding]:
@@ -98,17 +100,24 @@ def accounts(scene: Scene) -> Iterator[Finding]:
         if namespace in listed and name != "*" and ("ServiceAccount", namespace, name) not in scene.objects:
             missing.setdefault(namespace, []).append(grant)
     for names in missing.values():
-        yield Finding("accounts", "ok", f"no such service account: {few(names)} (granted in advance, or mistyped)")
+        what = f"no such service account: {few(names)} (granted in advance, or mistyped)"
+        yield Finding("accounts", "ok", what, note=what)
 
 
 def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
     source, name = workload.source, workload.account_name
     if name == "default" or scene.why_unread("ServiceAccount", source.namespace):
         return
-    key = "ServiceAccount", source.namespace, name
-    if key not in scene.live_objects and not (key in scene.objects and scene.objects[key].exists_for(source)):
+    if name not in scene.seen_by(source, "ServiceAccount"):
         what = f"{workload.at('spec', 'serviceAccountName')}: its service account {name} does not exist when it starts"
-        yield Finding("secrets", "warn", what, "create the service account first, or correct the name")
+        yield about(
+            source,
+            "secrets",
+            "warn",
+            what,
+            "create the service account first, or correct the name",
+            cause=f"no account {name}",
+        )
 
 
 def _offer(scene: Scene, workload: Workload, name: str) -> _Offer | None:
@@ -133,6 +142,7 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         # A team may not see another namespace's secrets. Without its own, passing would mean nothing.
         is_essential = bool(scene.manifests) and name.startswith(f"{workload.source.namespace}/")
         what = f"the secrets of the namespace {name.partition('/')[0]} cannot be checked: {secret.why}"
+        is_essential &= not workload.source.is_idle_hook
         yield Finding("secrets", "FAIL" if is_essential else "skipped", what, secret.remedy)
         return
     offer = _offer(scene, workload, name)
@@ -147,13 +157,15 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         is_own = name.startswith(f"{workload.source.namespace}/")
         if is_own and offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
             remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
-        yield Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
+        remedy += _hook_note(scene, workload, name)
+        yield about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} is not granted")
     if secret and (older := _older_version_for(secret, workload)):
         what = f"new pods get version {older} of {name}, whose keys and validity window are not checked"
         yield Finding("secrets", "skipped", what, f"{_command('safe', 'history', name)} lists its keys")
     elif secret and (obstacle := _why_withheld(secret, workload, scene.now_ms)):
         what = f"{_at_reference(workload, name)} needs {name}, which {obstacle}"
-        yield Finding("secrets", "FAIL", what, f"{_command('safe', 'explain', workload.account, name)} says what to do")
+        remedy = f"{_command('safe', 'explain', workload.account, name)} says what to do"
+        yield about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} {obstacle}")
     yield from _missing_keys(scene, workload, name, need, offer)
 
 
@@ -180,7 +192,8 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
     verb = "needs" if need.is_required else "would start without"
     what = f"{_at_reference(workload, name)} {verb} {name}, which is not in the store"
     remedy += _hook_note(scene, workload, name)
-    yield Finding("secrets", "FAIL" if need.is_required or has_original else "warn", what, remedy)
+    level: Level = "FAIL" if need.is_required or has_original else "warn"
+    yield about(workload.source, "secrets", level, what, remedy, cause=f"{name} is not in the store")
 
 
 def _older_version_for(secret: Secret, workload: Workload) -> int:
@@ -222,7 +235,8 @@ def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offe
         )
         describe = _command("kubectl", "-n", namespace, "describe", "secret", short_name)
         remedy = f"{describe} lists them; add each missing one with {_command('safe', 'patch', name, '--field', 'KEY')}"
-        yield Finding("secrets", "FAIL" if need.takes_all_keys and not original else "warn", what, remedy)
+        level: Level = "FAIL" if need.takes_all_keys and not original else "warn"
+        yield about(workload.source, "secrets", level, what, remedy, cause=f"{name} has fewer keys")
 
 
 def _missing_sub_paths(scene: Scene, workload: Workload, volume: Volume) -> Iterator[Finding]:
@@ -246,7 +260,8 @@ def _key_finding(scene: Scene, workload: Workload, name: str, missing: set[str],
     remedy = _command("safe", "patch", name, *_field_options(missing))
     if offer.declared_by and offer.declared_by.body.get("spec", {}).keys() & {"sealed", "generate"}:
         remedy = f"add the {keys} to {offer.declared_by.at('spec')}"
-    return Finding("secrets", "FAIL", what, remedy + _hook_note(scene, workload, name))
+    remedy += _hook_note(scene, workload, name)
+    return about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} lacks {sorted(missing)}")
 
 
 def _hook_note(scene: Scene, workload: Workload, name: str) -> str:
@@ -286,6 +301,7 @@ def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             named = workload.replaced.union(needs(workload))
             reader = unrequested.Reader(workload.at("metadata", "annotations"), frozenset(matching), named)
             for line in unrequested.describe([reader], granted):
-                yield Finding("readers", "warn", line, unrequested.REMEDY)
+                unasked = sorted(name for name in granted.keys() - named if not matching.isdisjoint(granted[name]))
+                yield about(workload.source, "readers", "warn", line, unrequested.REMEDY, cause=f"reads {unasked}")
     if not any(isinstance(listed, Unknown) for listed in scene.stored.values()):
         yield Finding("readers", "ok", "of their namespace's secrets, moved pods get only those that they ask for")

@@ -10,6 +10,7 @@ from typing import Any
 
 from statefulset.doctor.finding import Finding, Level
 from statefulset.doctor.moves import references
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.objects import Object, dig, dig_list
 from statefulset.doctor.moves.prediction import REPLACE, Workload
 from statefulset.doctor.moves.references import Reference
@@ -28,7 +29,14 @@ def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findi
         elif reader.kind == "Canary" and (workload := moved.get(_target(reader, "targetRef"))):
             for name in sorted(workload.replaced & workload.referenced):
                 what = f"{reader.at()}: Flagger gives the primary pods a copy of the Kubernetes Secret {name}"
-                yield Finding("references", "warn", what, f"turn its config tracking off, or keep it out of {REPLACE}")
+                yield about(
+                    reader,
+                    "references",
+                    "warn",
+                    what,
+                    f"turn its config tracking off, or keep it out of {REPLACE}",
+                    cause=f"Flagger copies {name}",
+                )
 
 
 def _target(reader: Object, field: str) -> tuple[str, str, str]:
@@ -48,12 +56,12 @@ def _keda(scene: Scene, reader: Object, workload: Workload, container_name: obje
         if variables := sorted(used & _variables(scene, containers[number], reference)):
             what = f"{reader.at()}: KEDA reads {variables[0]} from the Kubernetes Secret {name}, not from the store"
             remedy = f"give the trigger a Secret of its own in a TriggerAuthentication, or keep {name} out of {REPLACE}"
-            yield Finding("references", "FAIL", what, remedy)
+            yield about(reader, "references", "FAIL", what, remedy, cause=f"KEDA reads {variables[0]} from {name}")
         elif not reference.optional:
             level: Level = "FAIL" if scene.has_kubernetes_secret(reference.secret) is False else "warn"
             what = f"{reader.at()}: KEDA stops scaling {workload.source.title} without the Kubernetes Secret {name}"
             remedy = "set `optional: true` on the container's references to it; until then, the Secret must exist"
-            yield Finding("references", level, what, remedy)
+            yield about(reader, "references", level, what, remedy, cause=f"KEDA needs {name}")
 
 
 def _trigger_variables(scene: Scene, reader: Object) -> Iterator[str]:

@@ -9,6 +9,7 @@ from typing import Final
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, few
 from statefulset.doctor.moves import renderings
+from statefulset.doctor.moves._causes import about, quoting
 from statefulset.doctor.moves.objects import Object, dig_list
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene, Trial
@@ -41,7 +42,7 @@ def _why_unproven(scene: Scene, workload: Workload, trial: Trial | Unknown) -> s
     if isinstance(trial, Unknown):
         return f"no dry run is possible: {trial.why}"
     if trial.moved.denial and trial.twin.denial:
-        denial = _quoted(scene, workload, trial.moved.denial)
+        denial = quoted(scene, workload.source, trial.moved.denial)
         return f"the API server denies your dry run even without raftsafe: {denial}"
     if policies := scene.new_policies_for(workload.source):
         return f"a dry run does not see what the input changes in {few([_name(each) for each in policies])}"
@@ -51,16 +52,16 @@ def _why_unproven(scene: Scene, workload: Workload, trial: Trial | Unknown) -> s
 def _denial(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Finding]:
     place, denial = workload.source.at(), trial.moved.denial
     if denial and not trial.twin.denial:
-        what = f"{place}: the API server denies its pods, but not without raftsafe: {_quoted(scene, workload, denial)}"
+        message = quoted(scene, workload.source, denial)
+        what = f"{place}: the API server denies its pods, but not without raftsafe: {message}"
         if policy := _changed_author(scene, workload, denial):
-            yield Finding(
-                "admission", "warn", what, f"the input changes {_name(policy)}; apply that first, and check again"
-            )
+            remedy = f"the input changes {_name(policy)}; apply that first, and check again"
+            yield quoting(workload.source, "warn", what, remedy, message=_POSITION.sub("", message))
         else:
-            yield Finding("admission", "FAIL", what, _remedy(scene, denial))
+            yield quoting(workload.source, "FAIL", what, _remedy(scene, denial), message=_POSITION.sub("", message))
     elif workload.options and trial.moved.charge and not trial.moved.has_sidecar:
         what = f"{place} gets no sidecar: the API server admits its pods without calling the webhook"
-        yield Finding("admission", "FAIL", what, "run `safe doctor`")
+        yield about(workload.source, "admission", "FAIL", what, "run `safe doctor`", cause="the webhook is not called")
 
 
 def _remedy(scene: Scene, denial: str) -> str:
@@ -83,7 +84,8 @@ def _warnings(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Findin
             continue
         if not _changed_author(scene, workload, warning):
             what = f"{workload.source.at()}: the API server warns of its pods, but not without raftsafe"
-            yield Finding("admission", "warn", f"{what}: {_quoted(scene, workload, warning)}")
+            message = quoted(scene, workload.source, warning)
+            yield quoting(workload.source, "warn", f"{what}: {message}", message=_POSITION.sub("", message))
 
 
 def _is_predicted(workload: Workload, warning: str) -> bool:
@@ -108,9 +110,9 @@ def _name(policy: Object) -> str:
     return f"{policy.kind} {policy.name}"
 
 
-def _quoted(scene: Scene, workload: Workload, message: str) -> str:
+def quoted(scene: Scene, source: Object, message: str) -> str:
     """Make a policy's message fit to print. It can quote anything in the pod, such as a password in a variable."""
-    line = _one_line(renderings.without_values(scene, workload.source, message)).replace("`", "'")
+    line = _one_line(renderings.without_values(scene, source, message)).replace("`", "'")
     # Backticks set it off from our own words, and keep it on one line, where it can be searched for.
     return f"`{line[:_MAX_QUOTED_CHARS]}{'...' if len(line) > _MAX_QUOTED_CHARS else ''}`"
 

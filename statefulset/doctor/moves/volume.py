@@ -14,6 +14,7 @@ from node.model.answers import Secret
 from sidecar.settings.replacement import Replacement
 from statefulset.doctor.finding import Finding
 from statefulset.doctor.moves import supply
+from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector.annotations import PREFIX, parse_bytes
@@ -39,7 +40,7 @@ def too_small(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             f"{'' if is_full else ' while the largest one changes'}, but the memory volume has {available >> 10}Ki"
         )
         remedy = f"set the annotation {_SIZE} to {(at_change >> 20) + 2}Mi or more"
-        yield Finding("secrets", "FAIL" if is_full else "warn", what, remedy)
+        yield about(workload.source, "secrets", "FAIL" if is_full else "warn", what, remedy, cause=remedy)
 
 
 def _delivered(scene: Scene, workload: Workload) -> list[Secret]:

@@ -93,6 +93,20 @@ INPUT = [
     workload("nameless", pod={"serviceAccountName": "new"}),
     *(workload(namespace, **RECREATED) for namespace in QUOTAS),
 ]
+DOWN = {
+    "apiVersion": GROUP,
+    "kind": "ValidatingWebhookConfiguration",
+    "metadata": {"name": "down"},
+    "webhooks": [
+        {
+            "name": "down.example.com",
+            "admissionReviewVersions": ["v1"],
+            "sideEffects": "None",
+            "clientConfig": {"service": {"namespace": "correct", "name": "absent"}},
+            "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
+        }
+    ],
+}
 
 
 def create_namespace(plane, name):
@@ -161,6 +175,9 @@ def checked(tmp_path_factory):
             found["correct"] = doctor(correct)
             found["policies"] = doctor(INPUT)
             found["relaxed"] = doctor([workload("relaxed"), *policy("relaxed", "Warn"), workload("correct")])
+            plane.create(f"/apis/{GROUP}/validatingwebhookconfigurations", **DOWN)
+            until(lambda: is_in_force("correct", "failed calling webhook"), seconds=120)
+            found["webhook down"] = doctor(correct[:1])
             found["left behind"] = bundles + [
                 each
                 for each in plane.shell("kubectl get pods,configmaps,events,resourcequotas -A -o name").split()
@@ -210,6 +227,11 @@ def test_policy_that_the_input_changes_proves_nothing(checked):
     denial, unproven = checked["relaxed"]
     assert denial.startswith("warn") and "the input changes ValidatingAdmissionPolicyBinding of-relaxed" in denial
     assert unproven.startswith("skipped only predicted for Deployment relaxed/web, Deployment correct/web")
+
+
+def test_policy_engine_that_is_down_has_not_admitted_the_pod(checked):
+    [finding] = checked["webhook down"]
+    assert finding.startswith("skipped") and re.search("admission fails: .*down.example.com", finding)
 
 
 def test_pod_that_the_webhook_does_not_get_fails(checked):

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
 
 from node.model.answers import Secret
 from statefulset.doctor.facts import Unknown
@@ -83,6 +86,36 @@ COUNTS = {
 def test_quota_is_counted(text, live, running, level, words):
     [finding] = (each for each in examine(text, live, live_pods={"shop": running}) if each.check == "admission")
     assert finding.level == level and words in finding.what
+
+
+LIMITED = {"containers": [{"name": "app", "resources": {"limits": {"cpu": "200m", "memory": "100M"}}}]}
+PARTS = (
+    workload(pod=LIMITED, replicas=2),
+    workload(name="slow", pod=LIMITED, replicas=5),
+    workload("StatefulSet", "db", pod=LIMITED),
+    workload("CronJob", "report", pod=LIMITED, parallelism=3),
+    workload("Job", "migrate", pod=LIMITED, own={"helm.sh/hook": "pre-upgrade"}, parallelism=4),
+)
+
+
+@pytest.mark.extended
+@settings(max_examples=15, deadline=None)
+@given(st.sets(st.sampled_from(PARTS), min_size=1), st.integers(100, 2000), st.integers(200, 4000))
+@example({PARTS[0]}, 400, 1000)  # the rollout needs more of both
+@example({PARTS[0]}, 200, 4000)  # the rollout does not fit without sidecars either
+@example({PARTS[2], PARTS[3]}, 150, 4000)  # the sidecar grows with the quota
+def test_quota_of_the_named_amounts_is_enough(parts, mebibytes, millicores):
+    def findings(hard):
+        limits = document("ResourceQuota", "team", {"hard": hard})
+        found = examine("".join(sorted(parts)), limits, live_pods={"shop": []})
+        return [each for each in found if each.check == "admission"]
+
+    hard = {"limits.memory": f"{mebibytes}Mi", "limits.cpu": f"{millicores}m"}
+    failures = [each.what for each in findings(hard) if each.level == "FAIL"]
+    named = dict(re.findall(r"too little (\S+) .* needs (\S+) with", "\n".join(failures)))
+    assert len(named) == len(failures), "each entry is named once"
+    if failures:
+        assert {each.level for each in findings(hard | named)} <= {"ok", "warn"}
 
 
 def sized(name, kibibytes):
