@@ -27,13 +27,14 @@ PAGE: Final = host.ROOT / "docs" / "helm.md"
 NEW_PASSWORD: Final = 'it\'s $(the) "second"'
 IGNORED: Final = "AsLongAsTheRandomOne"
 OF_WORKLOADS: Final = re.compile(r"^(FAIL|warn) +(admission|secrets|references|writers|readers): ", re.MULTILINE)
-STILL_NEEDED: Final = re.compile(r"^warn +references: ", re.MULTILINE)
+NOT_NEEDED: Final = re.compile(r"^ok +references: no workload needs the replaced Secrets:\s+\S+/db\b", re.MULTILINE)
 CHARTS: Final = (
     Chart("RollingUpdate"),
     Chart("Recreate", looks_up=True, helm=4),
     Chart("StatefulSet", looks_up=True, demands_secret=True),
     Chart("Recreate", takes_existing=False),
     Chart("Recreate", takes_existing=False, helm=4),
+    Chart("Recreate", keeps_writing=True, helm=4),
 )
 ROLL_BACK: Final = {3: "--atomic", 4: "--rollback-on-failure"}
 
@@ -93,7 +94,7 @@ class Release:
     def check(self) -> None:
         self.shell(self.page.copy)
         self.namespace.put({"other": {"password": b"of another release"}})
-        require(STILL_NEEDED.search(self.verify()), "the verification passes before the move")
+        require(not NOT_NEEDED.search(self.verify()), "the verification passes before the move")
         file = self.folder / "raftsafe.yaml"
         file.write_text(self.page.values + self.page.backup_hook)
         said = self.failure_of(self.page.check)
@@ -111,6 +112,7 @@ class Release:
         require(self.has_secret(), "Helm has deleted the Secret before the move was verified")
         said, count = self.verify(), self.chart.replicas
         require(not OF_WORKLOADS.search(said), f"a correct move leaves a finding: {said}")
+        require(NOT_NEEDED.search(said), f"the verification lacks its proof: {said}")
         require(f"{count} of {count} pod" in said, f"not all pods are counted: {said}")
         other = self.shell(f"safe rollout status {self.namespace.name}/other 2>&1")
         require("no pod uses this secret" in other, f"the pods get a secret that they do not reference: {other}")
@@ -120,6 +122,8 @@ class Release:
         return self.shell(f"{self.page.verify.rstrip()} || [ $? = 1 ]")
 
     def delete(self) -> None:
+        if self.chart.keeps_writing:  # the guide says to keep such a Secret
+            return
         failure = self.failure_of(self.page.delete)
         must_stay = self.chart.demands_secret or not self.chart.takes_existing
         require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {failure}")
@@ -152,7 +156,10 @@ class Release:
         left = values["cleanup"]["podAnnotations"]  # null would remove the chart's default annotations too
         require(left == {}, f"the CronJob's annotations are {left}")
         values["podAnnotations"][BACKUP_HOOK] = json.dumps(json.loads(values["podAnnotations"][BACKUP_HOOK])[3:])
-        file.write_text(json.dumps(values if self.chart.takes_existing else values | {"password": NEW_PASSWORD}))
+        file.write_text(json.dumps(values))
+        if self.chart.keeps_writing or not self.chart.takes_existing:
+            require("false" in self.failure_of(self.page.move_back), "it moves back to another password")
+            file.write_text(json.dumps(values | {"password": NEW_PASSWORD}))
         self.shell(self.page.move_back)
         self.require_one_rollout(injected=False)
         if not self.chart.takes_existing:  # Helm 4 must still own the Secret's keys

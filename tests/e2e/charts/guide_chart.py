@@ -29,6 +29,8 @@ class Chart(NamedTuple):
     """Its upgrades fail without the Secret."""
     takes_existing: bool = True
     """It has the setting `existingSecret`."""
+    keeps_writing: bool = False
+    """Despite that setting, it writes the Secret as long as its values have a password."""
     helm: int = 3
     """The major version that installs and upgrades it."""
 
@@ -41,7 +43,7 @@ class Chart(NamedTuple):
         (folder / "templates").mkdir(parents=True, exist_ok=True)
         (folder / "Chart.yaml").write_text(f"apiVersion: v2\nname: web\nversion: {version}\n")
         values = {"podAnnotations": {BACKUP_HOOK: json.dumps([PROGRAM, "hook"])}, "cleanup": {"podAnnotations": {}}}
-        (folder / "values.yaml").write_text(json.dumps(values | {"password": ""}))
+        (folder / "values.yaml").write_text(json.dumps(values | {"password": "first" if self.keeps_writing else ""}))
         (folder / "templates" / "secret.yaml").write_text(self._secret())
         for document in self._documents():
             text = json.dumps(document)
@@ -51,8 +53,9 @@ class Chart(NamedTuple):
 
     def _secret(self) -> str:
         default = f'(dig "data" "password" {_RANDOM} {_LOOKUP})' if self.looks_up else _RANDOM
+        condition = ".Values.password" if self.keeps_writing else "not .Values.existingSecret"
         lines = [
-            "{{ if not .Values.existingSecret }}" if self.takes_existing else "{{ if true }}",
+            "{{ if " + (condition if self.takes_existing else "true") + " }}",
             "apiVersion: v1\nkind: Secret\nmetadata: {name: db}\ndata:",
             '  user: {{ b64enc "app" }}',
             "  password: {{ b64enc .Values.password | default " + default + " }}",

@@ -102,7 +102,7 @@ class Move:
         assert self.type(check).stdout.split() == [f"{NAMESPACE}/cookie", f"{NAMESPACE}/ledger"]
         self.sync(self.old)
         self.type(pause)
-        until(lambda: not self.type(check).stdout, lambda: self.type(check).stdout)
+        until(lambda: self.type(check).stdout == "paused\n", lambda: self.type(check).stdout)
 
     def install_new(self):
         self.type(*section("2."))

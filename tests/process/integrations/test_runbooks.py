@@ -173,6 +173,9 @@ def test_leaving_copies_every_secret_and_overwrites_none(plane, monkeypatch):
         env = store.client_env() | {"KUBECONFIG": plane.kubeconfig}
         shell("safe delete till/gone; safe backup keygen recovery.key; safe backup save last", plane.folder, **env)
         done = shell(*blocks("leaving.md", "2. Copy the secrets"), plane.folder, **env)
+        (compare,) = blocks("leaving.md", "4. Uninstall")
+        assert shell(compare, plane.folder, **env).stdout == "NOT COPIED: till/old\n"
+        assert shell(f"safe delete till/old >&2\n{compare}", plane.folder, **env).stdout == "true\n"
     assert [line for line in done.stdout.splitlines() if "NOT COPIED" in line] == ["NOT COPIED: till/old"]
     values = {value for _, data in secrets.values() for value in data.values() if len(value) > 8}
     assert not any(value in done.stdout + done.stderr for value in values)
@@ -203,4 +206,5 @@ def test_uninstalling_waits_for_moved_workloads(plane):
     assert plane.shell(check).splitlines() == ["Pod mill/running", "Deployment mill/asleep", "CronJob mill/monthly"]
     annotate(None)
     plane.http.delete("/api/v1/namespaces/mill/pods/running").raise_for_status()
-    assert plane.shell(check) == ""
+    assert plane.shell(check) == "no workload uses raftsafe\n"
+    assert not shell(check, plane.folder, check=False).stdout, "without a cluster, it must not print that"
