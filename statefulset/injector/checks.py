@@ -165,7 +165,7 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     for container in pods.targets(pod, options.plain_containers) if options.plain_path else ():
         if cause := plain_mount_obstacle(pod, container, options.plain_path, volumes):
             yield f"container {container['name']} has no files in {options.plain_path}: it has {cause}"
-    if sidecar := pods.sidecar(pod):
+    if sidecar := next(filter(pods.is_ours, pods.containers(pod)), None):
         sidecar_variables = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
         wanted = {**options.environment, **access.settings}
         for name, variable in VARIABLES.items():

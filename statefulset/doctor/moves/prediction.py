@@ -125,7 +125,7 @@ def specs(scene: Scene, workload: Workload) -> tuple[dict[str, Any], dict[str, A
     """Return the spec of a workload's pod with the sidecar's resources, and without."""
     pod = _pod(scene, workload, _policies(scene, workload.source) or ())
     twin = pod["spec"]
-    if workload.options is None or pods.sidecar(pod):
+    if workload.options is None or any(map(pods.is_ours, pods.containers(pod))):
         return twin, twin
     fit, mode = resources.fit(pod, workload.options), workload.options.mode
     sidecar = {"resources": fit.container, "restartPolicy": "Always" if mode == "native" else None}

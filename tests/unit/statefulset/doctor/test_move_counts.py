@@ -54,6 +54,13 @@ FOUR = workload(replicas=4, **RECREATE)
 HOOK = workload("Job", "migrate", own={"helm.sh/hook": "pre-upgrade"})
 COUNTS = {
     "all replicas": (FOUR, quota(815), pods(4), "FAIL", "needs 816Mi with sidecars and 400Mi without"),
+    "a container with our name": (
+        workload(replicas=4, pod={"initContainers": [{"name": "raftsafe-init"}]}, **RECREATE),
+        quota(815),
+        pods(4),
+        "FAIL",
+        "needs 816Mi with sidecars",
+    ),
     "the old pods make room": (FOUR, quota(816), pods(4), "ok", ""),
     "other pods stay": (FOUR, quota(900), pods(1, "other"), "FAIL", "916Mi"),
     "ended pods are free": (FOUR, quota(900), pods(1, "other", "Succeeded"), "ok", ""),

@@ -317,6 +317,13 @@ def test_policies_are_read_for_a_pod_whose_own_container_has_the_name_of_the_gat
         assert admission.policy_namespace({"request": {"namespace": "shop", "object": each}}) == expected
 
 
+def test_pod_whose_own_container_has_the_name_of_the_gate_gets_only_true_warnings():
+    quota = {"status": {"hard": {"cpu": "4"}, "used": {"cpu": "3898m"}}}
+    own = [{"name": "raftsafe-init", "resources": SOME}]
+    _, warnings, _ = outcome(policies=(quota,), annotations={"raftsafe.io/secrets": "db"}, initContainers=own)
+    assert ["nearly full" in each for each in warnings] == [True]
+
+
 def test_gate_has_ephemeral_storage_too_and_the_pod_stays_best_effort():
     for wish in ("", f"limits.{STORAGE}=64Mi"):
         found, _, done = outcome(wish, ON_DISK, ())
