@@ -127,7 +127,9 @@ def test_a_chart_is_written_once_with_the_options_as_its_values(tmp_path, capsys
 def test_documented_uninstall_leaves_nothing_behind():
     """SafeSecrets while the controller can still let them go; its bundles when it cannot make them again."""
     text = (Path(__file__).parents[5] / "docs" / "operating.md").read_text("utf-8")
-    before, _, after = text.partition("safe install OPTIONS | kubectl delete --ignore-not-found -f -")
+    before, _, after = text.partition(
+        "(set -o pipefail; safe install OPTIONS | kubectl delete --ignore-not-found -f -) &&"
+    )
     assert before.rstrip().endswith(f"kubectl delete {PLURAL} --all -A")
     key, _, value = after.split()[5].partition("=")
     assert after.split()[:5] == ["kubectl", "delete", "configmaps", "-A", "-l"] and bundle.LABELS[key] == value
