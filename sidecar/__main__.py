@@ -37,7 +37,10 @@ def _print_message(text: str) -> None:
 
 
 def _check(settings: Settings) -> int:
-    """Wait up to the deadline for the first complete set of secrets. Return 0 if it is there, and 1 if not."""
+    """Wait up to the deadline for the first complete set of secrets. Return 0 if it is there, and 1 if not.
+
+    It succeeds from that set on, whatever fails later, so it never takes a pod out of service.
+    """
     gc.enable()
     deadline = time.monotonic() + settings.deadline
     while not _is_first_set_complete(settings.target):

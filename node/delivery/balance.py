@@ -3,6 +3,9 @@
 A node that has returned, or has just joined, gets no stream from a running pod unless another node gives one up. A
 sidecar cannot be sent to a particular node: after GOAWAY it picks any other. So each node with more than the average
 gives up a few streams per round, until the nodes are about even.
+
+A sidecar that moves is without a stream for up to 0.1 s and one handshake. If it dials a frozen node, that adds up to 2
+s, or 6 s in a large store.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ A secret is pinned in a pod whose application reads it only at startup. Its appl
 
 The hub holds this node's subscribers, which are the streams of the connected sidecars. A secret is "left out" of a pod
 that has no space for it. `record.trying` is the running canary, which admits pods in waves.
+
+A failure to render leaves a pod incomplete. A failure to notify does not, because the files are in place.
 """
 
 from __future__ import annotations

@@ -16,6 +16,9 @@ reported its commit index, and a report that is read after the pause's deadline 
 A member that cannot write receives only one window of entries, which may end before the purge. It then takes the
 leader's snapshot instead of its own state. Leaders before 0.6.0 ignore "out_of_space", so that a pause succeeds only
 with an ordinary write.
+
+A leader hands over before it pauses. The member that leads during the pause appends an empty entry, so that there is
+one to commit.
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ def must_reissue(record: Record, wall_ms: int) -> bool:
     """Return whether the applier should have what applications have, but may have had a newer version.
 
     That is one which was superseded or has expired before its release, or that of a cancelled canary. A pod accepts no
-    older version (docs/internals/rotation.md#invariants), so the leader must then write the released one again.
+    older version (docs/internals/delivery.md#invariants), so the leader must then write the released one again.
     """
     if record.kept is None or record.kept.withdrawn or not record.released().is_valid(wall_ms):
         return False

@@ -3,8 +3,8 @@
 A list *catches up* with a short watch. A consistent read gives the newest resourceVersion, and the watch counts only if
 an event or a bookmark reaches it, because the API server's cache can lag. Otherwise everything is listed again.
 
-Before Kubernetes 1.31 and etcd 3.4.31 or 3.5.13, a consistent read does not advance that cache. A resource in which
-nothing changes then looks like one that lags.
+Before Kubernetes 1.31 and etcd 3.4.31 or 3.5.13, or without the feature ConsistentListFromCache, a consistent read does
+not advance that cache. A resource in which nothing changes then looks like one that lags.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ An applier is the workload that makes another system accept each new version of 
 `Record.trying` is the running canary, or None. It has the number (`before`) and the attributes of the version that pods
 outside the canary keep. From level EVIDENCE, `Record.kept` and `Record.kept_trial` have the same for the wait.
 
-docs/internals/rotation.md#invariants lists what these transitions must preserve.
+docs/internals/delivery.md#invariants lists what these transitions must preserve.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ how a version ended. A "weight" is the number of bytes that count against `Limit
 An applier is the workload that makes another system accept each new version. A "recipe" holds the rotation settings of
 a version. A field that is marked `since(LEVEL)` is stored only from that storage level (levels.py).
 
-docs/internals/rotation.md#the-views-of-a-record relates `settled`, `released`, `for_applier` and the other views.
+docs/internals/delivery.md#the-views-of-a-record relates `settled`, `released`, `for_applier` and the other views.
 """
 
 from __future__ import annotations
@@ -213,7 +213,7 @@ class Record(Stored, frozen=True):
     def provisional(self) -> bool:
         """Whether an apply generated the first values, and only the schedule has replaced them since.
 
-        A restore from a backup may replace such values (docs/internals/rotation.md#provisional-values).
+        A restore from a backup may replace such values (docs/internals/delivery.md#provisional-values).
         """
         return self.rotation is not None and self.rotation.provisional
 

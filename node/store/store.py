@@ -6,6 +6,10 @@ raised, and stops the node.
 A tombstone is the last version number of a purged secret. Data keys encrypt the values, are numbered by generation, and
 are stored wrapped (encrypted) by the root key. A reseal encrypts values again with another data key. An applier is the
 workload that makes another system accept each new version of a secret.
+
+Nothing may depend on the interpreter either, such as its Unicode tables. Expiry is evaluated at delivery, and not here.
+Only a put, a rollback and an undo create a version. An unknown command or key in the log stops the node, which would
+otherwise silently diverge.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Runs the tables of events in docs/internals/rotation.md, and compares every cell."""
+"""Runs the tables of events in docs/internals/delivery.md and some more, and compares every cell."""
 
 from __future__ import annotations
 
@@ -15,8 +15,59 @@ from .pods import WEB, WORKER, Login, Pod, login_of
 from .search import new_worlds
 from .world import World
 
-PAGE = Path(__file__).parents[4] / "docs" / "internals" / "rotation.md"
-TABLES = re.findall(r"^\| Event .*\n(?:\|.*\n)+", PAGE.read_text("utf-8"), re.MULTILINE)
+PAGE = Path(__file__).parents[4] / "docs" / "internals" / "delivery.md"
+MORE_TIMELINES = """
+The views of a record drift apart while the applier is down.
+
+| Event | Newest | `settled` | `released` | `released_trial` | `for_applier` |
+|---|---|---|---|---|---|
+| The secret is created | 1 | 1 | 1 | - | 1 |
+| `put --canary` reaches `web` | 2 | 1 | 1 | 2 | 2 |
+| The applier goes down | 2 | 1 | 1 | 2 | 2 |
+| `put` | 3 | 3 | 1 | 2 | 3 |
+| `apply` of another field, with a canary | 4 | 3 | 1 | 2 | 3 |
+| A new pod of the applier starts | 4 | 3 | 3 | 4 | 4 |
+
+A written value becomes current in one version. Without an applier, the put would write B B B.
+
+| Event | Newest | Applier has | `web` has | `worker` uses | Database accepts |
+|---|---|---|---|---|---|
+| The secret is created | 1 | A A A | A A A | A | A |
+| `put`, applied but not confirmed | 2 | A B B | A A A | A | A, B |
+| The applier confirms | 2 | A B B | A B B | A | A, B |
+| `worker` restarts | 2 | A B B | A B B | B | A, B |
+| The overlap time passes | 3 | B B B | B B B | B | B |
+
+The store cannot tell a refused value from a database that is down, so it waits for a person. No application got B, so B
+needs no overlap.
+
+| Event | Newest | Applier has | `web` has | `worker` uses | Database accepts |
+|---|---|---|---|---|---|
+| The secret is created | 1 | A A A | A A A | A | A |
+| `patch` with a password that the database refuses | 2 | A B B | A A A | A | A |
+| The overlap time passes | 2 | A B B | A A A | A | A |
+| `rollback` | 3 | A A A | A A A | A | A |
+
+After a leak, `--now` skips the overlap, but not the applier: only that can end A, and B would not work without it.
+`worker` cannot log in until it restarts.
+
+| Event | Newest | Applier has | `web` has | `worker` uses | Database accepts |
+|---|---|---|---|---|---|
+| The secret is created | 1 | A A A | A A A | A | A |
+| The applier goes down | 1 | - | A A A | A | A |
+| `rotate --now` | 2 | - | A A A | A | A |
+| A new pod of the applier starts | 2 | B B B | B B B | A | B |
+| `worker` restarts | 2 | B B B | B B B | B | B |
+
+After a total loss, a write before the restore ends the login of running pods.
+
+| Event | Newest | Applier has | `web` has | `worker` uses | Database accepts |
+|---|---|---|---|---|---|
+| The secret is created | 1 | A A A | A A A | A | A |
+| All disks are lost | - | A A A | A A A | A | A |
+| `put` recreates the secret | 1 | B B B | B B B | A | B |
+"""
+TABLES = re.findall(r"^\| Event .*\n(?:\|.*\n)+", PAGE.read_text("utf-8") + MORE_TIMELINES, re.MULTILINE)
 SLOTS = (".previous", "", ".next")
 STEPS = {
     "The secret is created": ["put --applier"],
@@ -42,7 +93,7 @@ STEPS = {
     "The overlap time passes": ["the overlap passes"],
     "All disks are lost": ["total loss"],
 }
-"""The page's words for the events of events.py."""
+"""The tables' words for the events of events.py."""
 
 
 def cells(world: World, letters: dict[Login, str]) -> dict[str, str]:
