@@ -2,6 +2,8 @@
 
 Connections, request lines and headers are limited before any handler runs. aiohttp would log the bytes that it cannot
 parse, so its log is reduced to the type of the error.
+
+aiohttp still echoes malformed HTTP and unknown methods to their sender.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 and the client's typed calls are derived from this table.
 
 A new route needs an entry here, a handler in node/api/handlers.py, and a row in docs/reference/api.md.
+
+A put needs both create and update, because the store knows only at the commit whether the secret exists. /livez checks
+nothing else, so that losing the majority does not restart the remaining nodes. /metrics needs a permission, because
+leadership, lag and sizes are useful to an attacker.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 A watch covers the whole cluster, so it only runs on a node with enough streams to make it cheaper than their reviews.
 A throttled request is repeated. After any other failure both resources are listed again, because after etcd is restored
 from a backup, a watch from a later resourceVersion misses changes without an error.
+
+A node stops watching below half the threshold at which it starts. Tokens that are bound to a Secret, to a Kubernetes
+node or to no object keep their periodic reviews. So do those whose pod or service account has a deletionTimestamp, or
+is not in the lists, and all tokens while the watches fail or lag.
 """
 
 from __future__ import annotations

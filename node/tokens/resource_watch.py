@@ -5,6 +5,7 @@ lasts only a few seconds, and the next continues where it ended. A response that
 events have arrived. Without one, the objects no longer count as known.
 
 An API server that has lost etcd still ends watches on time. That shows when a token names an object that never arrives.
+Until then, a deleted pod keeps its stream, at most until its token expires.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The token never chooses the algorithm, supplies a key or names an address to fetch. No error describes its claims before
 its signature is verified, and no message quotes it. Each kind of failure has its own error code.
+
+A token must be a signed JWT of at most 16 KiB, with a key ID and `exp`, and without `crit`, `cty`, `b64` or `enc`.
+`jwk`, `jku`, `x5u` and `x5c` are ignored. Its `kubernetes.io` claim, if any, must agree with `sub`.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ can change that. So the user creates one whose name is the hash of a token, and 
 the creator (node/tokens/reviews.py). Nobody signs the request, and the cluster deletes it after a day.
 
 https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/certificate-signing-request-v1/
+
+The token is an HMAC of the current hour under the certificate's key, and other users see only its SHA-256. Without a
+certificate, the HMAC's key is the user's bearer token, or a random key if that token has fewer than 32 characters.
 """
 
 from __future__ import annotations
