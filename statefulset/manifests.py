@@ -7,6 +7,23 @@ in place, and the functions `_check_*` raise ManifestError for an invalid option
 Without options, the result equals `kubectl apply -k statefulset/base`, but it needs neither kustomize nor this
 repository. Each edit names the place that it changes, and fails if that place is missing. Kustomizations may only list
 resources.
+
+The kubelet replaces these files in the pods of the manifests and in injected pods, so each must be read again:
+
+| Pod | File in its volume | Is read again |
+|---|---|---|
+| `safe` | `api/token` | For each request to the API server |
+| `safe` | `api/token-spare` | For each request that uses it. It lasts ten minutes, and replaces a rejected token. |
+| `safe` | `api/ca.crt` | After a failed connection, and for each fetch of the signing keys |
+| `safe` | `api/namespace` | It cannot change. |
+| `safe` | `raftsafe-zone-report/report`, `raftsafe-zone-report/volumes` | For each scrape of the metrics |
+| `safe-control` | `api/token`, `api/ca.crt`, `store/token` | For each request |
+| `safe-control` | `api/namespace` | It cannot change. |
+| `safe-control` | `store/ca.crt` | Every few seconds from its ConfigMap, or from this file if that fails |
+| `safe-backup` | `store/token`, `store/ca.crt` | By each Job |
+| injected | `raftsafe-identity/token` | Before it expires, and for each connection |
+| injected | `raftsafe-identity/ca.crt` | For each connection |
+| injected | `raftsafe-templates/NAME/KEY` | When a secret changes, or the sidecar starts |
 """
 
 from __future__ import annotations

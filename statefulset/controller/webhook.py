@@ -9,6 +9,9 @@ A configuration is owned by its store's namespace, and is garbage collected with
 denying every pod that asks for injection.
 
 https://kubernetes.io/docs/concepts/architecture/garbage-collection/
+
+In a configuration, safe-control owns `caBundle`, the annotation `raftsafe.io/store` and an owner reference. Argo CD
+does not delete an object that has an owner.
 """
 
 from __future__ import annotations

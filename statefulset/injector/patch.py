@@ -45,9 +45,8 @@ DNS servers. If those do not respond, it takes 20 s by default, which delays rec
 """
 TOKEN_SECONDS: Final = 3600
 """The token's lifetime, of which the kubelet uses 80 % before it renews. A shorter one would add load on the API
-server, and expire sooner during its outages: a token may have only 20 % of its lifetime left when one begins.
-On Kubernetes 1.34, sidecars with revoked tokens of 600 s and 1,200 s reconnected 26 s and 58 s after that point of
-renewal.
+server, and expire sooner during its outages: a token may have only 20 % of its lifetime left when one begins. On
+Kubernetes 1.34, sidecars with revoked tokens of 600 s and 1,200 s reconnected 26 s and 58 s after the renewal was due.
 """
 # Released names. They describe the startup probe that the sidecars of 0.6.0 and earlier have.
 PROBE_WAIT_SECONDS: Final = 5

@@ -1,4 +1,7 @@
-"""The webhook's HTTPS server: reviews of pods, workloads and disruptions, and two probes. It holds no state."""
+"""The webhook's HTTPS server: reviews of pods, workloads and disruptions, and two probes. It holds no state.
+
+A slow replica stays in service. One that answers no probe becomes unready after a minute, and is restarted after two.
+"""
 
 from __future__ import annotations
 

@@ -18,12 +18,16 @@ RELEASED = (
     "recovery.md#all",
     "recovery.md#the-kms-key",
     "recovery.md#the-majority",
+    "reference/api.md",
+    "reference/backups.md",
+    "reference/lifetimes.md",
+    "reference/settings.md",
     "settings.md",
     "upgrading.md",
     "using.md#network-policies",
     "using.md#notify-the-application",
 )
-"""What the messages, help texts, chart and manifests of 0.2.0 to 0.4.0 name. Nodes that still run print these."""
+"""What the messages, help texts, chart and manifests of released versions name. Nodes that still run print these."""
 
 
 def exists(reference: str) -> bool:

@@ -1,4 +1,4 @@
-"""docs/reference/lifetimes.md lists all code that issues a certificate, and all files that the kubelet replaces."""
+"""Two docstrings list all code that issues a certificate, and all files that the kubelet replaces."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from node.crypto import certs
 from statefulset import manifests
 from statefulset.injector.admission import review
 from statefulset.injector.patch import InjectorSettings
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/reference/lifetimes.md").read_text("utf-8")
 ISSUING_CALLS = {"issue", "issue_cert", "new_authority", "extended_authority", "not_valid_after"}
 PRIMITIVES = {"node/crypto/certs.py:_certificate_builder", "node/crypto/certs.py:extended_authority"}
-"""These set the dates for others. The page lists what uses them."""
+"""These set the dates for others. The docstring lists what uses them."""
 
 
 def issuers() -> Iterator[str]:
@@ -57,12 +57,12 @@ def injection() -> object:
 
 
 def test_everything_that_issues_a_certificate_is_listed() -> None:
-    assert set(issuers()) - PRIMITIVES == set(re.findall(r"`([\w/]+\.py:\w+)`", PAGE))
+    assert set(issuers()) - PRIMITIVES == set(re.findall(r"`([\w/]+\.py:\w+)`", certs.__doc__))
 
 
 def test_every_file_that_the_kubelet_replaces_is_listed() -> None:
     documents = [*manifests.load(), *manifests.load(manifests.BACKUP)]
     pods = [(each["metadata"]["name"], each) for each in documents] + [("injected", injection())]
-    rows = re.findall(r"^\| `?([\w-]+)`? \| (`.+?`) \|", PAGE, re.MULTILINE)
+    rows = re.findall(r"^\| `?([\w-]+)`? \| (`.+?`) \|", manifests.__doc__, re.MULTILINE)
     listed = {(pod, file.lower()) for pod, files in rows for file in re.findall("`(.+?)`", files)}
     assert {(pod, file) for pod, document in pods for file in replaced_files(document)} == listed
