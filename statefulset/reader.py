@@ -6,6 +6,11 @@ which errors name it. `limit` is in bytes.
 Each read has a limit. Input over it is refused and never truncated. A pipe yields its bytes once, so a second reader of
 the same pipe is refused: it would get nothing, or wait forever. No error repeats a path or any content, since either
 may be a secret value. tests/unit/statefulset/test_reader.py keeps other ways to read a file out of the package.
+
+Besides the limits in docs/reference/commands.md, there are these: 16 MiB for a kubeconfig, a file that it references,
+or a CA file; 1 MiB for the output of an exec plugin; 64 KiB for a key file; 16 KiB for a token; and 2,000,000 lines for
+any text file. A file of `safe apply` can have 1,000,000 keys and values, a kubeconfig 300,000, and any YAML 100 levels.
+An audit log can have 16 MiB per line and, from a pipe, 1,000,000 lines or 256 MiB without a new audit line.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Decrypts stored values for the admin API: to patch single fields, to read a value, and to compare versions.
 
 A patch never returns a value. It loses no concurrent update, because it applies only to the version that it was built
-from. docs/security.md lists every place that holds plaintext; add any new one to that list.
+from. docs/reference/security.md lists every place that holds plaintext; add any new one to that list.
 
 A *generated* field gets its value from a pattern. With *overlap*, it has two *companions*, FIELD.previous and
 FIELD.next, which hold the other values that are valid during a rotation. An *applier* is the workload that must confirm

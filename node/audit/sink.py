@@ -8,6 +8,8 @@ No owner (whoever caused a line) may take more of the queue than remains free. S
 loses only its own lines.
 
 Each line is linked to the previous one by a hash before it is written. This "chain" lets a reader detect missing lines.
+
+A node stays ready while its output is blocked, because all nodes usually share one collector.
 """
 
 from __future__ import annotations

@@ -2,6 +2,16 @@
 
 A *part* is a field, or one string in a field that is a JSON document. A *defect* is a finding that makes the fields
 unusable, and that the replaced version did not have.
+
+Every put, patch and apply is checked, including sealed values, dry runs and the fields that a patch keeps. Missing
+lines are found in certificates, requests, revocation lists, and public, private and OpenSSH keys, but not in PGP blocks
+or in keys with a Proc-Type header. In a JSON document of more than 32 KiB, keys are not compared.
+
+These changes get a warning, but are no defect: damaged line breaks that the application may restore (in a variable such
+as PRIVATE_KEY, in a JSON string, or as a backslash and `n` in a field without a file extension); a key that is newly
+encrypted, if the write adds a field, which may be its passphrase; a key that is well-formed PEM but cannot be decoded,
+or that follows a damaged block; an expired root or cross-signature, because clients may have another path; a changed
+common name; the removal of `ca.key`; and the dates and names of a pair whose fields are both renamed.
 """
 
 from __future__ import annotations

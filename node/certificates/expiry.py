@@ -5,6 +5,12 @@ They are kept in memory only. Each version is decrypted once after the node star
 
 A *write ID* identifies one encrypted version. The *released* version of a secret is the one that applications outside a
 canary have.
+
+A chain expires with its first certificate, or with an issuer on its longest-lasting path to a root, through any field.
+A trust store expires with its last certificate. The dates are shown to anyone who may get or list secrets.
+
+node/model/expiry.py decides when an end is near. The lifetime of a window begins at its not-before time, or else when
+the current version was written.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ events have arrived. Without one, the objects no longer count as known.
 
 An API server that has lost etcd still ends watches on time. That shows when a token names an object that never arrives.
 Until then, a deleted pod keeps its stream, at most until its token expires.
+
+Only UIDs and deletion times are kept, and nothing from a response is logged, because annotations can be sensitive.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Measures the CPU time that checking certificates adds to a write: python -m tests.bench.certificates"""
+"""Measures the CPU time that checking certificates adds to a write: python -m tests.bench.certificates
+
+On a busy host with 2 cores, it measured 9 µs for a password, 1.7 ms for 1 MiB of random bytes, 1 ms for an RSA pair,
+and 51 ms for a trust store of 150 certificates.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table "Who can read a value" in docs/security.md, and restored pods. They use the installation of test_life.py.
+"""The table "Who can read a value" in docs/reference/security.md, and restored pods. They use the installation of test_life.py.
 
 One value is in a Kubernetes Secret and another in the store, so every search has a control that finds something.
 """

@@ -17,7 +17,7 @@ from statefulset import VERSION
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
-POINTERS = tuple(ROOT / "docs" / page for page in ("api.md", "settings.md", "reference/lifetimes.md"))
+POINTERS = tuple(ROOT / "docs" / page for page in ("api.md", "commands.md", "settings.md", "reference/lifetimes.md"))
 """Pages that moved, but that the messages of released versions name."""
 MAX_WORDS = {
     "README.md": 900,

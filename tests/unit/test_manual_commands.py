@@ -1,4 +1,4 @@
-"""Every `safe` command and option that the manual shows exists, and docs/commands.md lists every command."""
+"""Every `safe` command and option that the manual shows exists, and docs/reference/commands.md lists every command."""
 
 from __future__ import annotations
 
@@ -52,7 +52,8 @@ def test_a_page_shows_only_commands_and_options_that_exist(page: Path) -> None:
 
 
 def test_every_command_is_in_the_overview() -> None:
-    overview = (ROOT / "docs/commands.md").read_text("utf-8").split("\n## Commands\n")[1].partition("\n## ")[0]
+    page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
+    overview = page.split("\n## Commands\n")[1].partition("\n## ")[0]
     assert sorted(re.findall("`(.+?)`", overview)) == sorted(group.COMMANDS)
 
 

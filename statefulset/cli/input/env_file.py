@@ -1,8 +1,8 @@
 """Parses .env files. The format has no specification, so the reference is dash, python-dotenv and Node's dotenv.
 
 Input that all three read alike is accepted. Where they differ, a value that fills one line is read as described in
-docs/commands.md, with a warning; anything else is refused, because a guess could change a value. No variable is
-substituted. No message quotes a line, name or value, because any of them may be a secret in the wrong place.
+docs/reference/commands.md, with a warning; anything else is refused, because a guess could change a value. No variable
+is substituted. No message quotes a line, name or value, because any of them may be a secret in the wrong place.
 """
 
 from __future__ import annotations

@@ -147,7 +147,7 @@ def outcome(responses):
 
 @EACH_STORE
 def test_the_table_in_the_manual_is_what_the_token_can_do(controls, namespace):
-    section = (ROOT / "docs/security.md").read_text("utf-8").split("\n## What safe-control can do\n")[1]
+    section = (ROOT / "docs/reference/security.md").read_text("utf-8").split("\n## What safe-control can do\n")[1]
     documented = dict(re.findall(r"(?m)^\| (.+) \| \**(Yes|No)\** \|$", section.split("\n## ")[0]))
     found = {text: outcome(attempt(controls[namespace])) for text, attempt in ROWS.items()}
     print(*(f"| {text} | {result} |" for text, result in found.items()), sep="\n")
