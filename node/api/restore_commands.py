@@ -111,8 +111,10 @@ class RestoreCommands:
     ) -> _SettledPuts:
         """Return the puts for the backup's settled version, and for the released one if that is another.
 
-        The rules are in docs/reference/rotation.md#after-a-total-loss, and for a secret that has a released version, in
-        docs/reference/changes.md#while-a-version-waits-for-its-applier.
+        Applications get the backup's released version without waiting for the applier, and a version that was waiting
+        in the backup waits again. If the secret already has a released version, the backup's must wait instead. Only
+        one version can wait, so the backup's waiting version then goes to the history, unless `rotate --now` wrote it:
+        that one waits, because it replaces leaked values.
         """
         assert saved.settled is not None and step.after is not None
         content = self._content_to_restore(saved.settled, existing if step.generated_only else None)

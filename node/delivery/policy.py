@@ -10,6 +10,11 @@ each new version first, to put it into effect. An allowed secret can still be wi
 
 `record.trying` is the running canary, if any. It admits pods in waves. It can also admit a new pod or a service
 account, to try the version at startup. A secret is pinned in a pod that reads it only at startup.
+
+Only the history shows which withdrawals a pod has missed, and it records no revocation or expiry. So a pod that
+reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get
+or write the current version loses the whole secret if a removed field was added again, or if its own version never
+passed a canary and the settled one before it was deleted or has left the history.
 """
 
 from __future__ import annotations

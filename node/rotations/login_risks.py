@@ -2,6 +2,9 @@
 
 An applier ends the old login once every pod has the new files. That locks out an application that does not read them
 again, and one that takes its password from another field, such as a connection URL.
+
+Jobs and the applier need no `notify`. `verify` does not show that a pod reloads, because it also passes with the old
+login during the overlap. A workload is checked once it has a pod, and a percent-encoded password is found too.
 """
 
 from __future__ import annotations

@@ -6,6 +6,11 @@ the census, and they report through another node.
 
 A step is one version in the rotation of a generated secret. Reports identify pods by a digest, which is a short hash. A
 pinned pod reads the secret only at startup, and confirms a version only by starting with it.
+
+Outside the validity window, pods have no files to confirm, so a step waits only for pinned pods and for those that have
+not reported the removal. A pod with variables or a subPath mount holds up each step that changes those values, which is
+only PREVIOUS if it takes only the current one. With `notify: restart`, subPathExpr or an optional Secret, every file of
+that volume counts.
 """
 
 from __future__ import annotations

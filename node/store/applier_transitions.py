@@ -6,6 +6,15 @@ An applier is the workload that makes another system accept each new version of 
 outside the canary keep. From level EVIDENCE, `Record.kept` and `Record.kept_trial` have the same for the wait.
 
 docs/internals/delivery.md#invariants lists what these transitions must preserve.
+
+A waiting version that is replaced is marked superseded. If no version was ever released, an undo would have nothing to
+return to, so a canary is skipped. A changed length of the overlap applies to both the released and the waiting version.
+A rollback takes the window of the released version, and not that of the waiting one that it discards.
+
+`rotate --now` treats the old values as leaked, so they do not return after an undelete, an extended expiry or a patch
+of the window. It discards a waiting version that has expired or is scheduled, because waiting for that would keep the
+leaked values valid. For the same reason, the store generates another replacement if the first one expires before its
+release, and until that release it refuses a put that is not valid yet, unless the put has a canary.
 """
 
 from __future__ import annotations
@@ -178,7 +187,6 @@ def change_for_older(older: Attributes, record: Record, command: c.PatchMeta) ->
 
     A window applies to all pods at once. But a version that has expired under a window of its own does not return,
     because the applier may have removed its values. And rescheduling the newest version does not withdraw a valid one.
-    docs/reference/changes.md#validity-windows has these rules.
     """
     if older.has_expired(command.t) and older.end_ms != record.attributes.end_ms:
         return KEPT

@@ -8,6 +8,11 @@ are the record of those logins, and a version that was never released contribute
 no pod has used an older login: `confirmed_ms`, or `spare_unused_ms` for the "spare" slot, which the step does not need.
 
 docs/internals/delivery.md#timelines shows the slots through a rotation, a write and an undo.
+
+A login stays even if it expires meanwhile. If a pod that still uses it connects during the overlap, that time starts
+again once the pod has moved on. A pod that lags also keeps later logins valid, because a container that has restarted,
+or a pod that is disconnected, may have any login released since its own. A login that was only in `.next` is dropped as
+soon as it is replaced.
 """
 
 from __future__ import annotations

@@ -15,6 +15,10 @@ decides when.
 
 A secret's overlap is the time for which the old value stays accepted. Its period is the interval between scheduled
 rotations. `t` is the time of a command, in milliseconds.
+
+The schedule waits one period after a value first gets one, after a patch sets the value, and if a rotation became due
+while the secret was deleted or on trial. A rollback brings back the older version's rotation settings if its fields
+need them: if it had other generated fields, or only one of the two versions has overlap.
 """
 
 from __future__ import annotations

@@ -4,7 +4,35 @@ A secret has a settled version, which all pods outside a canary have. It can als
 on trial in a canary, a rotation with overlap, or both. A canary of a user's write pauses the rotation.
 
 node/editor.py builds commands from this table, and node/store/effects.py reports what a command really did.
-tests/model/exhaustive checks that the two agree, and docs/reference/changes.md shows the table to users.
+tests/model/exhaustive checks that the two agree, and docs/reference/rotation.md shows the table to users.
+
+Exceptions to the table, and details:
+
+A patch cancels a rotation if it sets the only generated field, or turns overlap off. A patch that sets a generated
+value replaces `.previous` and `.next` too, unless the secret has an applier. An overlap time that has begun keeps
+running during a deletion.
+
+`rotate --force` stops waiting for pods in one step: in NEXT the new value becomes current, and in PREVIOUS the overlap
+time starts. It is refused once only time is left to wait for. `rotate --now` replaces the generated values both on
+trial and in the settled version, so an undo does not bring the old ones back, and it cancels a canary that changed only
+those. With an applier, the pods of a canary that continues get the settled version until the one on trial is confirmed
+too.
+
+An unusable certificate also cancels a canary that a deletion has paused, and the secret stays deleted. An undo never
+brings back a deleted value: after a deletion and a new canary, the other pods get nothing, and an undo leaves the
+secret deleted.
+
+`patch --canary` needs a field to set or remove, and its settings are on trial too. It is refused during the last wave,
+because all pods would get it untried, and if its not-before time would withdraw the version on trial. An apply of the
+values on trial changes nothing, and reports "joined".
+
+A new canary goes at once to the pods of the one that it cancels, because a pod never accepts an older version. It
+starts with one pod instead if that canary was in its last wave or was restarting pods, or if the new version is not
+valid yet.
+
+A change of grants or of the validity window applies inside and outside a canary. A window is rejected if either version
+would then end before it begins. Rotation settings that do not fit the settled version's fields apply only to the
+version on trial.
 """
 
 from __future__ import annotations

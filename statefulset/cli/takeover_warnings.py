@@ -1,6 +1,9 @@
 """Warns of the logins that are lost when an applier takes a secret over, or when a team gives rotation up.
 
 The lookups never fail a command, but one that has failed is reported.
+
+Finding the workloads that still use a Kubernetes Secret needs a kubeconfig that can list the namespace's workloads and
+pods.
 """
 
 from __future__ import annotations

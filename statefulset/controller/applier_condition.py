@@ -6,6 +6,9 @@ becomes false if the applier refuses what a new spec wrote. A rotation never mak
 A secret's *applier* is the workload that installs a new value in an external system, such as a database, before
 applications receive it. `stored` is the secret in the store, and its `applying` field is set until the applier confirms
 the newest version.
+
+A refusal means that `verify` has failed for its whole `within` time. Ready then stays false until a version is released
+or the spec changes.
 """
 
 from __future__ import annotations

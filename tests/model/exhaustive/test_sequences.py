@@ -11,7 +11,7 @@ from node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import BACKUP, CONFIRM, STATES, STEP, Findings, search
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "changes.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rotation.md"
 
 
 def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
