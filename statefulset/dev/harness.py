@@ -126,6 +126,9 @@ def _environment(pid: int) -> list[bytes]:
 class DevCluster:
     """A development cluster. Use it as a context manager. stop() may be called at any time, and repeatedly."""
 
+    application_count = 0
+    """How many applications a subclass runs. Each gets a port."""
+
     def __init__(self, options: Options, log: Callable[[str], None] = silent) -> None:
         self.options = options
         self.log = log
@@ -168,7 +171,9 @@ class DevCluster:
             self.folders = folders.open_(memory, private=options.private, keep=options.keep, nodes=options.nodes)
             self._closing.callback(self.folders.close)
             self._opened = True
-        self.ports = ports.select(options.port, options.nodes, random.SystemRandom(), self._closing)
+        self.ports = ports.select(
+            options.port, options.nodes, random.SystemRandom(), self._closing, self.application_count
+        )
         self.log(f"starting {counted(options.nodes, 'node')} and {counted(options.workloads, 'workload')}")
         self.folders.make_identity()
         with shield():
@@ -183,11 +188,14 @@ class DevCluster:
             self._start_node(name)
         self.wait_ready(self.names)
         self.supervisor.watch()
-        for number in range(options.workloads):
+        self._start_workloads()
+        self.folders.write_client_file(self.servers())
+
+    def _start_workloads(self) -> None:
+        for number in range(self.options.workloads):
             self.add_workload("web" if number == 0 else f"web-{number + 1}")
         for workload in self.workloads.values():
             self._wait_complete(workload)
-        self.folders.write_client_file(self.servers())
 
     def _admin_token(self, person: str, lifetime: float) -> str:
         """Sign an admin API token for one of the built-in service accounts."""
@@ -375,10 +383,16 @@ class DevCluster:
         }
 
     def add_workload(
-        self, name: str, *, namespace: str = "demo", serviceaccount: str = "", machine: str = "dev"
+        self,
+        name: str,
+        *,
+        namespace: str = "demo",
+        serviceaccount: str = "",
+        machine: str = "dev",
+        settings: Mapping[str, str] | None = None,
     ) -> Workload:
         """Simulate a pod: create its token and its directory, and start its sidecar. `machine` is the name of its
-        Kubernetes node. The service account has the pod's name by default.
+        Kubernetes node. The service account has the pod's name by default. `settings` are further ones for the sidecar.
         """
         account = serviceaccount or name
         token_file = self.folders.tokens / name
@@ -397,6 +411,7 @@ class DevCluster:
         self.tokens.add(token_file, TOKEN_LIFETIME_SECONDS, sign_token)
         self.workloads[name] = workload
         env = programs.sidecar_env(self.ports, self.folders.ca_file, token_file, workload.mount, name)
+        env |= settings or {}
         self.issuer.api.pods[name] = reviews.pod(namespace, account, name, machine, env)
         argv = (*programs.command("safe-sidecar"), "run")
         self.supervisor.start(self._program(workload.process, argv, env, self.folders.logs))

@@ -18,6 +18,7 @@ from statefulset.dev.errors import DevError
 
 HOST: Final = "127.0.0.1"
 PORTS_PER_NODE: Final = 10
+APPLICATIONS_OFFSET: Final = 800
 ISSUER_OFFSET: Final = 900
 MIN_RANDOM_PORT: Final = 10_000
 MAX_ATTEMPTS: Final = 64
@@ -35,23 +36,28 @@ class NodePorts:
 
 @dataclasses.dataclass(frozen=True)
 class Ports:
-    """The ports of all nodes, and of the token issuer."""
+    """The ports of all nodes, of the token issuer, and of any sample applications."""
 
     nodes: tuple[NodePorts, ...]
     issuer: int
+    applications: tuple[int, ...] = ()
 
     def all(self) -> tuple[int, ...]:
-        return (*(port for node in self.nodes for port in dataclasses.astuple(node)), self.issuer)
+        return (*(port for node in self.nodes for port in dataclasses.astuple(node)), self.issuer, *self.applications)
 
 
-def plan(base: int, nodes: int) -> Ports:
+def plan(base: int, nodes: int, applications: int = 0) -> Ports:
     """Lay out the ports from `base`: node i has base + 10 i for peers, the next port for delivery, and the one after
-    for the admin API. The issuer has base + 900. Raise DevError.
+    for the admin API. Application i has base + 800 + i, and the issuer base + 900. Raise DevError.
     """
     if not 1 <= base <= 65535 - ISSUER_OFFSET:
         raise DevError(f"--port {base} is out of range: it must be 0 or 1 to {65535 - ISSUER_OFFSET}", code="port")
     peer_ports = (base + PORTS_PER_NODE * i for i in range(nodes))
-    return Ports(tuple(NodePorts(port, port + 1, port + 2) for port in peer_ports), base + ISSUER_OFFSET)
+    return Ports(
+        tuple(NodePorts(port, port + 1, port + 2) for port in peer_ports),
+        base + ISSUER_OFFSET,
+        tuple(base + APPLICATIONS_OFFSET + i for i in range(applications)),
+    )
 
 
 def taken(ports: Ports) -> list[int]:
@@ -93,6 +99,7 @@ def choose(
     rng: random.Random,
     source: Path = _EPHEMERAL_RANGE_FILE,
     reservations: contextlib.ExitStack | None = None,
+    applications: int = 0,
 ) -> Ports:
     """Choose free ports at random, below the range for outgoing connections if there is room. Raise DevError.
 
@@ -103,7 +110,7 @@ def choose(
     if max_base < MIN_RANDOM_PORT + 1000:
         max_base = 65535 - ISSUER_OFFSET
     for _ in range(MAX_ATTEMPTS):
-        candidate = plan(rng.randrange(MIN_RANDOM_PORT, max_base), nodes)
+        candidate = plan(rng.randrange(MIN_RANDOM_PORT, max_base), nodes, applications)
         with contextlib.ExitStack() as attempt:
             # Reserve first, because `taken` briefly binds the ports, which a restarting node may need.
             if _reserve(candidate, attempt) and not taken(candidate):
@@ -115,11 +122,13 @@ def choose(
     )
 
 
-def select(base: int, nodes: int, rng: random.Random, reservations: contextlib.ExitStack | None = None) -> Ports:
+def select(
+    base: int, nodes: int, rng: random.Random, reservations: contextlib.ExitStack | None = None, applications: int = 0
+) -> Ports:
     """Return the ports for `--port BASE`, where 0 means any free ports. Raise DevError if one is in use."""
     if base == 0:
-        return choose(nodes, rng, reservations=reservations)
-    planned = plan(base, nodes)
+        return choose(nodes, rng, reservations=reservations, applications=applications)
+    planned = plan(base, nodes, applications)
     if busy := taken(planned):
         which = f"port {busy[0]}" if len(busy) == 1 else f"ports {', '.join(map(str, busy))}"
         verb = "is" if len(busy) == 1 else "are"

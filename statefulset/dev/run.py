@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from statefulset import output, signals
 from statefulset.client import discovery
 from statefulset.client.errors import DONE, REFUSED
-from statefulset.dev import programs
+from statefulset.dev import _demo, programs
 from statefulset.dev.errors import DevError
 from statefulset.dev.harness import DevCluster, Options
 
@@ -36,14 +36,17 @@ def details() -> Iterator[None]:
         raise
 
 
-def until_stopped(options: Options) -> int:
-    """Run a cluster until a signal arrives. Return exit code 0 if nothing was left behind."""
+def until_stopped(options: Options, demo: bool = False) -> int:
+    """Run a cluster until a signal arrives. Return exit code 0 if nothing was left behind.
+
+    With `demo`, its workloads are the pods of the sample application.
+    """
     events = EventPrinter()
-    cluster = DevCluster(options, events)
+    cluster = _demo.DemoCluster(options, events) if demo else DevCluster(options, events)
     try:
         cluster.start()
-        safe = programs.invocation(sys.argv[0])
-        output.say(how_to(cluster, discovery.dev_folder({}, os.getuid()), safe))
+        safe, expected = programs.invocation(sys.argv[0]), discovery.dev_folder({}, os.getuid())
+        output.say(_demo.how_to(cluster, expected, sys.argv[0]) if demo else how_to(cluster, expected, safe))
         sys.stdout.flush()
         _show(cluster, events, safe)
     except signals.Stopped as stopped:

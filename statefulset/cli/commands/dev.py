@@ -15,6 +15,11 @@ from statefulset.dev.errors import require_linux
 
 
 @parsing.command()
+@click.option(
+    "--demo",
+    is_flag=True,
+    help="Run three pods of a sample application with a health check, and print how to try a canary on them.",
+)
 @click.option("--nodes", type=click.IntRange(1, 9), default=3, show_default=True, help="Number of store nodes.")
 @click.option(
     "--workloads", type=click.IntRange(0, 64), default=1, show_default=True, help="Number of sample workloads."
@@ -32,8 +37,8 @@ from statefulset.dev.errors import require_linux
     default=17400,
     show_default=True,
     metavar="BASE",
-    help="Node i listens on BASE + 10 i (peers), + 1 (delivery), + 2 (admin API), and the issuer on BASE + 900; 0: "
-    "any free ports. --check uses free ports unless this is given.",
+    help="Node i listens on BASE + 10 i (peers), + 1 (delivery), + 2 (admin API), the issuer on BASE + 900, and "
+    "the pods of --demo from BASE + 800; 0: any free ports. --check uses free ports unless this is given.",
 )
 @click.option(
     "--set",
@@ -56,6 +61,7 @@ def dev(
     settings: tuple[str, ...],
     check: bool,
     as_json: bool,
+    demo: bool = False,
 ) -> int:
     """Run a whole store on this machine: real nodes, real sidecars, TLS, everything but Kubernetes.
 
@@ -79,18 +85,26 @@ def dev(
         raise usage("--check needs a workload")
     if check and keep is not None:
         raise usage("--check starts with an empty store: omit --dir")
+    if demo and (check or keep is not None or _is_given(ctx, "workloads")):
+        raise usage("--demo starts with its own secret and three pods: omit --check, --dir and --workloads")
     global_options.note_ignored()
-    from statefulset.dev import run
+    from statefulset.dev import _demo, run
     from statefulset.dev.check.run import run as run_checks
     from statefulset.dev.harness import Options
 
     # Unless --port is given, a check uses free ports.
-    if check and ctx.get_parameter_source("port") is click.core.ParameterSource.DEFAULT:
+    if check and not _is_given(ctx, "port"):
         port = 0
+    if demo:
+        workloads = len(_demo.PODS)
     node_settings = _parse_settings(settings, nodes)
     options = Options(nodes, workloads, keep, port, private=check, restart=not check, settings=node_settings)
     with signals.installed(), run.details():
-        return run_checks(options, as_json) if check else run.until_stopped(options)
+        return run_checks(options, as_json) if check else run.until_stopped(options, demo)
+
+
+def _is_given(ctx: click.Context, parameter: str) -> bool:
+    return ctx.get_parameter_source(parameter) is not click.core.ParameterSource.DEFAULT
 
 
 def _parse_settings(assignments: Sequence[str], nodes: int) -> dict[str, str]:

@@ -22,7 +22,7 @@ from statefulset.dev import claims, ports, programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.statuses import statuses
-from .conftest import poll
+from .conftest import Dev, poll
 
 pytestmark = pytest.mark.slow
 
@@ -106,6 +106,28 @@ def test_kill_9_leaves_no_process_and_the_next_one_removes_the_files(dev: Start,
     assert not data.exists()
     assert following.signal(signal.SIGINT) == 0
     assert list(running.memory.iterdir()) == []
+
+
+def test_a_demo_runs_beside_another_and_its_applications_end_with_it(dev: Start, memory: Path, born: Born) -> None:
+    (elsewhere := memory / "another one").mkdir()
+    running, other = dev("--demo", "--port", "0"), Dev(elsewhere, "--demo", "--port", "0", "--nodes", "1")
+    try:
+        children = running.ready().children()
+        starts = {pid: born(pid) for pid in children | other.ready().children()}
+        applications = [pid for pid, line in children.items() if "_sample_app" in line]
+        assert (len(applications), len(starts)) == (3, 9 + 7)
+        os.kill(applications[0], signal.SIGKILL)
+        log = running.folders / "logs" / "web.log"
+        assert poll(lambda: log.read_text().count("accepted") == 4), "it must get its port again"
+        starts |= {pid: born(pid) for pid in running.children()}
+        assert running.signal(signal.SIGINT) == 0, running.text
+        assert running.lines[-1] == "safe dev: stopped, nothing is left"
+        assert list(memory.iterdir()) == [elsewhere]
+    finally:
+        data = other.data_folder()
+        other.signal(signal.SIGKILL)
+        shutil.rmtree(data, ignore_errors=True)
+    assert poll(lambda: not [pid for pid, start in starts.items() if born(pid) == start])
 
 
 def test_what_dir_keeps_is_there_the_next_time(dev: Start, memory: Path, tmp_path: Path) -> None:
@@ -207,6 +229,9 @@ def test_too_few_descriptors_are_one_line(memory: Path) -> None:
         (("--check", "--nodes", "1"), "--nodes 3 or more"),
         (("--check", "--workloads", "0"), "needs a workload"),
         (("--check", "--dir", "x"), "omit --dir"),
+        (("--demo", "--check"), "--demo starts with its own"),
+        (("--demo", "--dir", "x"), "--demo starts with its own"),
+        (("--demo", "--workloads", "1"), "--demo starts with its own"),
         (("--set", "SAFE_NAME=x"), "SAFE_ADMIN_RATE, SAFE_AUDIT_FILE"),
         (("--set", "SAFE_ADMIN_RATE"), "is not NAME=VALUE"),
         (("--set", "SAFE_AUDIT_FILE=/one/for/all"), "{name}.audit"),

@@ -25,6 +25,16 @@ def test_the_plan_is_the_documented_one() -> None:
     assert len(found.all()) == len(set(found.all())) == 10
 
 
+def test_the_port_of_an_application_must_be_free_only_if_it_runs(reservations) -> None:
+    free = ports.choose(9, random.Random(), reservations=reservations, applications=3)
+    base = free.nodes[0].peer
+    assert free.applications == (base + 800, base + 801, base + 802)
+    with socket.create_server((ports.HOST, base + 801)):
+        assert ports.select(base, 9, random.Random()).applications == ()
+        with pytest.raises(DevError, match=f"port {base + 801} on 127.0.0.1 is in use"):
+            ports.select(base, 9, random.Random(), applications=3)
+
+
 @pytest.mark.parametrize("base", [-1, 64636, 65535])
 def test_a_base_without_room_is_refused(base: int) -> None:
     with pytest.raises(DevError, match="out of range"):
