@@ -1,7 +1,7 @@
-"""Runs the commands of docs/tutorial.md verbatim, and checks their output and exit codes.
+"""Runs the commands of docs/tutorial.md verbatim against the README's `safe dev`, and checks their output.
 
-In the block after the marker, each line that begins with `$ ` runs in bash. The lines that follow it must match its
-combined standard output and error, apart from times.
+In each block after the marker, a line that begins with `$ ` runs in bash. The lines that follow it must match its
+combined standard output and error, apart from ports and the numbers of pods. `...` stands for any lines but warnings.
 """
 
 from __future__ import annotations
@@ -9,65 +9,96 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import signal
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from statefulset.dev import programs
 
-from .conftest import poll
+from .conftest import PATIENCE, Dev, poll
 
-PAGE = Path(__file__).parents[3] / "docs" / "tutorial.md"
+ROOT = Path(__file__).parents[3]
 MARKER = "<!-- tests/process/cluster/test_transcript.py runs this -->"
-MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
-PATIENCE = 60.0
+VARYING = re.compile(r"(?<=\bweb-)\d|(?<=127\.0\.0\.1:)\d+")
+PODS = {"web-1", "web-2", "web-3"}
 
 
 def steps(text: str, marker: str = MARKER) -> list[tuple[str, list[str]]]:
-    """(command, lines expected) of the console block after the marker."""
-    block = text.split(marker, 1)[1].split("```console\n", 1)[1].split("```", 1)[0]
+    """(command, lines expected) of the console block after each marker."""
     out: list[tuple[str, list[str]]] = []
-    for line in block.splitlines():
-        if line.startswith("$ "):
-            out.append((line[2:], []))
-        elif line:
-            out[-1][1].append(line)
+    for rest in text.split(marker)[1:]:
+        for line in rest.split("```console\n", 1)[1].split("```", 1)[0].splitlines():
+            if line.startswith("$ "):
+                out.append((line[2:], []))
+            elif line:
+                out[-1][1].append(line)
     return out
 
 
-def equal(lines: list[str]) -> list[str]:
-    """Times are other ones each time; so is the length of the column that they are in."""
-    return [re.sub(r" {2,}", "  ", MOMENT.sub("TIME", line)).rstrip() for line in lines]
+def matches(shown: str, expected: list[str]) -> bool:
+    lines = (
+        r"(?:(?!warning).*\n)*" if line == "..." else re.escape(VARYING.sub("N", line) + "\n") for line in expected
+    )
+    return re.fullmatch("".join(lines), VARYING.sub("N", shown)) is not None
 
 
-def test_the_first_ten_minutes(dev: Callable[..., Any], tmp_path: Path) -> None:
-    running = dev("--port", "0").ready()
-    exported = dict(line.split()[1].split("=", 1) for line in running.lines if line.startswith("  export "))
-    (tmp_path / "safe").write_text(f'#!/bin/sh\nexec {shlex.join(programs.command("safe"))} "$@"\n')
-    (tmp_path / "safe").chmod(0o755)
-    env = programs.clean(os.environ) | exported
-    env |= {"PATH": f"{tmp_path}:{os.environ['PATH']}", "MOUNT": str(running.folders / "mounts" / "web")}
-    found = steps(PAGE.read_text("utf-8"))
-    assert len(found) > 15
+class Terminal:
+    """The other terminal, into which the user has pasted the `export` line."""
 
-    def done(command: str, expected: list[str]) -> list[str]:
-        """What it prints; asked again while delivery is on its way, if it only looks."""
-        shown: list[str] = []
+    def __init__(self, running: Dev, folder: Path) -> None:
+        (self._export,) = (line for line in running.lines if line.startswith("  export "))
+        self._folder = folder
+        (folder / "safe").write_text(f'#!/bin/sh\nexec {shlex.join(programs.command("safe"))} "$@"\n')
+        (folder / "safe").chmod(0o755)
 
-        def once() -> bool:
-            result = subprocess.run(
-                ["bash", "-c", command], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE,
-                check=False, cwd=tmp_path,
-            )  # fmt: skip
-            shown[:] = result.stdout.decode().splitlines()
-            return equal(shown) == equal(expected)
+    def run(self, command: str) -> subprocess.CompletedProcess[str]:
+        env = programs.clean(os.environ) | {"PATH": f"{os.environ['PATH']}:{self._folder}"}
+        return subprocess.run(
+            ["bash", "-c", f"{self._export}\n{command}"], env=env, cwd=self._folder, stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PATIENCE, check=False,
+        )  # fmt: skip
 
-        looks = command.startswith(("cat ", "wc ", "ls ", "safe rollout"))
-        poll(once, seconds=20.0) if looks else once()
-        return shown
+    def type(self, command: str, expected: list[str]) -> subprocess.CompletedProcess[str]:
+        """Run a command, and check its output. One that looks at a pod's files is repeated until they have changed."""
+        looks = "$DEMO/mounts" in command or "$DEMO/logs" in command
+        if looks:
+            done = poll(lambda: self.run(command), accept=lambda done: matches(done.stdout, expected), seconds=20.0)
+        else:
+            done = self.run(command)
+        print(f"$ {command}\n{done.stdout}", end="")
+        assert matches(done.stdout, expected), f"after `{command}`"
+        return done
 
-    for command, expected in found:
-        shown = done(command, expected)
-        print("\n".join([f"$ {command}", *shown]))
-        assert equal(shown) == equal(expected), f"after `{command}`"
+
+def test_an_ellipsis_hides_no_warning() -> None:
+    assert matches("web-1 got it\nnote\nend\n", ["web-3 got it", "...", "end"])
+    assert not matches("web-1 got it\nwarning: no\nend\n", ["web-3 got it", "...", "end"])
+
+
+def test_the_first_ten_minutes(dev: Callable[..., Dev], tmp_path: Path) -> None:
+    (options,) = re.findall(r"^python3 .* && \.venv/bin/safe dev(.*)$", (ROOT / "README.md").read_text("utf-8"), re.M)
+    running = dev(*options.split(), "--port", "0").ready()
+    found = steps((ROOT / "docs" / "tutorial.md").read_text("utf-8"))
+    suggested = [line.strip() for line in running.lines if line.startswith("  ") and "export" not in line]
+    assert suggested == [command for command, _ in found[:4]]
+    keys = [(running.folders / file).read_text() for file in ("mounts/web-1/payments", "new.key")]
+
+    terminal = Terminal(running, tmp_path)
+    results = [terminal.type(command, expected) for command, expected in found]
+
+    undo = results[1]
+    assert undo.returncode == 1
+    assert all(done.returncode == 0 for done in results if done is not undo and "explain" not in done.args[-1])
+    log = (running.folders / "logs" / "web.log").read_text()
+    assert re.findall(r"(\S+) read .* REFUSED", log) == re.findall(r"was undone: demo/(web-\d)", undo.stdout)[:1]
+    assert set(re.findall(r"(\S+) read a key \(32 bytes\): accepted", log)) == PODS
+    printed = "".join([running.text, log, *(done.stdout for done in results)])
+    assert not any(key[:10] in printed for key in keys)
+
+    # The last paragraph.
+    os.kill(next(pid for pid, line in running.children().items() if "safe-node" in line), signal.SIGKILL)
+    terminal.type("safe grant demo/db demo/web", ["demo/db is granted to demo/web"])
+    terminal.type('ls "$DEMO/mounts/web-1"', ["db", "payments"])
+    assert running.signal(signal.SIGINT) == 0, running.text
+    assert list(running.memory.iterdir()) == []
