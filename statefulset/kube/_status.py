@@ -51,7 +51,8 @@ def code(body: bytes) -> str:
 def is_denial(body: bytes) -> bool:
     """Return whether an error is more than a missing or changed object. A webhook can deny with 404 or 409 too."""
     status = _parse(body)
-    return bool(status.message) and status.reason not in _ABOUT_THE_OBJECT
+    is_from_webhook = status.message.startswith("admission webhook ")  # it may also choose one of those reasons
+    return is_from_webhook or (bool(status.message) and status.reason not in _ABOUT_THE_OBJECT)
 
 
 def reason(path: str, body: bytes) -> str:

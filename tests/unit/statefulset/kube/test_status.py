@@ -33,6 +33,9 @@ def test_a_denied_write_raises_with_the_reason_whatever_its_status(scripted, cod
 def test_a_missing_or_changed_object_is_no_denial(scripted, code, reason):  # noqa: F811
     scripted.script = [response(code, status("it has changed", reason=reason))]
     assert scripted.api.patch(WEB, {}) is None
+    scripted.script = [response(code, status('admission webhook "w" denied the request: frozen', reason=reason))]
+    with pytest.raises((ForbiddenError, UnavailableError), match="frozen"):
+        scripted.api.patch(WEB, {})
 
 
 @pytest.mark.parametrize("code", [400, 403, 422, 500])
