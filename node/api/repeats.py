@@ -52,16 +52,22 @@ def rollbacks(record: Record) -> dict[int, int]:
     return found
 
 
-def keeping_way_back(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put:
+def keeping_way_back(
+    record: Record | None, put: commands.Put, is_same: IsSame, free_bytes: int | None = None
+) -> commands.Put:
     """Make a put spare the way back if the settled value stays, or returns when the put's canary is undone.
 
-    A put that cancels a canary with the settled value spares nothing. Otherwise a quota could remove the settled
-    version and keep the canary, and a rollback would take the way back for the previous version.
+    A quota must not remove the previous version instead, or a rollback would take the way back for it. So a repeat
+    spares nothing if it cancels a canary, or if both versions do not fit. `free_bytes` is what the quota has left.
     """
     if record is None or record.deleted or not record.history:
         return put
-    spares = record.trying is None if is_same(put, record.settled()) else put.canary
-    return replace(put, keeps=way_back(record, is_same)) if spares else put
+    if not is_same(put, record.settled()):
+        return replace(put, keeps=way_back(record, is_same)) if put.canary else put
+    if record.trying is not None or (spared := record.find(way_back(record, is_same))) is None:
+        return put
+    needed_bytes = record.content().weight + spared.weight - sum(old.weight for old in record.history)
+    return replace(put, keeps=spared.version) if free_bytes is None or needed_bytes <= free_bytes else put
 
 
 def way_back(record: Record, is_same: IsSame) -> int:
@@ -72,7 +78,8 @@ def way_back(record: Record, is_same: IsSame) -> int:
 def has_only_way_back(record: Record) -> bool:
     """Return whether a quota has removed the previous version, which had the current value, to keep the way back.
 
-    A canary or an applier also keeps a version beyond a gap, but then the missing ones never reached all pods.
+    Nodes of 0.7.0 did that. A canary or an applier also keeps a version beyond a gap, but then the missing ones never
+    reached all pods.
     """
     has_gap = bool(record.history) and record.history[-1].version < record.version - 1
     return has_gap and record.canary is None and record.waves is None and not record.attributes.applier

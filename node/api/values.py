@@ -32,7 +32,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from node.model.queries import ValueQuery
 from node.model.requests import Nothing, Patch
-from node.store import canary_transitions, commands
+from node.store import canary_transitions, commands, quotas
 from node.store.commands import Origin
 from node.store.proposing import promotion
 from node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
@@ -94,7 +94,11 @@ class RepeatGuard:
         return replace(command, changes=(put,)) if isinstance(command, commands.Batch) else put
 
     def keeping_way_back(self, put: commands.Put) -> commands.Put:
-        return repeats.keeping_way_back(self._store.get(self._name), put, self._is_same)
+        namespace = quotas.namespace_of(self._name)
+        limit = quotas.limit_of(self._store.quotas, namespace, "bytes")
+        used = self._store.usage.get(namespace, quotas.NO_USAGE).bytes
+        free_bytes = None if limit is None else max(0, limit - used)
+        return repeats.keeping_way_back(self._store.get(self._name), put, self._is_same, free_bytes)
 
     def report(self, answer: Written) -> Written:
         """Add to the response whether the last command has dropped its canary."""

@@ -126,7 +126,14 @@ async def test_quota_drops_the_repeats_first_and_a_rollback_to_one_costs_no_othe
     assert await roll_back(api, to=1) == b"r" * 1000
 
 
-async def test_rollback_does_not_pass_over_a_repeat_that_a_quota_has_removed(api):
+async def test_quota_with_room_for_one_older_version_keeps_the_previous_one(api):
+    await repeat_at_quota(api, 3000)
+    assert await roll_back(api) == b"w" * 1000
+
+
+async def test_rollback_does_not_pass_over_a_repeat_that_an_older_node_had_removed(api, monkeypatch):
+    spare = repeats.keeping_way_back
+    monkeypatch.setattr(repeats, "keeping_way_back", lambda record, put, is_same, _: spare(record, put, is_same))
     await repeat_at_quota(api, 3000)
     refused = await api.call("POST", f"{PATH}/rollback", {})
     assert refused.code == "not_found" and f"safe rollback {NAME} --to 1" in str(refused.json)
