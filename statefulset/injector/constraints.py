@@ -75,10 +75,13 @@ class Constraints:
         # containers have one and a quota on limits exists, or may exist because the policies are unknown. A quota
         # requires that only for CPU and memory.
         has_quota = resource in SCALE and (options.policies is None or "limits" in self._quota_bounds)
-        defaults = [item["default"][resource] for item in items if resource in (item.get("default") or {})]
-        self._needs_limit = bool(defaults) or (has_quota and all_set(pod, "limits", resource))
-        self.default_limit = min((parse_amount(resource, text) or 0 for text in defaults), default=None)
-        """The lowest limit that a LimitRange gives a container without one."""
+        self.default_limit = self._default_limit(items)
+        self._needs_limit = self.default_limit is not None or (has_quota and all_set(pod, "limits", resource))
+
+    def _default_limit(self, items: list[Mapping[str, Any]]) -> int | None:
+        """Return the lowest limit that a LimitRange gives a container without one."""
+        defaults = (item["default"][self.resource] for item in items if self.resource in (item.get("default") or {}))
+        return min((parse_amount(self.resource, text) or 0 for text in defaults), default=None)
 
     def _range(self, items: list[Mapping[str, Any]], limit_type: str, taken: int) -> _Range:
         """Combine the LimitRange items whose type is `limit_type`, which is "Container" or "Pod". `taken` is what

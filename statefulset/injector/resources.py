@@ -115,28 +115,16 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
     """Return the sidecar's request and limit for ephemeral storage. By default, it has each only if all others do.
 
     The kubelet evicts a pod that uses more than the sum of its containers' limits, even if only one has a limit.
-
-    Under a quota, the default yields in advance. Before 0.7.0, a sidecar took no storage, so a workload may need all of
-    the quota, and the sidecars of its first pods would take the room of the last. If a LimitRange does not allow 0, the
-    sidecar takes no more than that would have given it.
     """
     request, limit = (parse_amount(_STORAGE, given.get(_STORAGE)) for given in (options.requests, options.limits))
     if request is None and limit is None and not any(all_set(pod, kind, _STORAGE) for kind in KINDS):
         return {}
     constraints, needs_limit = Constraints(pod, options, _STORAGE), all_set(pod, "limits", _STORAGE)
-    nothing = Size(0, 0 if needs_limit else None)
-    yields = request is None and limit is None and constraints.has_quota
-    if yields and constraints.allows(nothing):
-        warnings.append(
-            f"the sidecar takes no {_STORAGE} from the namespace's ResourceQuota, so its log counts toward the other "
-            f"containers' amounts; see {PREFIX}resources"
-        )
-        return _quantities(pod, options, _STORAGE, nothing)
+    if request is None and limit is None and constraints.has_quota:
+        return _quantities(pod, options, _STORAGE, _least_storage(pod, constraints, options, warnings))
     if limit is None and needs_limit:
         limit = max(_STORAGE_BYTES, request or 0)
     wanted = Size((limit or _STORAGE_BYTES) if request is None else request, limit or None)
-    if yields:
-        wanted = Size(0, constraints.default_limit and min(constraints.default_limit, _STORAGE_BYTES))
     size = _choose_size(pod, constraints, options, wanted, False, warnings)
     if size.limit and not needs_limit:
         warnings.append(
@@ -144,6 +132,24 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
             "pod is evicted above it; give every container a limit"
         )
     return _quantities(pod, options, _STORAGE, size)
+
+
+def _least_storage(pod: Pod, constraints: Constraints, options: Options, warnings: list[str]) -> Size:
+    """Return the default size under a quota, which yields in advance.
+
+    Before 0.7.0, a sidecar took no storage, so a workload may need all of the quota, and the sidecars of its first pods
+    would take the room of the last. If a LimitRange does not allow 0, the sidecar takes no more than that would have
+    given it.
+    """
+    nothing = Size(0, 0 if all_set(pod, "limits", _STORAGE) else None)
+    if constraints.allows(nothing):
+        warnings.append(
+            f"the sidecar takes no {_STORAGE} from the namespace's ResourceQuota, so its log counts toward the other "
+            f"containers' amounts; see {PREFIX}resources"
+        )
+        return nothing
+    wanted = Size(0, constraints.default_limit and min(constraints.default_limit, _STORAGE_BYTES))
+    return _choose_size(pod, constraints, options, wanted, False, warnings)
 
 
 def _choose_size(
