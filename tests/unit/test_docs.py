@@ -51,7 +51,7 @@ VERSION_NOTE = re.compile(
     re.IGNORECASE,
 )
 """A note that applies only to some releases or storage levels."""
-PAGES_WITH_RELEASES = ("upgrading.md", "upgrading-older.md", "compatibility.md", "measurements.md")
+PAGES_WITH_RELEASES = ("upgrading.md", "measurements.md")
 """The pages that may name an earlier release. measurements.md does so as a benchmark's baseline."""
 
 

@@ -54,9 +54,7 @@ def test_every_annotation_is_a_row() -> None:
 
 
 def test_every_level_is_a_row() -> None:
-    rows = re.findall(
-        r"^\| (\d+) \| ([\d.]+) \|", (DOCS / "reference/compatibility.md").read_text("utf-8"), re.MULTILINE
-    )
+    rows = re.findall(r"^\| (\d+) \| ([\d.]+) \|", (DOCS / "upgrading.md").read_text("utf-8"), re.MULTILINE)
     assert {int(level): release for level, release in rows} == RELEASES
 
 
