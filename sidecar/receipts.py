@@ -72,7 +72,11 @@ class Receipts:
         return m.Receipt(self._inventory.written_index, placed, self._writes.error, wall_ms, report)
 
     def status(self) -> dict[str, Any]:
-        """Return the entries of the status file that describe the files and the application."""
+        """Return the entries of the status file that describe the files and the application.
+
+        An entry with the name of a receipt's field has its meaning (docs/internals/wire.md). `former` lists the secrets
+        from a replaced store, which are kept until the new store delivers them.
+        """
         inventory, application = self._inventory, self._application_state
         # Secrets of other namespaces are left out if they do not fit into the volume (`inventory.left_out`), or into a
         # rendered file (`omitted`).

@@ -122,7 +122,10 @@ def _without_random_name(pod: Mapping[str, Any], text: str) -> str:
 
 
 def _is_new_policy(session: Session, scene: Scene, source: Object) -> bool | Unknown:
-    """Return whether a manifest changes how pods are admitted."""
+    """Return whether a manifest changes how pods are admitted. A policy that the user may not read counts as changed.
+
+    That covers LimitRanges, a Namespace's Pod Security labels, and the objects of `_POLICY_GROUPS`.
+    """
     if source.kind == "Namespace":
         labels = dig(source.body, "metadata", "labels") or {}
         wanted = {key: text for key, text in labels.items() if key.startswith(_POD_SECURITY)}
