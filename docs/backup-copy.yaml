@@ -1,4 +1,4 @@
-# Copies the scheduled backups to object storage: see beside-secrets.md. Apply it in the store's namespace.
+# Copies the scheduled backups to object storage: see backup.md. Apply it in the store's namespace.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

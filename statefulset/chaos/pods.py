@@ -60,7 +60,7 @@ INJECTED: Final = "raftsafe.io/injected"
 def find(user: KubeconfigUser, namespace: str) -> StoreTarget:
     """Return the store in `namespace`. Raise ClientError if there is none that a run can use."""
     api, where = user.api, f"namespace {namespace} of context {user.context}"
-    hint = f"a cluster admin has this permission: see {DOCS}/commands.md"
+    hint = f"a cluster admin has this permission: see {DOCS}/reference/commands.md"
     with tunnel.as_client_errors(f"the store in {where} cannot be inspected", hint):
         statefulset = api.get(kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET))
         webhook = api.get(kube_paths.MUTATING_WEBHOOKS.named(WEBHOOK))

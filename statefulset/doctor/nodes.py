@@ -155,7 +155,8 @@ def _ca_finding(name: str, days_left: float) -> Finding:
         if name == "server"
         else "`safe keys rotate peer-ca` replaces this one"
     )
-    remedy = f"nodes extend both CAs a year ahead, or log why they cannot; {step}; see {DOCS}/reference/lifetimes.md"
+    page = f"{DOCS}/reference/failures.md#the-stores-certificates"
+    remedy = f"nodes extend both CAs a year ahead, or log why they cannot; {step}; see {page}"
     return Finding("certificates", level, what, remedy)
 
 

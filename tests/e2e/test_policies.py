@@ -52,8 +52,8 @@ def backup_copy() -> list[Document]:
     return list(yaml.safe_load_all((DOCS / "backup-copy.yaml").read_text()))
 
 
-def recipe(name: str) -> Document:
-    blocks = re.findall(r"```yaml\n(.*?)```", (DOCS / "using.md").read_text(), re.S)
+def recipe(page: str, name: str) -> Document:
+    blocks = re.findall(r"```yaml\n(.*?)```", (DOCS / page).read_text(), re.S)
     (text,) = (each for each in blocks if f"{{name: {name}}}" in each)
     return yaml.safe_load(text.replace(f"metadata.name: {STORE}", f"metadata.name: {OWN}"))
 
@@ -194,7 +194,7 @@ def test_backups_monitoring_the_kms_and_another_webhook_port(network: Network, t
 
 
 def test_the_recipes_only_add_connections(network: Network) -> None:
-    sidecars, hosts = recipe("raftsafe-sidecars"), recipe("safe-node-hosts")
+    sidecars, hosts = recipe("using.md", "raftsafe-sidecars"), recipe("clusters.md", "safe-node-hosts")
     restricting = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Egress"]}
     network.apply(SHOP, [sidecars | {"metadata": {"name": "restricting"}, "spec": restricting}])
     network.allows_only({each for each in network.allowed if each[0] != "web"})

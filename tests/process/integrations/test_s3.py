@@ -16,7 +16,7 @@ from ...fakes.reserved_port import reserved_ports
 from .control_plane import Store, control_plane
 from .programs import HOST, ROOT, blocks, need, serving, shell
 
-CONFIG, APPLY, RESTORE = blocks("beside-secrets.md", "Copy backups to S3")
+CONFIG, APPLY, RESTORE = blocks("backup.md", "Copy backups to S3")
 OLD = "raftsafe-20200101T000000Z.backup"
 PORTS = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
 
