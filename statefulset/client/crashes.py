@@ -2,7 +2,10 @@
 
 `safe doctor`, `safe rollout status` and safe-control's Event all use `blame`. It needs a *witness*: a pod of the
 workload that ran the same program, and was healthy when its value was replaced. Only safe-control remembers pods that
-no longer exist, so the commands take its Event as the record of such a witness.
+no longer exist, until all its replicas restart, so the commands take its Event as the record of such a witness.
+
+The version is not blamed if an image or a command changed too, if the container ran out of memory, or if another pod
+has run with the version for much longer.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 A *rollout* is the progress of a secret's newest version across the pods. An *absent* member is a store node that did
 not respond. A rollout is `stale` if every node that responded has no quorum or is lagging. The *census* is what
 Kubernetes knows about the pods.
+
+Without a census, an absent member's last list of pods stands in for it. A listed pod that does not reconnect within two
+minutes counts as stranded, unless the store finds that it is cut off. There is no such list if all other members have
+restarted. The rollout is then incomplete, and `unaccounted` in --json names the member.
 """
 
 from __future__ import annotations

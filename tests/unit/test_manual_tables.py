@@ -92,3 +92,14 @@ def test_every_check_of_the_doctor_is_a_row() -> None:
     modules = {sys.modules[check.__module__] for check in findings.CHECKS}
     found = {name for module in modules for name in re.findall(r'Finding\(\s*"([a-z]+)"', text(module))}
     assert {"quorum", "access"} <= found <= set(names("troubleshooting.md", "Reasons"))
+
+
+def test_troubleshooting_quotes_messages_that_the_product_prints() -> None:
+    section = (DOCS / "troubleshooting.md").read_text("utf-8").partition("\n## Messages\n")[2].partition("\n## ")[0]
+    own = section.partition("| **From the webhook** |")[2]  # Kubernetes prints those above
+    cells = re.findall(r"^\| (`.*?) \|", own, re.MULTILINE)
+    quoted = [text.strip(" …") for cell in cells for _, text in re.findall(r"(`+)(.+?)\1", cell)]
+    files = [path for top in ("node", "sidecar", "statefulset") for path in (DOCS.parent / top).rglob("*")]
+    source = "".join(path.read_text("utf-8") for path in files if path.suffix in (".py", ".c"))
+    assert "no pod uses this secret" in quoted
+    assert [text for text in quoted if text not in source] == []
