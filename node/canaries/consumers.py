@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import math
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 
 from node.canaries._bystanders import is_bystander
 from node.canaries.cut_off import must_connect
+from node.canaries.health import STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
@@ -26,7 +28,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
 from node.model.workloads import wants_pods
-from node.rotations.census import Census, Pod, list_objects, reading_of, scopes
+from node.rotations.census import Census, Pod, list_objects, probes_of, reading_of, scopes
 from node.rotations.pod_status import milliseconds
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -101,10 +103,20 @@ class ConsumerFinder:
                 _describe(record, pod, pod.namespace not in forbidden, kept.get(pod.uid, ""), ready),
                 no_first_pod=obstacles.get(pod.group, ""),
                 serviceaccount=pod.serviceaccount,
+                probe_seconds=self._probe_seconds(pod),
                 if_disconnected=causes.get(pod.full_name, ""),
             )
             for pod in listed
         ]
+
+    def _probe_seconds(self, pod: Pod) -> int:
+        """Return how long a canary that began now would have to observe the pod, or the one that replaces it."""
+        probes = probes_of(pod)
+        if not probes.after_change:
+            return 0
+        is_new = pod.restarts or not probes.started_ms
+        seconds = probes.seconds_from(0 if is_new else self._clock.wall_ms())
+        return math.ceil(seconds + STATUS_DELAY_SECONDS)
 
     async def _causes_if_disconnected(self, running: Sequence[Pod]) -> dict[str, str]:
         """Return what would explain a missing connection of each pod, by namespace/name."""

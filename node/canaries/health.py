@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 
 from node.canaries.holders import Holder
 from node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
-from node.model.evidence import PodFacts
+from node.model.evidence import MAX_OBSERVATION_SECONDS, PodFacts
 from node.model.pods import mode_for
-from node.rotations.census import Pod
+from node.rotations.census import Pod, probes_of
 from node.rotations.pod_status import PodStatus
 from node.store.canary import admission_index
 from node.store.records import Record
@@ -124,7 +124,9 @@ class _HolderTimes:
     confirmed_at: float | None = None
     """When its sidecar first reported the application as healthy with the version."""
     observed_until: float = 0.0
-    """From when on its probes would have reported a failure."""
+    """When it has passed, unless it fails before."""
+    probed_until: float = -math.inf
+    """From when on all its probes would have shown a failure. That is later if they exceed MAX_OBSERVATION_SECONDS."""
     connected_seconds: int = 0
     """How long it had been connected when it was first reported."""
     uses: bool = True
@@ -144,6 +146,8 @@ class PodHealth:
         self._listing = Listing()
         """The pod list from the last `update`."""
         self._excused: Set[str] = frozenset()
+        self._probed: set[str] = set()
+        """The workloads in which a holder has stayed healthy until all its probes could have acted."""
         self._first_start_at = math.inf
         """When the first pod of a wave that started with the version was reported."""
         self.states: dict[str, HolderState] = {}
@@ -234,6 +238,19 @@ class PodHealth:
                 continue
             if self._held[pod.uid].uses and (pod.status.succeeded or self.states[pod.uid] is HolderState.HEALTHY):
                 yield pod
+
+    def slow_workloads(self) -> set[str]:
+        """Return the workloads whose pods are observed for less time than their probes can take."""
+        return {pod.group for pod, held in self._ready_holders() if held.probed_until > held.observed_until}
+
+    def unprobed_workloads(self) -> set[str]:
+        """Return the workloads with Ready holders in which no pod was listed after all its probes could have acted."""
+        return {pod.group for pod, _ in self._ready_holders() if probes_of(pod).after_change} - self._probed
+
+    def _ready_holders(self) -> Iterator[tuple[Pod, _HolderTimes]]:
+        for pod in self._listing.pods:
+            if self.states.get(pod.uid) in (HolderState.OBSERVED, HolderState.HEALTHY):
+                yield pod, self._held[pod.uid]
 
     def remaining_seconds(self) -> dict[str, int]:
         """Return how much longer each workload is observed. That is 0 if its new pods are all still starting."""
@@ -347,7 +364,11 @@ class PodHealth:
             baseline.ready_since = listed_at
         if held.confirmed_at is not None:
             since = max(held.confirmed_at, baseline.ready_since) if baseline.is_new else held.confirmed_at
-            held.observed_until = since + _observation_seconds(status)
+            probe_seconds = self._probe_seconds(pod, status, since, is_new=baseline.is_new)
+            held.probed_until = since + probe_seconds
+            if listed_at >= held.probed_until:
+                self._probed.add(pod.group)
+            held.observed_until = since + min(MAX_OBSERVATION_SECONDS, max(MIN_WAVE_SECONDS, probe_seconds))
             if baseline.is_new:
                 seconds = max(OBSERVATION_SECONDS, self._listing.min_ready_seconds.get(pod.group, 0))
                 held.observed_until = max(held.observed_until, self._ready_at(status, held, since) + seconds)
@@ -360,6 +381,15 @@ class PodHealth:
                 f"it is Ready, but its sidecar has not reported it healthy within {PROGRESS_TIMEOUT_SECONDS:.0f} s",
             )
         return HolderState.STARTING, ""
+
+    def _probe_seconds(self, pod: Pod, status: PodStatus, since: float, *, is_new: bool) -> float:
+        """Return how long after `since` the status of a Ready pod shows a failed probe at the latest.
+
+        The initial delays of a new pod are counted by its kubelet's clock alone, from when it became Ready.
+        """
+        since_ms = self._listing.wall_ms + round((since - self._listing.began) * 1000)
+        seconds = probes_of(pod).seconds_from(status.ready_changed_ms if is_new else since_ms)
+        return seconds and seconds + STATUS_DELAY_SECONDS
 
     def _ready_at(self, status: PodStatus, held: _HolderTimes, seen_ready_at: float) -> float:
         """Return since when a pod has been Ready, which may be before this leader was elected.
@@ -382,8 +412,3 @@ class PodHealth:
             return max(PROGRESS_TIMEOUT_SECONDS, status.allowed_startup_seconds)
         expected = min(PROGRESS_TIMEOUT_SECONDS, max(MIN_STARTUP_SECONDS, STARTUP_FACTOR * usual))
         return max(expected, status.allowed_startup_seconds)
-
-
-def _observation_seconds(status: PodStatus) -> float:
-    """Return how long to observe a Ready pod: the time that its probes need to report a failure, within limits."""
-    return min(PROGRESS_TIMEOUT_SECONDS, max(MIN_WAVE_SECONDS, status.detection_seconds + STATUS_DELAY_SECONDS))

@@ -27,7 +27,7 @@ from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, res
 from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
 from node.model.answers import CanaryWorkload
-from node.model.evidence import proof_of
+from node.model.evidence import SLOW_PROBES, proof_of
 from node.model.field_changes import FieldChanges
 from node.rotations.census import Pod
 from node.store.canary import MAX_SKIPPED, Skipped, Wave
@@ -172,6 +172,7 @@ class Trial:
                 phases[name] = update.phase
         phases |= self._startup.waiting_for(canary)
         reasons = {name: phase.value for name, phase in phases.items()}
+        reasons |= {name: SLOW_PROBES for name in self._health.slow_workloads() if phases.get(name) is Phase.OBSERVED}
         reasons |= {pod.group: CUT_OFF for pod in self._cut_off.lasting}
         return [
             CanaryWorkload(workload=name, reason=reason, seconds=remaining.get(name, 0))
@@ -300,6 +301,7 @@ class Trial:
         if step.wave == Wave.OVER:
             reasons |= self._readers.unread(pods)
             reasons = dict.fromkeys(self._skipped_bystanders(), UNNAMED) | reasons
+            reasons = dict.fromkeys(self._health.unprobed_workloads(), SLOW_PROBES) | reasons
         # Any number of bystanders must not displace the other entries.
         kept = sorted(reasons.items(), key=lambda entry: (entry[1] == UNNAMED, entry))[:MAX_SKIPPED]
         skipped = tuple(sorted(kept))

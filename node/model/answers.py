@@ -119,6 +119,7 @@ WORKLOAD_STATES: Final = {
     "unhealthy": "was already unhealthy",
     "unread": "is not known to be read by any pod",
     "cut_off": "has a running pod that is not connected",
+    "slow_probes": "has probes that can act later than the canary waits",
     "unnamed": "does not name the secret, and was not waited for",
 }
 """Why a canary waits for a workload, or has skipped it."""

@@ -42,6 +42,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     named_fields: Annotated[tuple[str, ...], doc("The fields that it refers to by name.")] = ()
     gets_all_fields: Annotated[bool, doc("false: it is assumed to read only named_fields.")] = True
     unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
+    probe_seconds: Annotated[int, doc("How long its probes, or its replacement's, can take to show a wrong value.")] = 0
 
     @property
     def reading(self) -> Reading:

@@ -18,6 +18,10 @@ NOTIFY_KINDS: Final = ("none", "signal", "http", "restart")
 JOB_KINDS: Final = ("Job", "CronJob")
 MIN_WAVE_SECONDS: Final = 5.0
 """The shortest duration of a wave. An application that has received a bad password needs a moment to notice."""
+MAX_OBSERVATION_SECONDS: Final = 300.0
+"""How long a canary waits for the probes of a pod at most."""
+SLOW_PROBES: Final = "slow_probes"
+"""The reason with which a canary lists a workload whose probes it does not, or did not, wait for to the end."""
 
 
 class Gap(enum.StrEnum):

@@ -16,6 +16,7 @@ from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
 from node.model.workloads import restart_mark, restarted_at
 from node.rotations import object_list, pod_status
+from node.rotations._probes import ProbeTimes
 from node.rotations.object_list import ObjectList, Turns, path_of
 from node.rotations.shared_lists import SharedLists
 from node.store.canary import MAX_WORKLOAD_CHARACTERS
@@ -103,6 +104,7 @@ class _ParsedPod(Pod):
     """A Pod with more of its spec. The fields of that tuple are released, and cannot grow."""
 
     reads: field_reads.FieldReads
+    probes: ProbeTimes
 
 
 class _HeavyPod(Pod):
@@ -125,13 +127,20 @@ def _reduced_to(secret: str, pod: Pod) -> Pod:
     requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
     light = pod._replace(sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables))
     if isinstance(pod, _ParsedPod) and isinstance(light, _ParsedPod):
-        light.reads = pod.reads.reduced_to(secret)
+        light.reads, light.probes = pod.reads.reduced_to(secret), pod.probes
     return light
 
 
 def reading_of(pod: Pod, secret: str) -> Reading:
     """Return which fields of a secret the pod's application gets."""
     return pod.reads.of(secret) if isinstance(pod, _ParsedPod) else Reading()
+
+
+def probes_of(pod: Pod) -> ProbeTimes:
+    """Return how long the pod's probes can take to show a wrong value."""
+    if isinstance(pod, _ParsedPod):
+        return pod.probes
+    return ProbeTimes(pod.status.detection_seconds if pod.status else 0.0)
 
 
 def names_secret(pod: Pod, secret: str) -> bool:
@@ -275,5 +284,5 @@ class Census:
             has_started=(pod.get("status") or {}).get("phase") != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
-        parsed.reads = field_reads.parse(pod, self._store)
+        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), pod_status.probe_times(pod)
         return parsed

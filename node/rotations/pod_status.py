@@ -7,6 +7,8 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from node.model import cut_off, pods
+from node.model.evidence import MAX_OBSERVATION_SECONDS
+from node.rotations import _probes
 
 Object = Mapping[str, Any]
 
@@ -53,7 +55,7 @@ class PodStatus(NamedTuple):
     """The time from the start of its first container until it last became ready; None unless it is ready."""
     has_readiness_probe: bool = False
     detection_seconds: float = 0.0
-    """How long its slowest readiness or liveness probe takes to report a failure."""
+    """How long its slowest probe takes to show a failure, once all initial delays have passed."""
     allowed_startup_seconds: float = 0.0
     """How long its probes allow a container to start."""
     is_starting: bool = False
@@ -150,13 +152,27 @@ def parse(pod: Object) -> PodStatus | None:
         last_crash=last_crash,
         startup_seconds=_startup_seconds(states, changed_ms) if ready else None,
         has_readiness_probe=any(container.get("readinessProbe") for container in containers),
-        detection_seconds=max(map(_detection_seconds, containers), default=0.0),
+        detection_seconds=probe_times(pod).after_change,
         allowed_startup_seconds=max(map(_allowed_startup_seconds, containers), default=0.0),
         is_starting=not (containers_ready or crashes or _changed_while_running(states, changed_ms)),
         finished=finished,
         succeeded=status.get("phase") == "Succeeded" and not _is_stopped(pod, conditions),
         looping_until_ms=max(map(_looping_until_ms, states), default=0),
     )
+
+
+def probe_times(pod: Object) -> _probes.ProbeTimes:
+    """Return how long the probes of a Pod object's application can take to show a wrong value."""
+    status = pod.get("status") or {}
+    mains, natives, _ = _containers_by_role(pod["spec"])
+    listed = [*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())]
+    states = _statuses_of(listed, mains + natives)
+    starts = [milliseconds((_in_state(state, "running") or {}).get("startedAt")) for state in states]
+    started_ms = max(starts) if starts and all(starts) else 0
+    # The postStart hooks had ended when the pod became ready. After a later loss of readiness, that says little.
+    ready = next((each for each in status.get("conditions") or () if each["type"] == "Ready"), {})
+    startup = _startup_seconds(states, milliseconds(ready.get("lastTransitionTime"))) if started_ms else None
+    return _probes.probe_times(pod["spec"], mains + natives, started_ms, min(startup or 0.0, MAX_OBSERVATION_SECONDS))
 
 
 def _containers_by_role(spec: Object) -> tuple[list[Object], list[Object], list[Object]]:
@@ -268,20 +284,7 @@ def _startup_seconds(states: Sequence[Object], ready_ms: int) -> float | None:
     return max(0.0, (ready_ms - started_ms) / 1000) if started_ms and ready_ms else None
 
 
-def _failure_seconds(probe: Object | None) -> float:
-    """Return the longest time that a probe takes to report a failure. The fallback numbers are Kubernetes' defaults."""
-    if not probe:
-        return 0.0
-    period, timeout = probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)
-    return float(max(period, timeout) * probe.get("failureThreshold", 3) + timeout)
-
-
-def _detection_seconds(container: Object) -> float:
-    """Return how long the slower of the readiness and liveness probes takes to report a failure."""
-    return max(_failure_seconds(container.get("readinessProbe")), _failure_seconds(container.get("livenessProbe")))
-
-
 def _allowed_startup_seconds(container: Object) -> float:
     """Return how long the startup and readiness probes together allow a container to start."""
     probes = (container.get(kind) or {} for kind in ("startupProbe", "readinessProbe"))
-    return float(sum(probe.get("initialDelaySeconds", 0) + _failure_seconds(probe) for probe in probes))
+    return float(sum(probe.get("initialDelaySeconds", 0) + _probes.failure_seconds(probe) for probe in probes))

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from node.model.answers import HIDDEN, Canary, CanaryWorkload, Standing
-from node.model.evidence import MIN_WAVE_SECONDS, proof_of, reported_facts
+from node.model.evidence import MIN_WAVE_SECONDS, SLOW_PROBES, proof_of, reported_facts
 from statefulset import output
 from statefulset.client import canaries
 from statefulset.client.merge import Rollout, few_pods, full_name
@@ -20,6 +20,7 @@ from statefulset.client.merge import Rollout, few_pods, full_name
 MAX_NAMES_SHOWN: Final = 3
 SILENCE_SECONDS: Final = 45.0
 """How long after the announced time the user learns what the canary is waiting for. A pod may take 30 s to stop."""
+_OBSERVED: Final = ("observed", SLOW_PROBES)
 _GENERATED_PREFIX_CHARACTERS: Final = 58
 """Kubernetes cuts the prefix of a generated name to this length."""
 
@@ -55,6 +56,7 @@ class CanaryStory:
         self._stages: dict[Hashable, _Stage] = {}
         self._earlier: set[str] = set()
         """The pods of the waves that have ended."""
+        self._has_slow_probes = False
         self._quiet_until = 0.0
 
     def tell(self, rollout: Rollout, summary: str, now: float) -> list[str]:
@@ -62,6 +64,8 @@ class CanaryStory:
         assert rollout.canary is not None
         if rollout.version != self._version:
             self._version, self._told, self._stages, self._earlier = rollout.version, set(), {}, set()
+            self._has_slow_probes = False
+        self._has_slow_probes |= any(workload.reason == SLOW_PROBES for workload in rollout.waiting)
         lines = [_Line("start", f"following the canary of {rollout.name} version {rollout.version}")]
         if stages := self._present_stages(rollout, rollout.canary):
             lines += self._conclude(rollout, [stage for key, stage in self._stages.items() if key not in stages])
@@ -98,7 +102,8 @@ class CanaryStory:
         for stage in ended:
             self._earlier.update(stage.pods)
             if rollout.has_passed_a_stage and (pods := [pod for pod in stage.proving if pod in present]):
-                yield _Line(tuple(pods), f"{stage.label}: {_name_pods(pods, 'has', 'have')} passed")
+                result = "not failed, but some probes can act later" if self._has_slow_probes else "passed"
+                yield _Line(tuple(pods), f"{stage.label}: {_name_pods(pods, 'has', 'have')} {result}")
 
     def _present_stages(self, rollout: Rollout, canary: Canary) -> dict[Hashable, _Stage]:
         """Return the stages that run now, or none if this poll does not show them."""
@@ -140,7 +145,7 @@ def _first_pod(rollout: Rollout, workload: str, evicted: str) -> _Stage:
     if evicted:
         text = f"{stage.label}: replacing {workload.partition('/')[0]}/{evicted} with a pod that tries it"
         stage.lines.append(_Line(("evicted", workload, evicted), text))
-    elif awaited is not None and awaited.reason == "observed":
+    elif awaited is not None and awaited.reason in _OBSERVED:
         stage.proving = [full_name(newest)] if newest else []
         subject = full_name(newest) if newest else f"a pod of {_name_workloads([workload])}"
         text = f"{stage.label}: {subject} is Ready, and must stay healthy for {_about(awaited.seconds)}"
@@ -154,13 +159,13 @@ def _restart(rollout: Rollout, canary: Canary) -> _Stage:
     """Describe the restart of all workloads, or of the one that goes first because none can spare a pod."""
     is_all = canary.restart_stage == "all"
     stage = _Stage("all pods" if is_all else "first workload")
-    due = [each for each in rollout.waiting if each.reason in ("not_restarted", "updating", "starting", "observed")]
+    due = [each for each in rollout.waiting if each.reason in ("not_restarted", "updating", "starting", *_OBSERVED)]
     if due:
         # Within a service account, safe-control chooses the workload.
         subject = _name_workloads(each.workload for each in due) if is_all or len(due) == 1 else "one workload"
         stage.lines.append(_Line((stage.label, canary.restarting), f"{stage.label}: restarting {subject}"))
     for workload in due:
-        if workload.reason == "observed" and (text := _describe_new_pods(workload, rollout)):
+        if workload.reason in _OBSERVED and (text := _describe_new_pods(workload, rollout)):
             stage.lines.append(_Line(("restarted", workload.workload), f"{stage.label}: {text}", workload.seconds))
     return stage
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes, shell
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
+from node.model.evidence import SLOW_PROBES
 from node.model.field_changes import UNREAD
 from statefulset import output
 
@@ -132,11 +133,17 @@ def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "")
 
 
 def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> list[str]:
-    """Return a line about the workloads that a canary has skipped, and one about the fields that no pod reads."""
-    workloads = describe_workloads((entry for entry in skipped if entry.reason != UNREAD), namespace)
+    """Return a line each about the workloads that a canary has skipped, slow probes, and fields that no pod reads."""
+    workloads = describe_workloads((entry for entry in skipped if entry.reason not in (UNREAD, SLOW_PROBES)), namespace)
+    slow = describe_workloads((entry for entry in skipped if entry.reason == SLOW_PROBES), namespace)
     fields = [entry.workload.rpartition("/")[2] for entry in skipped if entry.reason == UNREAD]
     unread = f"untried fields, which no pod is known to read: {output.few(fields, MAX_WORKLOADS_SHOWN)}"
-    return ([f"did not try it: {workloads}"] if workloads else []) + ([unread] if fields else [])
+    lines = (
+        workloads and f"did not try it: {workloads}",
+        slow and f"not proved: {slow}; keep the old value valid until those could have acted",
+        unread if fields else "",
+    )
+    return list(filter(None, lines))
 
 
 def describe_untried(version: int) -> str:

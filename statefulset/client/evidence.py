@@ -13,6 +13,7 @@ from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer, Consumers
 from node.model.evidence import NOTIFY_KINDS, Gap, PodFacts, Proof, proof_of, reported_facts
 from statefulset import output
+from statefulset.client import _slow_probes
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
 
@@ -171,6 +172,10 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
         is_foreign = _is_foreign(witness, namespace)
         if text := _describe_gap(witness, is_foreign, workload_tries=witness.workload in trying):
             gaps.append((_FOREIGN if is_foreign else witness.workload, text))
+    for consumer, text in _slow_probes.gaps(consumers):
+        witness = _listed_witness(consumer)
+        if witness.proof.tries:  # any other has its warning
+            gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]
     return grouped(gaps) + (unchecked if consumers.error else [])
 

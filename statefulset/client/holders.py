@@ -19,7 +19,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.cut_off import CAUSES
 from node.model.evidence import Gap, PodFacts, proof_of
 from statefulset import output
-from statefulset.client import evidence, merge
+from statefulset.client import _slow_probes, evidence, merge
 from statefulset.client.kept_values import KeptValues
 from statefulset.client.merge import Rollout, full_name
 
@@ -53,6 +53,8 @@ class Holders:
     """The pods whose application got a signal, after which no check would see a failed reload."""
     kept: KeptValues | None = None
     """The values that the newest version has left in use, if it has changed only other fields."""
+    slowly_probed: list[str] = field(default_factory=list)
+    """The pods whose probes can act later than a canary waits, so that being healthy now proves little."""
 
     def keep(self, kept: KeptValues | None) -> None:
         """Record the values that are still in use. After a change that missed its field, no older value may go."""
@@ -100,7 +102,9 @@ def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Con
         result.needed.append(f"version {rollout.version} waits for the applier, so new pods do not get it yet")
     reporting = _pods_with_current_reports(result, rollout, by_pod or {})
     updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]
-    _record_applications(result, updated, by_pod, evidence.by_pod(consumers or Consumers()))
+    listed = evidence.by_pod(consumers or Consumers())
+    _record_applications(result, updated, by_pod, listed)
+    result.slowly_probed = _slow_probes.unproved_pods(rollout, list(map(full_name, updated)), listed)
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))

@@ -55,7 +55,8 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     if as_json:
         data = to_json(answer.data)
         if usage is not None:
-            older = usage.as_json() | ({"unchecked": usage.only_signalled} if usage.only_signalled else {})
+            unchecked = sorted({*usage.only_signalled, *usage.slowly_probed})
+            older = usage.as_json() | ({"unchecked": unchecked} if unchecked else {})
             data = data | {"versions": [_with_pods(entry, usage) for entry in versions], "older": older}
         output.say_json(data)
     else:
@@ -182,9 +183,14 @@ def _advise_on_revoking(usage: Holders) -> str:
         revocable, kept = usage.kept.describe_revocable(), f"; {usage.kept.describe_use()}"
     if not revocable:
         return f"it has replaced no value{kept}"
+    checks = []
     if usage.only_signalled:
-        pods = few_pods(usage.only_signalled, MAX_NAMES_SHOWN)
-        return f"once you have checked that the reload worked in {pods}, you can revoke {revocable}{kept}"
+        checks.append(f"that the reload worked in {few_pods(usage.only_signalled, MAX_NAMES_SHOWN)}")
+    if usage.slowly_probed:
+        pods = few_pods(usage.slowly_probed, MAX_NAMES_SHOWN)
+        checks.append(f"that no probe fails in {pods}, whose probes can act later than a canary waits")
+    if checks:
+        return f"once you have checked {' and '.join(checks)}, you can revoke {revocable}{kept}"
     if not usage.grounds and usage.pods:
         return "the store has no older value"
     return f"you can revoke {revocable}, unless an application keeps one in memory or its pod is in mode init{kept}"

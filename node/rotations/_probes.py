@@ -1,0 +1,81 @@
+"""Derives from the kubelet's rules how long the probes of a Ready pod can take to show a wrong value. Pure.
+
+These are the rules, from pkg/kubelet/prober and pkg/kubelet/kuberuntime. Native sidecars follow them too.
+
+- No probe runs until its `initialDelaySeconds` have passed since the start of its container. Readiness and liveness
+  probes also wait for the startup probe, but that has succeeded in a pod that is Ready.
+- A probe runs once in each period, or back to back if its timeout is longer. It acts after `failureThreshold` failures.
+- A failed readiness probe shows in the pod's status at once.
+- A failed liveness probe does not. The kubelet first stops the container, within the probe's grace period or else the
+  pod's. A preStop hook uses up that time, but the container always gets MIN_GRACE_SECONDS afterwards.
+- The kubelet then starts the container again and runs its postStart hook. Only after that does it report the restart.
+- If several containers fail together, it does all this for one after the other, and reports nothing in between.
+
+tests/e2e/charts/probe_times.py compares the result with a real kubelet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+_Object = Mapping[str, Any]
+
+MIN_GRACE_SECONDS: Final = 2
+DEFAULT_GRACE_SECONDS: Final = 30
+RESTART_SECONDS: Final = 5
+"""How long the runtime may take to start a container whose image is on the Kubernetes node."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeTimes:
+    """The longest time until the last probe of a pod has acted, and the kubelet knows what to report."""
+
+    after_change: float = 0.0
+    """The seconds from a change in containers that have run for long."""
+    after_start: float = 0.0
+    """The seconds from the start of its containers, which include the initial delays."""
+    started_ms: int = 0
+    """When the last of its containers started, by the kubelet's clock; 0 if unknown."""
+
+    def seconds_from(self, at_ms: int) -> float:
+        """Return how long the probes can take to show a value that the Ready pod has had since `at_ms`."""
+        running_seconds = max(0, at_ms - self.started_ms) / 1000 if self.started_ms else 0.0
+        return max(self.after_change, self.after_start - running_seconds)
+
+
+def probe_times(spec: _Object, containers: Sequence[_Object], started_ms: int, hook_seconds: float) -> ProbeTimes:
+    """Return the times for these containers of a pod. A postStart hook of unknown duration takes `hook_seconds`."""
+    restarted = [container for container in containers if container.get("livenessProbe")]
+    restart_seconds = sum(_restart_seconds(spec, container, hook_seconds) for container in restarted)
+    probes = [
+        (probe.get("initialDelaySeconds", 0), failure_seconds(probe) + seconds_to_show)
+        for kind, seconds_to_show in (("readinessProbe", 0.0), ("livenessProbe", restart_seconds))
+        for container in containers
+        if (probe := container.get(kind))
+    ]
+    return ProbeTimes(
+        after_change=max((seconds for _, seconds in probes), default=0.0),
+        after_start=max((delay + seconds for delay, seconds in probes), default=0.0),
+        started_ms=started_ms,
+    )
+
+
+def failure_seconds(probe: _Object | None) -> float:
+    """Return the longest time that a running probe takes to fail. The fallback numbers are Kubernetes' defaults."""
+    if not probe:
+        return 0.0
+    period, timeout = probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)
+    return float(max(period, timeout) * probe.get("failureThreshold", 3) + timeout)
+
+
+def _restart_seconds(spec: _Object, container: _Object, hook_seconds: float) -> float:
+    """Return the longest time from the failure of a container's liveness probe until it has been restarted."""
+    of_pod = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_SECONDS)
+    grace = container["livenessProbe"].get("terminationGracePeriodSeconds", of_pod)
+    hooks = container.get("lifecycle") or {}
+    stopping = grace + MIN_GRACE_SECONDS if hooks.get("preStop") else max(grace, MIN_GRACE_SECONDS)
+    post_start = hooks.get("postStart")
+    starting = (post_start.get("sleep") or {}).get("seconds", hook_seconds) if post_start else 0
+    return float(stopping + RESTART_SECONDS + starting)
