@@ -4,6 +4,9 @@ The leader opens a *vacancy* in the workload, and names a pod that safe-control 
 creates, for whatever reason, fills the vacancy. It is admitted by its UID, and no other pod gets the version. If that
 *first pod* is taken away before it has passed, the vacancy opens again. health.py judges the pod.
 
+A release that needs a field which the version adds has pods that are *stuck* without it. The first pod must then be of
+that release, so a stuck pod is the one to make room.
+
 Every step is stored in a FirstPod, so a new leader or another safe-control continues where one has stopped.
 """
 
@@ -15,6 +18,7 @@ from typing import Final
 
 from node.canaries.health import HolderState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
+from node.canaries.readers import Readers
 from node.canaries.replicas import MIN_READY_PODS, Replicas
 from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_pending
 from node.rotations.census import Pod
@@ -41,6 +45,19 @@ class WorkloadView:
     """The UIDs of the pods whose sidecar is known to be connected."""
     kept: Set[str]
     """The UIDs of the pods that a restart would not replace."""
+    readers: Readers | None = None
+
+    def reads_change(self, pod: Pod) -> bool:
+        return self.readers is None or self.readers.includes(pod)
+
+    @property
+    def stuck(self) -> list[Pod]:
+        """The pods that have the previous version, of a template that seems to need this one to become Ready."""
+        if self.readers is None:
+            return []
+        with_previous = [pod for pod in self.pods if pod.uid in self.connected and pod.uid not in self.states]
+        working = {pod.revision for pod in self.ready if pod.uid not in self.states}
+        return [pod for pod in with_previous if pod.revision not in working and self.readers.may_lack_field(pod)]
 
     def pod(self, uid: str) -> Pod | None:
         return next((pod for pod in self.pods if pod.uid == uid), None)
@@ -88,7 +105,7 @@ class FirstPodWatch:
             return _give_up(first, "its first pods were deleted again and again before one had passed")
         if not first.uid:
             return self._fill(first, view, idle_seconds)
-        if pod is None or is_disrupted(pod):
+        if pod is None or is_disrupted(pod) or _yields_to_release(pod, view):
             return self._fill(first._replace(uid="", evict="", evict_uid=""), view, 0.0)
         return self._observe(first, pod, view, idle_seconds)
 
@@ -122,7 +139,7 @@ class FirstPodWatch:
         self.phase = Phase.NOT_EVICTED
         if evicted is None:
             return self._make_room(first, view, idle_seconds)
-        if len(view.ready) < MIN_READY_PODS:
+        if len(view.ready) < MIN_READY_PODS and evicted in view.ready:
             return first._replace(evict="", evict_uid="")
         if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
             hint = "check that safe-control is running, and the pod's Events and disruption budget"
@@ -133,8 +150,8 @@ class FirstPodWatch:
         """Name the pod to evict. A second one is named only after the workload has replaced the last."""
         may_evict = view.is_calm or (not first.steps and idle_seconds >= CALM_SECONDS)
         replaceable = [pod for pod in view.ready if pod.uid not in view.kept]
-        if may_evict and view.can_spare_pod and replaceable:
-            pod = min(replaceable, key=_eviction_order)
+        if candidates := view.stuck or (replaceable if may_evict and view.can_spare_pod else []):
+            pod = min(candidates, key=_eviction_order)
             return first._replace(evict=pod.name, evict_uid=pod.uid, steps=first.steps + 1)
         if view.replicas is not None and view.replicas.obstacle is not None:
             return first._replace(evict="", evict_uid="", outcome="dropped")
@@ -154,6 +171,12 @@ _IN_TIME: Final = f"within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes"
 def _give_up(first: FirstPod, why: str) -> Rollback:
     namespace, kind, name = first.workload.split("/")
     return Rollback(f"{namespace}/{name}: this {kind} has not tried the version: {why}")
+
+
+def _yields_to_release(pod: Pod, view: WorkloadView) -> bool:
+    """Return whether a stuck pod of another template takes over. A first pod that reads the change passes before."""
+    is_done = not view.reads_change(pod) or view.states.get(pod.uid) is HolderState.HEALTHY
+    return is_done and any(each.revision != pod.revision for each in view.stuck)
 
 
 def _has_started(pod: Pod) -> bool:

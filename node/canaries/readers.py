@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from node.canaries.health import Listing
+from node.canaries.updates import is_pending
 from node.model.field_changes import UNREAD, FieldChanges, Reading, unread_field
 from node.rotations.census import Pod, reading_of
 from node.store.records import Record
@@ -12,7 +13,7 @@ class Readers:
     """Decides which pods can prove one version on trial."""
 
     def __init__(self, record: Record, changes: FieldChanges) -> None:
-        self._secret = record.name
+        self._secret, self._written_ms = record.name, record.written_ms
         # The store writes the fields for overlap by itself, and most applications have no use for them.
         self._by_user = changes.without(record.attributes.reserved | record.settled().attributes.reserved)
         self._changes = FieldChanges() if self._by_user == FieldChanges() else changes
@@ -20,6 +21,22 @@ class Readers:
     def includes(self, pod: Pod | None) -> bool:
         """Return whether a pod reads what the version changes. None is a pod that the API server has not listed."""
         return self._changes.are_tried_by(Reading() if pod is None else reading_of(pod, self._secret))
+
+    def waits_for_field(self, pod: Pod) -> bool:
+        """Return whether the pod cannot start until it gets the version, because it names a field that is new."""
+        return (
+            pod.restarts and is_pending(pod) and not self._by_user.added.isdisjoint(reading_of(pod, self._secret).named)
+        )
+
+    def may_lack_field(self, pod: Pod) -> bool:
+        """Return whether a pod without the version may be unready for want of a field that the version adds.
+
+        One that gets all fields starts without it, so only a pod from after the write is suspected.
+        """
+        if pod.status is None or pod.status.ready or pod.status.is_disrupted or not self._by_user.added:
+            return False
+        is_recent = pod.created_ms + 1000 > self._written_ms  # Kubernetes' timestamps have whole seconds
+        return self.waits_for_field(pod) or (is_recent and reading_of(pod, self._secret).gets_all)
 
     def unread(self, listing: Listing) -> dict[str, str]:
         """Return the entries of `Record.skipped` for the written fields that no pod reads."""

@@ -22,6 +22,7 @@ from node.canaries import updates
 from node.canaries.first_pods import FirstPodWatch, WorkloadView, open_vacancy
 from node.canaries.health import HolderState, Listing, PodHealth
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
+from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update
@@ -139,13 +140,18 @@ class StartupStage:
             update.follow(canary, pods, states, listing, now, listing.podless.get(name, ""))
 
     def follow_replicas(
-        self, replicas: Mapping[str, Replicas], reports: Collection[CanaryReport], health: PodHealth, listing: Listing
+        self,
+        replicas: Mapping[str, Replicas],
+        reports: Collection[CanaryReport],
+        health: PodHealth,
+        listing: Listing,
+        readers: Readers | None = None,
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._views = {
-            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept)
+            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept, readers)
             for name, update in self.updates.items()
         }
 
@@ -165,7 +171,7 @@ class StartupStage:
 
     def advance_first_pods(self, canary: Canary, excused: Set[str], now: float) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
-        advanced = []
+        advanced, excused = [], excused | self._giving_way()
         for first in canary.first_pods:
             if first.outcome:
                 advanced.append(first)
@@ -179,13 +185,20 @@ class StartupStage:
                 advanced.append(result)
         return None if tuple(advanced) == canary.first_pods else WorkloadStep(Admission(canary.wave), tuple(advanced))
 
+    def _giving_way(self) -> set[str]:
+        """Return the workloads that could prove nothing, while a release elsewhere is stuck without the version."""
+        stuck = {name for name, view in self._views.items() if view.stuck}
+        if not stuck:
+            return set()
+        return {name for name, view in self._views.items() if not any(map(view.reads_change, view.pods))} - stuck
+
     def _takes_part(self, name: str, excused: Set[str]) -> bool:
         """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
         return name in self._views and name not in excused and self.updates[name].phase not in _WITHOUT_NEW_PODS
 
     def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
         """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
-        known = {first.workload: first for first in canary.first_pods}
+        known, excused = {first.workload: first for first in canary.first_pods}, excused | self._giving_way()
         names = [
             name
             for name, view in self._views.items()

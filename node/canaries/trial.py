@@ -198,7 +198,9 @@ class Trial:
         holders = [holder for report in reports for holder in report.holders]
         if is_complete:
             failing = {uid for report in reports for uid in report.failing}
-            self._unhealthy.update(record, pods, self._health.holders | {holder.uid for holder in holders}, failing)
+            with_version = self._health.holders | {holder.uid for holder in holders}
+            judged = [pod for pod in pods.pods if pod.uid in with_version or not self._readers.waits_for_field(pod)]
+            self._unhealthy.update(record, pods._replace(pods=judged), with_version, failing)
         readers = list(filter(self._readers.includes, pods.pods))
         self._excuses = self._tried or any(self._can_try(record, pod) for pod in readers or pods.pods)
         for pod in pods.pods:
@@ -235,7 +237,7 @@ class Trial:
             workloads = restartable_workloads(record.name, reports, pods, {pod.uid for pod in self._cut_off.lasting})
             self._startup.follow(record, workloads, self._health, pods, now)
             if replicas is not None:
-                self._startup.follow_replicas(replicas, reports, self._health, pods)
+                self._startup.follow_replicas(replicas, reports, self._health, pods, self._readers)
 
     def _follow_bystanders(self, record: Record, pods: Listing, now: float) -> None:
         self._bystanders = Bystanders(record.name, pods.pods)

@@ -35,7 +35,8 @@ def as_optional(volume: Volume) -> Volume:
 def _has_key(source: VariableSource | VolumeSource, fields: Fields, key: str) -> bool:
     """Return whether the secret has this key. Raises RenderError if it does not, and the reference is required."""
     if key not in fields and not source.optional:
-        raise RenderError(f"{source.secret} has no field {key}; run `safe patch {source.secret} --field {key}`")
+        remedy = f"unless a canary is adding it, run `safe patch {source.secret} --field {key}`"
+        raise RenderError(f"{source.secret} has no field {key}; {remedy}")
     return key in fields
 
 

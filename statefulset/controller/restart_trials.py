@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
 from node.model.answers import Canary, FirstPod, Sidecar
 from statefulset.client import merge
 from statefulset.controller import restart_canary, restart_evictions, restart_plan
 from statefulset.controller.restart_api import Namespace
-from statefulset.controller.restart_canary import Candidate
+from statefulset.controller.restart_canary import CLOCK_SKEW_MS, Candidate
 from statefulset.controller.restart_foreign import BACKS_OFF
 from statefulset.controller.restart_pauses import SecretVersion
 from statefulset.controller.restart_plan import Metadata, Workload
 from statefulset.controller.restart_steps import Receipts, RestartSteps, TrialRestart
 from statefulset.controller.restart_versions import Versions
 from statefulset.injector.restart import WORKLOADS, wants_restart
+from statefulset.kube import pod_status
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+
+log = logging.getLogger("safe-control")
 
 
 class CanaryRestarts:
@@ -46,6 +51,8 @@ class CanaryRestarts:
         if pod is None or pod.get("deletionTimestamp") or not wants_restart(pod.get("annotations")):
             return
         workload, receipt = namespace.workload_of(pod), receipts.get(pod["name"])
+        if receipt is not None and self._delete_if_stuck(namespace, workload, pod, receipt, secret, canary):
+            return
         # If the secret was deleted before the canary, the old pods lack what a new one gets.
         cannot_start = "" if receipt is None or canary.absent else restart_plan.cannot_start(receipt)
         if self._steps.is_prevented(namespace, workload, [pod], cannot_start):
@@ -59,6 +66,33 @@ class CanaryRestarts:
             return
         cause = f"so that one new pod tries version {canary.version} of {secret}"
         restart_evictions.evict(namespace, workload, pod, cause, self._steps.obstacles)
+
+    def _delete_if_stuck(
+        self, namespace: Namespace, workload: Workload, pod: Metadata, receipt: Sidecar, secret: str, canary: Canary
+    ) -> bool:
+        """Delete an unready pod that may lack a field which the canary adds, and return whether it was deleted.
+
+        Only a new pod can get that field. This one would hold up its workload's update, and with it the canary.
+        """
+        if workload[0] not in WORKLOADS or merge.is_foreign(receipt, secret) or merge.missing_secrets(receipt):
+            return False
+        if (added_ms := self._versions.added_fields_ms(secret, canary)) is None:
+            return False
+        if not receipt.render and pod_status.ms(pod.get("creationTimestamp")) + CLOCK_SKEW_MS < added_ms:
+            return False
+        try:
+            is_deleted = namespace.delete_if_unready(pod, receipt.serviceaccount)
+        except (ForbiddenError, UnavailableError) as error:
+            self._steps.obstacles.report_refusal(namespace.name, workload, [pod], "this pod cannot be deleted", error)
+            return False
+        if is_deleted:
+            log.info(
+                "pod %s/%s is deleted: it is not Ready without the new fields of %s",
+                namespace.name,
+                pod["name"],
+                secret,
+            )
+        return is_deleted
 
     def admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:
         """Return the names of the service accounts whose workloads may be due for a canary, by namespace."""
@@ -107,13 +141,19 @@ class CanaryRestarts:
         listed_first = {pod["uid"] for pod in namespace.pods}  # only these pods are older than the receipts
         for workload, owned in self._workloads_of(namespace, accounts, (secret, canary.version)).items():
             pods = [pod for pod in owned if pod["name"] in waiting and pod["uid"] in listed_first]
+            skipped_as = skipped.get("/".join((namespace.name, *workload)), "")
+            if skipped_as not in ("unhealthy", "last", "paused"):
+                pods = [
+                    pod
+                    for pod in pods
+                    if not self._delete_if_stuck(namespace, workload, pod, receipts[pod["name"]], secret, canary)
+                ]
             # If the secret was deleted before the canary, the old pods lack what a new one gets.
             obstacles = [restart_plan.cannot_start(receipts[pod["name"]]) for pod in pods if not canary.absent]
             prevented = self._steps.is_prevented(namespace, workload, pods, max(obstacles, default=""))
             if workload[0] in WORKLOADS and (document := self._steps.read(namespace, workload, pods)) is not None:
                 replaceable = [] if prevented else self._steps.replaceable(namespace, workload, document, pods)
                 has_new_pods = any(pod["name"] in started for pod in owned)
-                skipped_as = skipped.get("/".join((namespace.name, *workload)), "")
                 yield Candidate(workload, document, replaceable, has_new_pods, skipped_as)
 
     def _workloads_of(

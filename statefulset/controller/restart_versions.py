@@ -86,6 +86,14 @@ class Versions:
         secret = self._secret(name)
         return {} if secret is None else {entry.workload: entry.reason for entry in secret.skipped or ()}
 
+    def added_fields_ms(self, name: str, canary: Canary) -> int | None:
+        """Return when the version of a canary was written, or None unless it has a field that the previous lacks."""
+        versions = {entry.version: entry for entry in self._history(name)}
+        if (tried := versions.get(canary.version)) is None or (before := versions.get(canary.before)) is None:
+            return None
+        is_added = {field.name for field in tried.fields} - {field.name for field in before.fields}
+        return tried.created_ms if is_added else None
+
     def is_paced(self, name: str, version: int, account: str) -> bool:
         """Return whether a version is one step of a change that continues only when the pods have it.
 

@@ -30,6 +30,7 @@ from . import canary_pages, oracle, report, scenarios
 from .guide import guide
 from .namespace import Namespace, remove_all
 from .neighbours import neighbours
+from .probe_times import probe_times
 
 RANDOM: Final = "random"
 QUICK: Final = (
@@ -41,7 +42,16 @@ QUICK: Final = (
     scenarios.job,
     scenarios.denials,
 )
-SLOW: Final = (scenarios.canary, canary_pages.canary_guide, guide, scenarios.missing, scenarios.sub_path, neighbours)
+SLOW: Final = (
+    scenarios.canary,
+    canary_pages.canary_guide,
+    guide,
+    scenarios.missing,
+    scenarios.sub_path,
+    neighbours,
+    scenarios.new_field,
+    probe_times,
+)
 SCENARIOS: Final = {scenario.__name__.replace("_", "-"): scenario for scenario in (*SLOW, *QUICK)}
 
 

@@ -6,6 +6,7 @@ Each scenario gets its own namespace, which has no Secrets, and raises LabError 
 from __future__ import annotations
 
 import base64
+import json
 import secrets
 import subprocess
 from pathlib import Path
@@ -219,6 +220,19 @@ def canary(namespace: Namespace) -> None:
     done = roll_out(b"second")
     require(done.returncode == 0, f"the good value did not pass: {done.stdout}{done.stderr}")
     namespace.wait("both pods serve the good value", lambda: responses() == [b"second second"] * 2, pause=2)
+
+
+def new_field(namespace: Namespace) -> None:
+    """A field is added with a canary, and the release that reads it is deployed within Helm's default timeout."""
+    namespace.put({"db": {"password": b"first"}})
+    namespace.create(*server("db", replacing("db", notify="restart")))
+    namespace.kubectl("rollout", "status", "deployment/web", f"--timeout={namespace.patience_seconds}s")
+    namespace.put({"db": {"password": b"first", "extra": b"second"}}, canary=True)
+    release = {"containers": [{"name": "web", "env": [from_key("EXTRA", "db", "extra")]}]}
+    namespace.kubectl("patch", "deployment/web", "--patch", json.dumps({"spec": {"template": {"spec": release}}}))
+    namespace.kubectl("rollout", "status", "deployment/web", "--timeout=300s")
+    done = namespace.store.safe("rollout", "status", f"{namespace.name}/db", "--wait")
+    require(done.stdout.splitlines()[-1].startswith("passed: "), f"it did not pass: {done.stderr}{done.stdout}")
 
 
 def server(secret: str, annotations: Any) -> list[Document]:

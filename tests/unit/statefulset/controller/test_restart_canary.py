@@ -6,6 +6,7 @@ import copy
 import dataclasses
 import os
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -379,6 +380,32 @@ def test_only_the_named_pod_is_evicted_and_not_its_successor(api, server, start_
     web.create_pod(1, 2)
     start_control().reconcile()
     assert (web.pods(), web.restarted, api.cluster.denied) == (["web-0", "web-1"], None, [])
+
+
+def add_field_for_release(web, put, ready=False):
+    """Pod 1 is of a release that names a field which only the version on trial has."""
+    put("", fields={"value": "b25l", "extra": "dHdv"}, canary=True)
+    web.create_pod(1, 1, ready)
+    web.sidecars.all[-1] = replace(web.sidecars.all[-1], report=Report(render="db has no field extra", started={}))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("stage", ["first pod", "all pods"])
+def test_pod_that_waits_for_a_new_field_is_replaced(api, server, start_control, put, admit, kind, stage):
+    web = Workload(api, server, kind)
+    add_field_for_release(web, put)
+    order_eviction(web, admit) if stage == "first pod" else admit(1, account="shop/web", restart_stage="all")
+    start_control().reconcile()
+    assert (web.pods(), bool(web.restarted)) == (["web-0"], stage == "all pods")
+    assert not api.cluster.list("", "events", "shop") and not api.cluster.denied
+
+
+def test_ready_pod_that_cannot_render_still_prevents_the_restart(api, server, start_control, put, admit):
+    web = Workload(api, server)
+    add_field_for_release(web, put, ready=True)
+    admit(1, account="shop/web", restart_stage="all")
+    start_control().reconcile()
+    assert (web.pods(), web.restarted) == (["web-0", "web-1"], None)
 
 
 def test_eviction_that_a_budget_forbids_is_reported_and_repeated(api, server, start_control, put, admit):
