@@ -29,8 +29,13 @@ if TYPE_CHECKING:
 _TIMEOUT_SECONDS: Final = 5.0
 
 
-def warn_of_reverts(client: Client, names: Collection[str], *, wrote_fields: bool = False) -> None:
-    """Say what SafeSecrets will revert in these secrets, which the command has just changed."""
+def warn_of_reverts(
+    client: Client, names: Collection[str], *, wrote_fields: bool = False, without_canary: Collection[str] = ()
+) -> None:
+    """Say what SafeSecrets will revert in these secrets, which the command has just changed.
+
+    `without_canary` are those that got a value without a canary, although their SafeSecret may ask for one.
+    """
 
     def find(tunnel: Tunnel) -> Iterator[str]:
         for name, resource in _safe_secrets(tunnel, set(names)):
@@ -38,6 +43,11 @@ def warn_of_reverts(client: Client, names: Collection[str], *, wrote_fields: boo
 
             if text := drift.forecast(resource, _read(client, name), wrote_fields):
                 yield f"warning: {text}"
+            if name in without_canary and (resource.get("spec") or {}).get("canary"):
+                yield (
+                    f"warning: this value goes to all pods untried: `canary: true` in the SafeSecret {name} does not "
+                    "apply to writes with `safe`, which must ask for a canary themselves"
+                )
 
     _note(client, find, "a SafeSecret will revert this")
 
@@ -67,8 +77,11 @@ def warn_of_restored_readers(client: Client, name: str) -> None:
 
 def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
     """Give both warnings for the secrets that `safe apply` has changed."""
+    declared, applied = list(declared), list(applied)
     changed = {secret.name for secret in applied if secret.result != "unchanged"}
-    warn_of_reverts(client, changed, wrote_fields=True)
+    updated = {secret.name for secret in applied if secret.result == "updated"}
+    untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}
+    warn_of_reverts(client, changed, wrote_fields=True, without_canary=untried)
     warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})
 
 

@@ -37,7 +37,7 @@ _LOOKUP_SECONDS: Final = 4.0
 _APPLY_SECONDS: Final = 10.0
 """After this long, `safe apply` starts no further lookup."""
 _MAX_UNREAD_SECRETS: Final = 16
-"""In a larger file, only the secrets with a canary are checked, because each check costs a request."""
+"""In a larger file, only secrets with a canary or generated fields are checked, because each check costs a request."""
 _SIMILAR_SECRETS: Final = 1000
 """How many names of a namespace are searched for a near miss."""
 _LISTING_SECONDS: Final = 10.0
@@ -113,6 +113,14 @@ def warn_of_fields(
     return Listing(stored, consumers, time.monotonic())
 
 
+def warn_of_lost_canary(stored: Secret | None, option: str) -> None:
+    """Warn before a write without a canary replaces the settings of a secret whose rotations have one."""
+    if stored is not None and stored.rotate_canary and not stored.deleted:
+        output.note(
+            f"warning: this turns off the canary for the rotations of {stored.name}; to keep it, write it with {option}"
+        )
+
+
 def warn_of_rotation(client: Client, name: str) -> Consumers | None:
     """Warn of the workloads in which no pod can go first, if the secret's rotations have a canary.
 
@@ -145,13 +153,18 @@ def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, L
     """Do `warn_of_fields` for the secrets of a file, and return the listings of those with a canary by name."""
     listings = {}
     declared, deadline = list(secrets), time.monotonic() + _APPLY_SECONDS
-    checked = [secret for secret in declared if secret.canary or len(declared) <= _MAX_UNREAD_SECRETS]
+    checked = [
+        secret for secret in declared if secret.canary or secret.patterns or len(declared) <= _MAX_UNREAD_SECRETS
+    ]
     for position, secret in enumerate(checked):
         if time.monotonic() > deadline:
             output.note(f"note: it is unknown whether pods read the fields of {len(checked) - position} more secrets")
             break
         sizes = {field: len(value) for field, value in secret.fields.items()}
-        listing = warn_of_fields(client, read_for_put(client, secret.name, canary=False), sizes, canary=secret.canary)
+        stored = read_for_put(client, secret.name, canary=False)
+        if secret.patterns and not (secret.canary or secret.rotate_canary):
+            warn_of_lost_canary(stored, "`canary: true`")
+        listing = warn_of_fields(client, stored, sizes, canary=secret.canary)
         if listing and secret.canary:
             listings[secret.name] = listing
     return listings

@@ -243,9 +243,13 @@ def put(
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     pattern_level.check(client, name, body.patterns)
+    if body.patterns and not canary:
+        write_warnings.warn_of_lost_canary(
+            stored or write_warnings.read_for_put(client, name, canary=False), "--canary"
+        )
     takeover_warnings.check_put(client, name, change, values.given_patterns)
     answer = emptied_fields.send(client, routes.PUT_SECRET, name, body, values.blank)
-    cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
+    cluster_notes.warn_of_reverts(client, [name], wrote_fields=True, without_canary=() if canary else [name])
     cluster_notes.warn_of_readers(client, {name: grants})
     if answer.pruned:
         answers.note_pruned(name)
@@ -329,7 +333,8 @@ def patch(
     generated, blank = (values.given_patterns, values.blank) if values else ((), ())
     takeover_warnings.check_patch(stored, change, generated)
     answer = emptied_fields.send(client, routes.PATCH_SECRET, name, body, blank)
-    cluster_notes.warn_of_reverts(client, [name], wrote_fields=bool(body.fields))
+    untried = [name] if body.fields and not canary else []
+    cluster_notes.warn_of_reverts(client, [name], wrote_fields=bool(body.fields), without_canary=untried)
 
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     _warn_about_applier(client, name, change, answer)

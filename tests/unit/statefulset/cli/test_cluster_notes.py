@@ -78,3 +78,32 @@ def test_a_command_says_what_a_safesecret_will_revert(safe, api, server):
     assert "will revert fields" in safe("rollback", "shop/db").error
     assert "will revert the grant to shop/x" in safe("grant", "shop/db", "shop/x").error
     assert "will revert the deletion" in safe("purge", "shop/db", "--yes").error
+
+
+def test_a_write_says_that_it_skips_the_canary_of_a_safesecret(safe, api, server):
+    safe("put", "shop/db", "--for", "shop/web", stdin=b"1")
+    sealed = seal(server.node.sealing.public, "shop/db", {"value": b"1"})
+    resource = manifest("shop/db", sealed, ("shop/web",), KEPT, "Delete")
+    resource["spec"]["canary"] = True
+    api.cluster.put("raftsafe.io", "safesecrets", resource)
+    warning = "`canary: true` in the SafeSecret shop/db does not apply"
+    for command in (("put", "shop/db"), ("patch", "shop/db"), ("apply", "-f", "-")):
+        assert warning in safe(*command, stdin=b"secrets: {shop/db: {value: a}}").error
+    assert warning not in safe("put", "shop/db", "--canary", stdin=b"2").error
+
+
+@pytest.mark.parametrize(
+    ("command", "turns_it_off"),
+    [
+        (("put", "shop/db", "--generate", "--rotate-every", "30d"), True),
+        (("apply", "-f", "-"), True),
+        (("patch", "shop/db", "--generate", "--rotate-every", "20d"), False),
+        (("put", "shop/db", "--generate", "--rotate-every", "30d", "--canary"), False),
+    ],
+)
+def test_a_write_says_that_it_turns_off_the_canary_of_rotations(safe, command, turns_it_off):
+    assert safe("put", "shop/db", "--generate", "--rotate-every", "30d", "--canary").code == 0
+    done = safe(*command, stdin=b"secrets: {shop/db: {value: {generate: 'bytes:32'}, rotate-every: 30d}}")
+    assert done.code == 0, done.error
+    assert ("turns off the canary for the rotations of shop/db" in done.error) == turns_it_off
+    assert ("through a canary" in safe("get", "shop/db").text) != turns_it_off
