@@ -10,7 +10,7 @@ import functools
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -48,6 +48,7 @@ class _Workload(NamedTuple):
     account: str
     kind: str
     name: str
+    wants_pods: bool = False
 
 
 class ConsumerFinder:
@@ -73,13 +74,16 @@ class ConsumerFinder:
                 listed = await self._census.of(record, with_unscheduled=True)
                 applications = [pod for pod in listed if pod.account != record.attributes.applier]
                 found += await self._describe_pods(record, applications)
-                podless = await self._list_podless(record)
+                podless = await self._list_podless(record, {pod.group for pod in listed})
         except ApiUnavailable as error:
             return Consumers(consumers=tuple(found), error=f"the API server does not list them: {error.reason}")
         except TimeoutError:
             return Consumers(consumers=tuple(found), error="the API server did not list them in time")
         found += [
-            Consumer(namespace=each.namespace, kind=each.kind, workload=each.name, no_first_pod="") for each in podless
+            Consumer(
+                namespace=each.namespace, kind=each.kind, workload=each.name, no_first_pod="", pending=each.wants_pods
+            )
+            for each in podless
         ]
         busy = {pod.account for pod in listed} | {workload.account for workload in podless}
         idle = {grant for grant in record.grants if "*" not in grant} - busy - {record.attributes.applier}
@@ -159,26 +163,29 @@ class ConsumerFinder:
                 reasons[name] = NoFirstPod.BUDGET
         return reasons
 
-    async def _list_podless(self, record: Record) -> list[_Workload]:
-        """List the CronJobs, and the workloads that are scaled to zero, whose pods would get the secret."""
+    async def _list_podless(self, record: Record, with_pods: Set[str]) -> list[_Workload]:
+        """List the CronJobs, and the workloads other than `with_pods`, whose pods would get the secret."""
         found: set[_Workload] = set()
         for namespace in sorted({namespace for namespace, _ in scopes(record.grants)}):
             for kind, group in _API_GROUPS.items():
-                parse = functools.partial(self._parse_podless, record, kind)
+                parse = functools.partial(self._parse_podless, record, kind, with_pods)
                 found.update(await list_objects(self._api, group, f"{kind.lower()}s", namespace, parse))
         return sorted(workload for workload in found if workload.account != record.attributes.applier)
 
-    def _parse_podless(self, record: Record, kind: str, workload: Mapping[str, Any]) -> _Workload | None:
+    def _parse_podless(
+        self, record: Record, kind: str, with_pods: Set[str], workload: Mapping[str, Any]
+    ) -> _Workload | None:
         metadata, spec = workload["metadata"], workload["spec"]
+        is_wanting = kind != "CronJob" and wants_pods(kind, workload)
         if kind == "CronJob":
             spec = spec["jobTemplate"]["spec"]
-        elif wants_pods(kind, workload):
+        elif is_wanting and f"{metadata['namespace']}/{kind}/{metadata['name']}" in with_pods:
             return None
         namespace, template = metadata["namespace"], spec["template"]
         account = template["spec"].get("serviceAccountName") or "default"
         is_granted = policy.is_granted(record.grants, namespace, account)
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
-            return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"])
+            return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"], is_wanting)
         return None
 
 
@@ -216,4 +223,5 @@ def _describe(
         template_unready=(pod.group, pod.revision) not in ready_templates,
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
+        pending=not pod.has_started,
     )

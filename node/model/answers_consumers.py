@@ -17,7 +17,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     """A pod that is granted a secret and requests it, or a workload without pods whose pods would."""
 
     namespace: Annotated[str, doc(f"{HIDDEN} if you may not see it; its names are then placeholders.")]
-    pod: Annotated[str, doc("Empty for a CronJob itself, or a workload that is scaled to zero.")] = ""
+    pod: Annotated[str, doc("Empty for a CronJob itself, or a workload without pods.")] = ""
     kind: Annotated[str, doc("The kind of its workload; Pod if it has none.")]
     workload: str
     notify_kind: Annotated[str, doc("none, signal, http or restart.")] = "none"
@@ -43,6 +43,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     gets_all_fields: Annotated[bool, doc("false: it is assumed to read only named_fields.")] = True
     unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
     probe_seconds: Annotated[int, doc("How long its probes, or its replacement's, can take to show a wrong value.")] = 0
+    pending: Annotated[bool, doc("Its application has not started, or it is a workload that lacks its pods.")] = False
 
     @property
     def reading(self) -> Reading:

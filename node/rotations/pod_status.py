@@ -170,7 +170,7 @@ def probe_times(pod: Object) -> _probes.ProbeTimes:
     starts = [milliseconds((_in_state(state, "running") or {}).get("startedAt")) for state in states]
     started_ms = max(starts) if starts and all(starts) else 0
     # The postStart hooks had ended when the pod became ready. After a later loss of readiness, that says little.
-    ready = next((each for each in status.get("conditions") or () if each["type"] == "Ready"), {})
+    ready: Object = next((each for each in status.get("conditions") or () if each["type"] == "Ready"), {})
     startup = _startup_seconds(states, milliseconds(ready.get("lastTransitionTime"))) if started_ms else None
     return _probes.probe_times(pod["spec"], mains + natives, started_ms, min(startup or 0.0, MAX_OBSERVATION_SECONDS))
 

@@ -13,7 +13,7 @@ from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer, Consumers
 from node.model.evidence import NOTIFY_KINDS, Gap, PodFacts, Proof, proof_of, reported_facts
 from statefulset import output
-from statefulset.client import _slow_probes
+from statefulset.client import _slow_probes, merge
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 MAX_NAMES_SHOWN: Final = 5
 """The number of workloads that one message names."""
-OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
+OLD_STORE: Final = merge.OLD_STORE
 UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store nodes of 0.4.0 or later"
 _FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"

@@ -39,6 +39,8 @@ from statefulset.client.retries import Failure, Stop
 Data = TypeVar("Data")
 Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
+OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
+"""Why an older store does not list pods. No wait would change that."""
 OUTSIDE_WINDOW: Final = f"the applier {APPLIER_OUTSIDE_WINDOW}"
 """Unused, and kept as a released name."""
 
@@ -174,6 +176,12 @@ class Rollout:
     """Whether a pod has tried the version of the running canary, and passed."""
     passed_version: int = 0
     """The last version whose canary is known to have passed, or 0."""
+    unstarted: Sequence[str] = ()
+    """The pods and workloads that are to use the secret, if none of them has started."""
+    refused: Sequence[Standing] = ()
+    """The pods that ask for the secret in vain, if it is granted only to service accounts that have no pod."""
+    is_granted: bool = True
+    """False if the secret is known to be granted to nobody."""
 
     @property
     def is_held(self) -> bool:
@@ -258,7 +266,8 @@ class Rollout:
     def complete(self) -> bool:
         """Whether every counted pod is up to date, no pod can be missing from the list, and nothing holds it back."""
         is_waiting = self.unasked or self.tried or self.is_held or self.locked_out or self.restarting
-        return self.current == len(self.counted) and not is_waiting
+        is_unproved = self.unlisted not in ("", OLD_STORE) or self.unstarted or self.refused
+        return self.current == len(self.counted) and not (is_waiting or is_unproved)
 
     @property
     def expired(self) -> bool:

@@ -12,10 +12,11 @@ restarted. The rollout is then incomplete, and `unaccounted` in --json names the
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from node.model import queries, routes
-from statefulset.client import census, evidence, merge
+from statefulset.client import _no_pods, census, evidence, merge
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
 
@@ -39,10 +40,21 @@ def account(client: Client, rollout: Rollout, *, thorough: bool = False) -> Roll
     For a grant to all namespaces, the user's rights are used only if a member or a pod is missing, or if `thorough` is
     set. Raises ClientError as `ask` does.
     """
-    rollout = _with_census(client, rollout, thorough)
     consumers = evidence.ask_consumers(client, rollout.name)
-    unlisted = "" if rollout.accounted or consumers.consumers else consumers.error
-    return dataclasses.replace(census.apply_consumers(rollout, consumers), unlisted=unlisted)
+    rollout = census.apply_consumers(_with_census(client, rollout, thorough or bool(consumers.error)), consumers)
+    # The user's own list has only running pods, so it does not show that none is expected.
+    is_listed = consumers.consumers or (rollout.accounted and not rollout.unused)
+    rollout = dataclasses.replace(rollout, unlisted="" if is_listed else consumers.error)
+    rollout = _no_pods.with_unstarted(rollout, consumers)
+    return _no_pods.with_refused(rollout, _grants(client, rollout.name)) if rollout.unused else rollout
+
+
+def _grants(client: Client, name: str) -> Sequence[str]:
+    """Return the grants of a secret. If the node that answers does not have it yet, assume the usual one."""
+    try:
+        return client.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local")).data.grants
+    except ClientError:
+        return [f"{name.partition('/')[0]}/*"]
 
 
 def _with_census(client: Client, rollout: Rollout, thorough: bool) -> Rollout:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from node.model import requests, routes
+from node.model import requests, routes, shell
 from node.model.answers import APPLIER_CAUSES, HIDDEN, NOTIFY_DETAIL, Canary, Standing
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import reasons
@@ -80,7 +80,7 @@ def watch(
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             pause = CENSUS_INTERVAL_SECONDS
-        if progress.complete or progress.expired or progress.undone or seconds_left <= 0:
+        if progress.complete or progress.expired or progress.undone or _is_refused(progress) or seconds_left <= 0:
             return progress
         summary = _summarize(progress)
         if story is not None and progress.tried and not progress.is_held:
@@ -95,6 +95,11 @@ def watch(
 def _is_behind(progress: Rollout) -> bool:
     is_waiting = progress.tried or progress.is_held or bool(progress.restarting)
     return is_waiting or any(pod.reason and pod.connected for pod in progress.counted)
+
+
+def _is_refused(progress: Rollout) -> bool:
+    """Return whether pods ask for the secret, and it is certain that none of them will get it."""
+    return bool(progress.refused) and not (progress.unlisted or progress.tried or progress.is_held)
 
 
 def _is_undo_on_its_way(progress: Rollout) -> bool:
@@ -114,6 +119,8 @@ def _summarize(progress: Rollout) -> str:
         waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
     elif progress.restarting and not _on_undone_version(progress):
         waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
+    if progress.unstarted and not progress.tried:
+        waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
     return _summarize_pods(progress) + waiting
 
 
@@ -125,9 +132,7 @@ def _applier_cause(progress: Rollout) -> str:
 def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
     if progress.unused and not (progress.canary and progress.canary.is_replacing_pods):
-        # Only running pods are known. If the store has refused none, the pods may still be waiting to start.
-        advice = "check its grants" if progress.pods else "if one should, check that it has started and is granted it"
-        return f"{subject}: no pod uses this secret; {advice}"
+        return f"{subject}: {_describe_disuse(progress)}"
     pods, canary = progress.counted, progress.canary
     total = output.counted(len(pods), "pod")
     failed = sum(1 for pod in pods if pod.notification_failed)
@@ -143,6 +148,18 @@ def _summarize_pods(progress: Rollout) -> str:
     if undone:
         parts.append(f"{output.counted(len(undone), 'still runs', 'still run')} with the undone version")
     return "; ".join([*parts, *_describe_uncounted(progress)])
+
+
+def _describe_disuse(progress: Rollout) -> str:
+    """Say why no pod has the secret, as far as that is known."""
+    if not progress.is_granted:
+        return "no pod uses this secret, because it is granted to nobody"
+    if progress.unlisted:
+        return "no connected pod uses this secret, and the others could not be listed"
+    if progress.unstarted:
+        return "no pod has it yet"
+    advice = "check its grants" if progress.pods else "if one should, check that it has started and is granted it"
+    return f"no pod uses this secret; {advice}"
 
 
 def _on_undone_version(progress: Rollout) -> list[Standing]:
@@ -309,6 +326,8 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
         )
         output.note("hint: if that does not happen, their Events and `safe doctor` show why")
+    if progress.unstarted and not progress.tried:
+        output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
     if older := [f"{pod.namespace}/{pod.pod}" for pod in progress.init_pods if (pod.version or 0) < progress.version]:
         output.note(f"pods in mode init that may still run with an older version: {few_pods(older, MAX_NAMES_SHOWN)}")
     if not progress.pods and not progress.unused:
@@ -372,11 +391,12 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     \b
     Exit codes:
       0  Every pod that is waited for has the version. This includes a
-         secret without pods, and a canary that no pod could try.
-      1  No pod gets the version any more: it has expired or is deleted,
-         or its canary (`safe put --canary`) was undone.
-      3  Not all pods have it yet, it waits for its applier or for a
-         restart, or the pods of a lost member are not accounted for.
+         secret that is granted to nobody or that no workload asks for,
+         and a canary that no pod could try.
+      1  No pod gets the version: it has expired or is deleted, its canary
+         was undone, or the only pods that ask for it are not granted it.
+      3  Not all pods have it yet, none has started, it waits for its
+         applier or for a restart, or the pods could not all be listed.
     """
     from statefulset.cli._canary_story import CanaryStory
     from statefulset.client import gather_crashes
@@ -393,6 +413,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         _print_rollout(progress, client.connection)
     if progress.unlisted:
         output.note(f"warning: running pods that are not connected may be missing: {progress.unlisted}")
+        output.note("hint: with the permission to list the pods that are granted it, `safe` lists them itself")
     _warn_of_failing_applier(progress)
     _hint_at_holding_applier(progress)
     for failure in failures:
@@ -405,6 +426,11 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         raise ClientError(
             f"{name} has expired: no pod gets it any more", code=reasons.EXPIRED, exit_code=REFUSED, hint=hint
         )
+    if _is_refused(progress):
+        account = f"{progress.refused[0].namespace}/{progress.refused[0].serviceaccount}"
+        hint = f"if that is the right service account: safe grant {name} {shell.names(account)}"
+        message = f"no pod gets {name}: it is not granted to {account}, whose pod asks for it"
+        raise ClientError(message, code=reasons.NOT_GRANTED, exit_code=REFUSED, hint=hint)
     if progress.undone:
         ctx.exit(REFUSED)
     if not progress.complete:

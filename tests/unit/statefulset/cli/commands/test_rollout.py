@@ -161,7 +161,7 @@ def test_pods_that_wait_for_a_grant_are_shown_and_nobody_uses_the_secret(safe, s
     stored.node.sidecars.add("web", {}, **waits)
     result = safe("rollout", "status", "payments/db", "--wait")
     first, _, *rows = result.text.splitlines()
-    assert (result.code, result.error) == (0, "")
+    assert result.code == 1 and "safe grant payments/db payments/other" in result.error
     assert first == "payments/db version 2: no pod uses this secret; check its grants"
     assert [row.split("  ")[-1] for row in rows] == ["not granted (not waited for)"] * 2
     states = [row.split("  ")[-1] for row in safe("sidecars").text.splitlines()[1:]]
