@@ -15,18 +15,16 @@ from __future__ import annotations
 
 import math
 import time
-from collections import Counter
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
 from node.model import requests, routes, shell
-from node.model.answers import APPLIER_CAUSES, HIDDEN, NOTIFY_DETAIL, Canary, Standing
-from sidecar.settings.notify_rule import RESTART_DUE
+from node.model.answers import APPLIER_CAUSES, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, effects, options, parsing, spellings
+from statefulset.cli import _rollout_table, answers, cluster_notes, effects, options, parsing, spellings
 from statefulset.cli.patience import Patience
 from statefulset.client import appliers, canaries
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
@@ -208,89 +206,6 @@ def _describe_uncounted(progress: Rollout) -> list[str]:
     return parts
 
 
-def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
-    """Return a pod's table row: its name, service account, store node, version, and why it is listed.
-
-    A disconnected pod shows when it left, instead of its store node.
-    """
-    why = reasons.ROLLOUT.get(pod.reason, pod.reason) or _describe_canary_health(pod)
-    why = "; ".join(filter(None, (why, _describe_startup_version(pod, progress.tried), _describe_failed_check(pod))))
-    if obstacle := progress.not_restarted.get(f"{pod.namespace}/{pod.pod}"):
-        why += f"; its restart is not waited for: {obstacle}"
-    if kubernetes_node := progress.stranded_on(pod):
-        why = f"its Kubernetes node {kubernetes_node} is NotReady"
-    detail = "" if "until it restarts" in why and pod.detail == NOTIFY_DETAIL + RESTART_DUE else pod.detail
-    return (
-        f"{pod.namespace}/{pod.pod}",
-        pod.serviceaccount,
-        (pod.node or "-") if pod.connected or not pod.node else f"left {output.when(pod.since_ms)}",
-        "-" if pod.version is None else str(pod.version),
-        ": ".join(filter(None, (why, detail))) + ("" if pod.counts else " (not waited for)"),
-    )
-
-
-def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
-    """Describe which version a pod that reads the secret only at startup uses; "" if there is nothing to report."""
-    if not pod.pinned:
-        return ""
-    if pod.started_on_trial:
-        return f"started in the canary and is unhealthy: {pod.unwell}" if pod.well is False else "started in the canary"
-    if pod.in_use == (pod.version or 0):  # the application uses the version that is in its files
-        if not is_canary_running:
-            return ""
-        if pod.tries_at_startup:
-            return "keeps its version during the canary; only a new pod can try the next"
-        return "cannot join the canary: it reads the secret only at startup"
-    if pod.login_ended:
-        return f"uses version {pod.in_use}, whose login has ended, until it restarts"
-    if pod.in_use is None:
-        return "may use an older version until it restarts"
-    return f"uses version {pod.in_use} until it restarts" if pod.in_use else "started without it"
-
-
-def _describe_canary_health(pod: Standing) -> str:
-    """Describe a canary pod's health; "" for any other pod."""
-    if not canaries.is_in_wave(pod):
-        return ""
-    if pod.well is None:
-        return "in the canary, and has not reported healthy yet"
-    return "in the canary and healthy" if pod.well else f"in the canary and unhealthy: {pod.unwell}"
-
-
-def _describe_failed_check(pod: Standing) -> str:
-    """Describe a failed health check that no other part of the pod's row reports; "" if there is none."""
-    if pod.well is not False or canaries.is_in_wave(pod) or pod.started_on_trial or pod.unwell in pod.detail:
-        return ""
-    return f"unhealthy: {pod.unwell}"
-
-
-def _needs_row(pod: Standing, is_canary_running: bool) -> bool:
-    """Return whether there is anything to report about the pod."""
-    return bool(
-        pod.reason
-        or pod.detail
-        or _describe_canary_health(pod)
-        or _describe_startup_version(pod, is_canary_running)
-        or _describe_failed_check(pod)
-    )
-
-
-def _table_rows(progress: Rollout) -> list[tuple[str, ...]]:
-    """Return a row for each pod that needs one. Pods that the user may not see are counted by version and reason."""
-    rows = []
-    hidden_counts: Counter[tuple[str, str]] = Counter()
-    for pod in progress.pods:
-        if not _needs_row(pod, progress.tried):
-            continue
-        row = _row(pod, progress)
-        if pod.namespace == HIDDEN:
-            *_, version, reason = row
-            hidden_counts[version, reason] += 1
-        else:
-            rows.append(row)
-    return rows + [(f"{count} in other namespaces", "-", "-", *cells) for cells, count in sorted(hidden_counts.items())]
-
-
 def _print_untried(progress: Rollout) -> None:
     """Print what the canary has not tried: the whole version, workloads or fields."""
     if progress.untried:
@@ -312,7 +227,7 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     is_recovering = bool(_on_undone_version(progress))  # the summary has said so, and the table names the pods
     if progress.outdated and not is_recovering:
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
-    if rows := _table_rows(progress):
+    if rows := _rollout_table.rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
     if progress.canary is not None and _is_held_up_by_pending_pod(progress, progress.canary):
         output.note(canaries.pending_hint(progress.name, progress.canary))
