@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from node.model.answers import HIDDEN, Canary, CanaryWorkload, Standing
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Standing
 from node.model.evidence import MIN_WAVE_SECONDS, SLOW_PROBES, proof_of, reported_facts
 from statefulset import output
 from statefulset.client import canaries
@@ -112,7 +112,7 @@ class CanaryStory:
         if canary.restarting:
             return {"restart": _restart(rollout, canary)}
         if canary.first_pods:
-            return {first.workload: _first_pod(rollout, first.workload, first.evict) for first in canary.first_pods}
+            return {first.workload: _first_pod(rollout, canary, first) for first in canary.first_pods}
         earlier = self._earlier.union(*(each.pods for key, each in self._stages.items() if key != canary.wave))
         wave = _wave(rollout, canary, earlier)
         return {canary.wave: wave} if wave.lines else {}
@@ -136,9 +136,9 @@ def _wave(rollout: Rollout, canary: Canary, earlier: set[str]) -> _Stage:
     return stage
 
 
-def _first_pod(rollout: Rollout, workload: str, evicted: str) -> _Stage:
-    """Describe the first pod of a workload (namespace/Kind/name). `evicted` is the pod that makes room, if any."""
-    stage = _Stage("first pod")
+def _first_pod(rollout: Rollout, canary: Canary, first: FirstPod) -> _Stage:
+    """Describe the first pod of a workload. An earlier one may still run, if that has given way to a release."""
+    stage, workload, evicted = _Stage("first pod"), first.workload, first.evict
     awaited = next((each for each in rollout.waiting if each.workload == workload), None)
     pods = [pod for pod in _pods_of(workload, rollout) if pod.started_on_trial]
     newest = max(pods, key=lambda pod: pod.since_ms, default=None)
@@ -150,7 +150,7 @@ def _first_pod(rollout: Rollout, workload: str, evicted: str) -> _Stage:
         subject = full_name(newest) if newest else f"a pod of {_name_workloads([workload])}"
         text = f"{stage.label}: {subject} is Ready, and must stay healthy for {_about(awaited.seconds)}"
         stage.lines.append(_Line(("observed", subject), text, awaited.seconds))
-    elif newest is not None and awaited is not None and awaited.reason in ("pending", "starting"):
+    elif newest and awaited and awaited.reason in ("pending", "starting") and newest.since_ms >= canary.since_ms:
         stage.lines.append(_Line(("starting", full_name(newest)), f"{stage.label}: {full_name(newest)} is starting"))
     return stage
 

@@ -55,4 +55,6 @@ def describe_unread(
         why = f"pods read {output.few(sorted(named), MAX_FIELDS_SHOWN)}" if named else "no pod refers to it"
         if is_assumed:
             why = "a pod that gets all fields is assumed not to read a new one"
+        elif canary and changes.added.issuperset(without_match):
+            why += "; if a new release reads it, deploy that now, and its first pod tries it"
         yield f"{subject} the {fields} of {secret}{effect}: {why}"

@@ -138,6 +138,14 @@ class Versions:
         started = (receipt.started or {}).items()
         return {(name, version) for name, version in started if version and version in self._rejected_versions(name)}
 
+    def has_lost_field(self, receipt: Sidecar) -> bool:
+        """Return whether a pod cannot render its files since the undo of a version that had added a field."""
+        for name, version in self.rejected_in(receipt) if receipt.render else ():
+            fields = {entry.version: {field.name for field in entry.fields} for entry in self._history(name)}
+            if fields[version] - fields.get(receipt.placed.get(name, 0), fields[version]):
+                return True
+        return False
+
     def ended_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets whose login has ended for a pod's application, with the versions in the pod's files."""
         account = f"{receipt.namespace}/{receipt.serviceaccount}"

@@ -45,6 +45,7 @@ from statefulset.controller.restart_steps import ACTIVE_SECONDS, Receipts, Resta
 from statefulset.controller.restart_trials import CanaryRestarts
 from statefulset.controller.restart_versions import Versions
 from statefulset.controller.store import Store
+from statefulset.injector.restart import WORKLOADS
 from statefulset.kube import pod_status
 from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -142,6 +143,7 @@ class Restarts:
         if workload[0] == "Job" and not (has_rejected or locked_out):
             return  # it completes with the values that it has
         if self._steps.is_prevented(namespace, workload, outdated.pods, outdated.cannot_start):
+            self._withdraw_release(namespace, receipts, workload, outdated.pods)
             return
         if locked_out and not any(map(self._versions.is_deleted, outdated.versions or ())):
             self._restart_locked_out(namespace, receipts, workload, locked_out)
@@ -150,6 +152,19 @@ class Restarts:
         # If the pods have different versions, the change is still being delivered.
         elif not outdated.mixed and not locked_out:
             self._restart_for_change(namespace, receipts, workload, outdated)
+
+    def _withdraw_release(
+        self, namespace: Namespace, receipts: Receipts, workload: Workload, pods: list[Metadata]
+    ) -> None:
+        """Remove the first pod of a release whose new field was undone. Its replacement waits for the next canary."""
+        lacking = [pod for pod in pods if self._versions.has_lost_field(receipts[pod["name"]])]
+        if len(lacking) != 1 or workload[0] not in WORKLOADS:
+            return
+        if not self._may_recover(namespace.path(workload), receipts, lacking):
+            return
+        if (document := self._steps.read(namespace, workload, lacking)) is not None:
+            (pod,) = lacking
+            self._remove_first_pod(namespace, workload, document, pod, receipts[pod["name"]].serviceaccount)
 
     def _may_recover(self, path: str, receipts: Receipts, pods: list[Metadata]) -> bool:
         """Return whether to replace rejected pods now. Each replacement could try a foreign secret's next canary."""

@@ -163,6 +163,11 @@ def test_nothing_is_said_to_pass_without_proof(wait, polls, outcome):
     assert last.startswith(outcome) and not [line for line in lines if "passed" in line]
 
 
+def test_earlier_first_pod_is_not_taken_for_the_one_that_starts(wait):
+    admitted = running([*KEPT, new("web-d")], "pending", first_pods=[{"workload": WEB}], since_ms=1)
+    assert "is starting" not in "".join(wait([admitted], "--wait", "--timeout", "5")[1])
+
+
 def test_only_a_long_wait_for_a_pod_is_explained(wait):
     assert "NotReady" not in "".join(wait(FIRST_POD[2:3], "--timeout", "1")[1])
     lines = wait(FIRST_POD[2:3], "--wait", "--timeout", "100")[1]

@@ -400,6 +400,17 @@ def test_pod_that_waits_for_a_new_field_is_replaced(api, server, start_control, 
     assert not api.cluster.list("", "events", "shop") and not api.cluster.denied
 
 
+@pytest.mark.parametrize("ready", [True, False])
+def test_undo_removes_the_first_pod_of_a_release_that_needs_the_field(api, server, store, start_control, put, ready):
+    web = Workload(api, server)
+    add_field_for_release(web, put)
+    undo(store, web, ready)
+    receipt = web.sidecars.all[-1]
+    web.sidecars.all[-1] = replace(receipt, report=replace(receipt.report, render="db has no field extra"))
+    start_control().reconcile()
+    assert (web.pods(), web.restarted) == (["web-0"], None)
+
+
 def test_ready_pod_that_cannot_render_still_prevents_the_restart(api, server, start_control, put, admit):
     web = Workload(api, server)
     add_field_for_release(web, put, ready=True)
