@@ -197,10 +197,7 @@ class Trial:
         self._failing_since = {pod: self._failing_since.get(pod, now) for pod in failures}
         holders = [holder for report in reports for holder in report.holders]
         if is_complete:
-            failing = {uid for report in reports for uid in report.failing}
-            with_version = self._health.holders | {holder.uid for holder in holders}
-            judged = [pod for pod in pods.pods if pod.uid in with_version or not self._readers.waits_for_field(pod)]
-            self._unhealthy.update(record, pods._replace(pods=judged), with_version, failing)
+            self._find_unhealthy(record, reports, pods)
         readers = list(filter(self._readers.includes, pods.pods))
         self._excuses = self._tried or any(self._can_try(record, pod) for pod in readers or pods.pods)
         for pod in pods.pods:
@@ -213,6 +210,13 @@ class Trial:
             proof = proof_of(facts_of(record.name, pod)._replace(started_with_value=True))
             self._tried |= proof.tries and self._readers.includes(pod)
             self._unhealthy.acquit(pod)
+
+    def _find_unhealthy(self, record: Record, reports: Sequence[CanaryReport], pods: Listing) -> None:
+        """Note the pods that are unhealthy without the version. One that only waits for a new field is not."""
+        failing = {uid for report in reports for uid in report.failing}
+        with_version = self._health.holders | {holder.uid for report in reports for holder in report.holders}
+        judged = [pod for pod in pods.pods if pod.uid in with_version or not self._readers.waits_for_field(pod)]
+        self._unhealthy.update(record, pods._replace(pods=judged), with_version, failing)
 
     def _can_try(self, record: Record, pod: Pod) -> bool:
         """Return whether the pod was healthy, and it or its replacement is expected to try the version."""

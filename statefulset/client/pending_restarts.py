@@ -19,6 +19,7 @@ from statefulset.client.merge import Rollout, full_name
 _Workload = tuple[str, str, str]
 """Namespace, kind and name."""
 _UNLISTED: Final = "Kubernetes does not list it as a pod that uses the secret"
+_UNNAMED: Final = "it is in another namespace, and does not name the secret"
 _CANNOT_START: Final = "a new pod would wait for a secret that is missing; `safe doctor` names it"
 
 
@@ -77,7 +78,9 @@ def _workload_of(consumer: Consumer) -> _Workload:
 
 
 def _why_kept(consumer: Consumer) -> str:
-    """Return why safe-control does not replace a pod that asks for it, or "" if it does."""
+    """Return why the rollout does not wait for a pod that asks to be replaced, or "" if it does."""
+    if consumer.unnamed:  # or another team could hold the owner's pipeline up
+        return _UNNAMED
     if consumer.kind in JOB_KINDS:
         return "the pod of a Job completes with the value that it has"
     if consumer.kind not in RESTARTABLE_KINDS:

@@ -251,15 +251,7 @@ def put(
     answer = emptied_fields.send(client, routes.PUT_SECRET, name, body, values.blank)
     cluster_notes.warn_of_reverts(client, [name], wrote_fields=True, without_canary=() if canary else [name])
     cluster_notes.warn_of_readers(client, {name: grants})
-    if answer.pruned:
-        answers.note_pruned(name)
-    if ending := effects.describe_rotation_end(answer, canary=canary):
-        output.note(f"note: {ending} {name}; `safe patch` would have kept that")
-    # With an applier, the store keeps the values in use, so the note does not apply.
-    if body.overlap and answer.version > 1 and not (answer.in_progress and answer.in_progress.applier):
-        output.note(f"note: put replaces generated values without overlap; to rotate them: safe rotate {name}")
-    if answer.window_cleared:
-        output.note(f"note: this put removed the validity window of {name}; --keep-window keeps it")
+    _note_what_put_removed(name, body, answer)
     _warn_about_applier(client, name, change, answer)
     times.note_resolved(name)
     if answer.version > 1:
@@ -276,6 +268,18 @@ def put(
         _note_canary(client, name, answer, history, consumers, with_plan=not as_json)
     if answer.version == 1 and not grants and not as_json:
         output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
+
+
+def _note_what_put_removed(name: str, body: requests.Put, answer: Written) -> None:
+    if answer.pruned:
+        answers.note_pruned(name)
+    if ending := effects.describe_rotation_end(answer, canary=body.canary):
+        output.note(f"note: {ending} {name}; `safe patch` would have kept that")
+    # With an applier, the store keeps the values in use, so the note does not apply.
+    if body.overlap and answer.version > 1 and not (answer.in_progress and answer.in_progress.applier):
+        output.note(f"note: put replaces generated values without overlap; to rotate them: safe rotate {name}")
+    if answer.window_cleared:
+        output.note(f"note: this put removed the validity window of {name}; --keep-window keeps it")
 
 
 @click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)

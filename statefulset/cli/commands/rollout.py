@@ -78,21 +78,30 @@ def watch(
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             pause = CENSUS_INTERVAL_SECONDS
-        if progress.complete or progress.expired or progress.undone or _is_refused(progress) or seconds_left <= 0:
+        if _has_ended(progress) or seconds_left <= 0:
             return progress
-        summary = _summarize(progress)
-        if story is not None and progress.tried and not progress.is_held:
-            for line in story.tell(progress, summary, time.monotonic()):
-                output.note(line)
-        elif summary != last_printed:
-            output.note(summary)
-        last_printed = summary
+        last_printed = _print_progress(progress, story, last_printed)
         time.sleep(min(pause, seconds_left))
+
+
+def _print_progress(progress: Rollout, story: CanaryStory | None, last_summary: str) -> str:
+    """Print what has changed since the last poll, and return the present summary."""
+    summary = _summarize(progress)
+    if story is not None and progress.tried and not progress.is_held:
+        for line in story.tell(progress, summary, time.monotonic()):
+            output.note(line)
+    elif summary != last_summary:
+        output.note(summary)
+    return summary
 
 
 def _is_behind(progress: Rollout) -> bool:
     is_waiting = progress.tried or progress.is_held or bool(progress.restarting)
     return is_waiting or any(pod.reason and pod.connected for pod in progress.counted)
+
+
+def _has_ended(progress: Rollout) -> bool:
+    return progress.complete or progress.expired or progress.undone or _is_refused(progress)
 
 
 def _is_refused(progress: Rollout) -> bool:
@@ -217,18 +226,21 @@ def _print_untried(progress: Rollout) -> None:
 
 def _print_rollout(progress: Rollout, connection: Connection) -> None:
     """Print the summary, a table of the pods that need attention, and notes on what is unknown."""
-    from statefulset.client.merge import few_pods
-    from statefulset.client.rollouts import absent_hint
-
     if progress.undone and progress.canary:
         output.say(canaries.describe_canary(progress.canary))
     output.say(_summarize(progress))
     _print_untried(progress)
-    is_recovering = bool(_on_undone_version(progress))  # the summary has said so, and the table names the pods
-    if progress.outdated and not is_recovering:
+    if progress.outdated and not _on_undone_version(progress):  # the summary has counted those
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _rollout_table.rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
+    _note_what_is_awaited(progress)
+    _note_what_is_unknown(progress, connection)
+
+
+def _note_what_is_awaited(progress: Rollout) -> None:
+    from statefulset.client.merge import few_pods
+
     if progress.canary is not None and _is_held_up_by_pending_pod(progress, progress.canary):
         output.note(canaries.pending_hint(progress.name, progress.canary))
     if any(workload.reason == "cut_off" for workload in progress.waiting):
@@ -236,13 +248,19 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
             "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
             f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
         )
-    if progress.restarting and not is_recovering:
+    if progress.restarting and not _on_undone_version(progress):
         output.note(
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
         )
         output.note("hint: if that does not happen, their Events and `safe doctor` show why")
     if progress.unstarted and not progress.tried:
         output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
+
+
+def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
+    from statefulset.client.merge import few_pods
+    from statefulset.client.rollouts import absent_hint
+
     if older := [f"{pod.namespace}/{pod.pod}" for pod in progress.init_pods if (pod.version or 0) < progress.version]:
         output.note(f"pods in mode init that may still run with an older version: {few_pods(older, MAX_NAMES_SHOWN)}")
     if not progress.pods and not progress.unused:
