@@ -72,6 +72,7 @@ jobs:
           - upgrade -- --from e6555295
           - upgrade -- --from 3639166c
           - upgrade -- --from ad9cab23
+          - behavior -- --seed ${{ github.run_id }} --scripts 300 --pods 1500
           - daytwo
           - attacks
           - fuzz -- --guided

@@ -167,7 +167,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--quick", action="store_true", help="use small objects instead of those at the limit")
     parser.add_argument("--only", default="", help="measure the rows whose title matches")
-    parser.add_argument("--release", default="ad9cab23", help="the commit to compare with")
+    parser.add_argument("--release", default=builds.LAST_RELEASE, help="the commit to compare with")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         sources = {"": ROOT}

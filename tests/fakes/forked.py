@@ -21,23 +21,25 @@ import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
-
-from ..checkout import ROOT
+from pathlib import Path
 
 UNUSED = ("dev", "chaos")
 """Commands that are never run through a fork."""
 
 
 class Forking:
-    """The process that forks. Call `stop` when done. It also exits when this process does."""
+    """The process that forks. Call `stop` when done. It also exits when this process does.
 
-    def __init__(self) -> None:
+    It runs the `safe` in `source`, which is this checkout or the files of another commit.
+    """
+
+    def __init__(self, source: Path = Path(__file__).parents[2]) -> None:
         self._control, theirs = socket.socketpair()
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", __name__, str(theirs.fileno())],
-                stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={"PATH": os.environ["PATH"]}, cwd=ROOT,
-                pass_fds=[theirs.fileno()],
+                [sys.executable, "-P", __file__, str(theirs.fileno())],
+                env={"PATH": os.environ["PATH"], "PYTHONPATH": str(source)}, cwd=source,
+                stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, pass_fds=[theirs.fileno()],
             )  # fmt: skip
 
     def run(

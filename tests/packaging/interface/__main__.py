@@ -13,14 +13,15 @@ from typing import Final
 from ...process.upgrade import builds
 from .compare import breaks
 
-_LAST_RELEASE: Final = "ad9cab23"
 _PACKAGES: Final = ("sidecar", "node", "statefulset")
 """Each comes after those that it imports, so that base classes are known."""
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.packaging.interface", description=__doc__)
-    parser.add_argument("--from", dest="release", metavar="COMMIT", default=_LAST_RELEASE, help="default: %(default)s")
+    parser.add_argument(
+        "--from", dest="release", metavar="COMMIT", default=builds.LAST_RELEASE, help="default: %(default)s"
+    )
     release = parser.parse_args().release
     with tempfile.TemporaryDirectory() as folder:
         try:

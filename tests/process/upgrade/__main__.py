@@ -39,6 +39,7 @@ REST: Final = 12.0
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.process.upgrade", description=__doc__)
     parser.add_argument("--from", dest="revision", default=builds.FIRST, metavar="REV", help=f"default: {builds.FIRST}")
+    parser.add_argument("--from-last-release", dest="revision", action="store_const", const=builds.LAST_RELEASE)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--quick", action="store_true", help="less than half of the time")
     options = parser.parse_args()

@@ -15,6 +15,8 @@ FIRST: Final = "c4a5339"
 """The first release."""
 FIRST_CHART: Final = "da1cc55"
 """0.2.0, the first release with a Helm chart."""
+LAST_RELEASE: Final = "ad9cab23"
+"""0.7.0. CI upgrades from it, and compares names and behavior with it."""
 PLACES: Final = frozenset({"site-packages", "dist-packages"})
 MAIN: Final = """\
 import importlib, os, sys
@@ -43,7 +45,7 @@ class Build:
 
 def unpacked(revision: str, folder: Path) -> Path:
     """`folder`, made with the files of `revision` in it. Raises Missing."""
-    archive = _git("archive", "--format=tar", _commit(revision))
+    archive = _git("archive", "--format=tar", full_id(revision))
     folder.mkdir(parents=True)
     subprocess.run(["tar", "-x", "-C", str(folder)], input=archive, check=True)
     return folder
@@ -66,8 +68,8 @@ def of_revision(revision: str, folder: Path) -> Build:
     return Build("old", {name: (str(python), str(source), name) for name in scripts})
 
 
-def _commit(revision: str) -> str:
-    """Its full id. Raises Missing."""
+def full_id(revision: str) -> str:
+    """The ID of its commit. Raises Missing."""
     shallow = _git("rev-parse", "--is-shallow-repository").strip() == b"true"
     try:
         return _git("rev-parse", "--verify", "--end-of-options", f"{revision}^{{commit}}").decode().strip()

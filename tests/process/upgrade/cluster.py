@@ -36,10 +36,13 @@ INSTALLED: Final = "installed a snapshot "
 
 
 class Cluster(DevCluster):
-    """Three nodes of `first` on an identity that it has made too. `folder` is kept: whoever has made it removes it."""
+    """Nodes of `first` on an identity that it has made too. `folder` is kept: whoever has made it removes it."""
 
-    def __init__(self, first: Build, folder: Path, said: Callable[[str], None]) -> None:
-        options = Options(workloads=0, port=0, private=True, restart=False, keep=folder, settings=SETTINGS)
+    rendered = RENDERED
+    """The SAFE_RENDER of each sidecar."""
+
+    def __init__(self, first: Build, folder: Path, said: Callable[[str], None], nodes: int = 3) -> None:
+        options = Options(nodes, workloads=0, port=0, private=True, restart=False, keep=folder, settings=SETTINGS)
         super().__init__(options, said)
         self.builds: dict[str, Build] = {}
         self._first = first
@@ -50,7 +53,7 @@ class Cluster(DevCluster):
     def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Any:
         """The harness asks for a process: it gets the one of the chosen build."""
         build = self.builds.setdefault(name, self._first)
-        more = {} if name in self.names else {"SAFE_RENDER": RENDERED}
+        more = {} if name in self.names else {"SAFE_RENDER": self.rendered}
         return super()._program(name, self._argv(name, build), {**env, **more}, cwd)
 
     def _argv(self, name: str, build: Build) -> tuple[str, ...]:

@@ -1,0 +1,18 @@
+"""The `safe-node` of the commit in PYTHONPATH, whose canaries end only by a command.
+
+Otherwise timing would decide which pod has the value on trial. tests/process/product covers the waves.
+"""
+
+import asyncio
+import sys
+
+from node.__main__ import main
+from node.canaries.driver import CanaryDriver
+
+
+async def stand_still(_driver):
+    await asyncio.Event().wait()
+
+
+CanaryDriver.run = stand_still
+sys.exit(main())
