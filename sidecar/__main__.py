@@ -74,7 +74,7 @@ def _serve(settings: Settings) -> int:
     if memory.swap_is_on():
         _print_message(
             "this Kubernetes node has swap, and memory is not locked, so values may be written to it; see "
-            f"{DOCS}/using.md"
+            f"{DOCS}/clusters.md#requirements"
         )
     memory.limit_resolver_threads()
     from sidecar import client
@@ -90,7 +90,8 @@ def _serve(settings: Settings) -> int:
     if volume.are_symlinks_protected(settings.target):
         _print_message(
             f"SAFE_TARGET {settings.target} is the root of the volume, where only user {os.geteuid()} can follow "
-            f"symlinks: an application that runs as another user needs a subdirectory (subPath); see {DOCS}/using.md"
+            f"symlinks: an application that runs as another user needs a subdirectory (subPath); see "
+            f"{DOCS}/reference/settings.md#without-the-webhook"
         )
     lock_descriptor = volume.lock(settings.target)
     try:

@@ -2,6 +2,8 @@
 
 The memory holds the pod's secrets, so core dumps and debuggers are blocked. A sidecar runs in every pod, so unused
 memory is returned to the kernel. A call that the kernel or the C library does not offer is skipped.
+
+The memory is not locked against swap, because that would not cover the files, and locked memory cannot be released.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ spec:
         - port: 8400
           protocol: TCP
     # Admin API: raftsafe's own pods, and namespaces that have the label for it. A client on the host network needs
-    # another policy: see docs/using.md.
+    # another policy: see docs/clusters.md.
     - from:
         - podSelector:
             matchLabels:

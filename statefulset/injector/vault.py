@@ -8,6 +8,12 @@ share a `suffix`, as in `agent-inject-secret-SUFFIX`.
 
 A *render rule* tells the sidecar to write a file from secrets, as in `raftsafe.io/render`. A secret's *own files* are
 those that it gets without a rule.
+
+In a pod with `raftsafe.io/render`, a Vault file is skipped if it would replace another file, or if
+`raftsafe.io/secrets` is set and omits its secret. A mode that no container could read is ignored.
+
+If `agent-inject` is true but not spelled "true", the regular files stay in /run/secrets/raftsafe unless
+`raftsafe.io/path` is set, and Vault's annotations never restrict the pod's secrets or keep it from starting.
 """
 
 from __future__ import annotations

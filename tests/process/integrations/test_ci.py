@@ -19,7 +19,7 @@ from .control_plane import Store, control_plane
 from .kubelet import as_pod, tls_server
 from .programs import HOST, blocks, need, shell, until
 
-CONFIG, RBAC, GITHUB_TOKEN, WRITE = blocks("beside-secrets.md", "Write from CI")
+CONFIG, RBAC, GITHUB_TOKEN, WRITE = blocks("git.md", "Write from CI")
 KEY = SigningKey()
 CLAIMS = {
     "github": {

@@ -10,7 +10,8 @@ import pytest
 
 from ....fakes.safe_command import IN_SHELL
 
-PAGE = Path(__file__).parents[4] / "docs" / "moving.md"
+PAGE = (Path(__file__).parents[4] / "docs" / "moving.md").read_text("utf-8")
+IMPORTS, _ = PAGE.split("\n## Rename a secret\n")  # test_renaming_page.py runs the rest
 SECRET = "{apiVersion: v1, kind: Secret, metadata: {name: db, namespace: shop}, data: {password: aHVudGVyMg==}}"
 PRINTED = {
     "vault kv get -mount=secret -format=json shop/db": (
@@ -24,7 +25,7 @@ PRINTED = {
     "kubectl get secret db -n shop -o jsonpath={.data.password}": "aHVudGVyMg==",
     "kubectl exec -n shop deploy/api -- cat /opt/vsecm/secrets.json": "hunter2",
 }
-LINES = [line for block in re.findall(r"```sh\n(.*?)```", PAGE.read_text("utf-8"), re.S) for line in block.splitlines()]
+LINES = [line for block in re.findall(r"```sh\n(.*?)```", IMPORTS, re.S) for line in block.splitlines()]
 
 
 @pytest.mark.parametrize("line", LINES)

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/renaming.md verbatim."""
+"""Runs the commands of docs/moving.md that rename a secret, verbatim."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ import yaml
 from ....fakes.safe_command import IN_SHELL
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")]
-PAGE = (Path(__file__).parents[4] / "docs" / "renaming.md").read_text("utf-8")
-BLOCKS = re.findall(r"^```sh\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+PAGE = (Path(__file__).parents[4] / "docs" / "moving.md").read_text("utf-8")
+_, SECTION = PAGE.split("\n## Rename a secret\n")
+BLOCKS = re.findall(r"^```sh\n(.*?)^```", SECTION, re.MULTILINE | re.DOTALL)
 (COPY,) = (block for block in BLOCKS if "safe apply" in block)
 
 

@@ -1,4 +1,4 @@
-"""docs/reference/safesecret.md has the fields of the CRD, and its example is what its commands write."""
+"""docs/git.md has the fields of the CRD, and its example is what its commands write."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from statefulset.controller import reconcile
 from ....fakes.safe_command import IN_SHELL
 
 ROOT = Path(__file__).parents[4]
-PAGE = (ROOT / "docs/reference/safesecret.md").read_text("utf-8")
+PAGE = (ROOT / "docs/git.md").read_text("utf-8")
 (VERSION,) = yaml.safe_load((ROOT / "statefulset/base/crd.yaml").read_text("utf-8"))["spec"]["versions"]
 SCHEMA = VERSION["schema"]["openAPIV3Schema"]["properties"]
 SPEC = SCHEMA["spec"]["properties"]
 TYPES = {"object": "map", "array": "list"}
-COMMANDS, EXAMPLE = re.findall(r"^```\w+\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+COMMANDS, EXAMPLE = re.findall(r"^```\w+\n(.*?)^```", PAGE.partition("\n## Write from CI\n")[0], re.M | re.S)
 
 
 def rows(heading: str) -> list[list[str]]:
