@@ -28,7 +28,7 @@ pytestmark = [
     pytest.mark.skipif("RAFTSAFE_NODE_IMAGE" in os.environ, reason="the way is for images as they are built"),
 ]
 ROOT = Path(__file__).parents[2]
-INSTALL = (ROOT / "docs" / "install.md").read_text("utf-8")
+INSTALL = (ROOT / "docs" / "install.md").read_text("utf-8").partition("\n## Install a release\n")[0]
 ELSEWHERE = ("python3 -m venv", "safe images", "kind load")
 OPERATOR = "monitoring.coreos.com"
 DEFAULT = re.compile(r"\(default\)")

@@ -52,7 +52,7 @@ and `safe-control` have none. A metric that says "whether" is 1 or 0. The `rafts
 [KMS plugin](../kms.md).
 
 No label names a secret, a pod or a user. `secret_namespace` covers the {largest} largest namespaces and the {fullest} nearest
-to a [quota](../teams.md#quotas).
+to a [quota](../access.md#quotas).
 
 | Metric | Type | Labels | Meaning | Used by the [alerts](alerts.md) |
 |---|---|---|---|---|

@@ -112,6 +112,11 @@ def version_notes(text: str) -> list[str]:
     return VERSION_NOTE.findall(" ".join(LINK.sub("", text).split()))
 
 
+def steps_of(page: Path) -> str:
+    """Return a page without the section on releases, which follows the steps in install.md and installs anew."""
+    return page.read_text("utf-8").partition("\n## Install a release\n")[0]
+
+
 def environments() -> set[str]:
     tox = configparser.ConfigParser()
     tox.read(ROOT / "tox.ini", "utf-8")
@@ -189,7 +194,7 @@ def test_the_links_of_the_changelog_work() -> None:
 
 @pytest.mark.parametrize(("page", "words"), MAX_WORDS.items())
 def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
-    assert len((ROOT / page).read_text("utf-8").split()) <= words
+    assert len(steps_of(ROOT / page).split()) <= words
 
 
 @pytest.mark.parametrize(
@@ -202,7 +207,7 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
 
     shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
     assert shown
-    assert set(shown) <= set(code((ROOT / "docs" / guide).read_text("utf-8")))
+    assert set(shown) <= set(code(steps_of(ROOT / "docs" / guide)))
 
 
 def test_the_plain_case_of_the_readme_is_the_test_secret_of_the_installation_guide() -> None:

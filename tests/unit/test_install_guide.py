@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from ..fakes.safe_command import IN_SHELL
-from .test_docs import PAGES, ROOT
+from .test_docs import PAGES, ROOT, steps_of
 
-FIRST_INSTALLATIONS = ("README.md", "docs/releases.md", "docs/internals/testing.md")
+FIRST_INSTALLATIONS = ("README.md", "docs/internals/testing.md")
 APPLIED = re.compile(r"safe install([^|`\n]*)\| kubectl apply")
 
 
 @pytest.mark.extended
 def test_each_step_of_the_installation_guide_keeps_what_the_earlier_ones_added(tmp_path: Path) -> None:
-    page = (ROOT / "docs/install.md").read_text("utf-8").replace("\\\n", "")
+    page = steps_of(ROOT / "docs/install.md").replace("\\\n", "")
     (tmp_path / "kms.yaml").write_text("image: example/plugin:1")
     (chosen,) = re.findall(r"^my_options=\(\) +# for example: (.*)", page, re.MULTILINE)
     added = ["example/plugin:1", "kind: CronJob", "kind: ServiceMonitor"]
@@ -28,7 +28,7 @@ def test_each_step_of_the_installation_guide_keeps_what_the_earlier_ones_added(t
 
 
 def test_a_command_that_changes_an_installation_has_a_place_for_its_options() -> None:
-    texts = {str(page.relative_to(ROOT)): page.read_text("utf-8").replace("\\\n", "") for page in PAGES}
+    texts = {str(page.relative_to(ROOT)): steps_of(page).replace("\\\n", "") for page in PAGES}
     found = [(page, options) for page, text in texts.items() for options in APPLIED.findall(text)]
     later = [(page, options) for page, options in found if page not in FIRST_INSTALLATIONS]
     assert len(later) >= 7

@@ -1,4 +1,4 @@
-"""Follows docs/compromise.md for a pod whose workload has five logins, each with an applier of its own."""
+"""Follows the runbook in docs/audit.md for a pod whose workload has five logins, each with an applier of its own."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .servers import login_variables
 from .shop import ORIGINAL_PASSWORD, Shop, blocks, document, require
 from .workloads import Document
 
-PAGE: Final = (ROOT / "docs" / "compromise.md").read_text("utf-8")
+PAGE: Final = (ROOT / "docs" / "audit.md").read_text("utf-8").partition("\n## After a compromise\n")[2]
 
 
 class Runbook(Shop):
@@ -29,7 +29,7 @@ class Runbook(Shop):
         with tempfile.TemporaryDirectory() as folder:
 
             def follow(step: int) -> str:
-                script = blocks(f"## {step}.", PAGE)[0].replace("--node worker-3", f"--pod shop/{pod}")
+                script = blocks(f"### {step}.", PAGE)[0].replace("--node worker-3", f"--pod shop/{pod}")
                 return self.type(f"cd {shlex.quote(folder)}\n{script.replace('field host', 'field user')}")
 
             follow(1)

@@ -17,7 +17,7 @@ from .manual import block
 from .site import Site
 
 SAFE: Final = (sys.executable, "-m", "statefulset.cli")
-RELEASES: Final = "docs/releases.md"
+RELEASES: Final = "docs/install.md"
 BLOCKS_TIMEOUT: Final = "20m"
 """The manual's `kubectl rollout status` has no timeout of its own."""
 

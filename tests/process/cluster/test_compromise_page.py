@@ -1,4 +1,4 @@
-"""Runs the commands of docs/compromise.md verbatim, against real nodes and sidecars. Only kubectl is faked."""
+"""Runs the runbook in docs/audit.md verbatim, against real nodes and sidecars. Only kubectl is faked."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .conftest import poll
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[3] / "docs" / "compromise.md"
+RUNBOOK = (Path(__file__).parents[3] / "docs" / "audit.md").read_text().partition("\n## After a compromise\n")[2]
 LOGS = "kubectl -n raftsafe logs -l app.kubernetes.io/component=node -c node --tail=-1 --prefix --ignore-errors > "
 
 
@@ -58,7 +58,7 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path):
         assert poll(lambda: sent(cluster) == first | {("job-1", "payments/elsewhere", 1)})
 
         save, cut_off, (ask,), rotate, check = (
-            block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```", PAGE.read_text(), re.M | re.S)
+            block.splitlines() for block in re.findall(r"^```sh\n(.*?)^```", RUNBOOK, re.M | re.S)
         )
         for line in (*save, *cut_off):
             type_(line)

@@ -1,7 +1,7 @@
-"""Types docs/etcd-restore.md and docs/leaving.md with kubectl, against a real API server.
+"""Types docs/etcd-restore.md and the way back in docs/operating.md with kubectl, against a real API server.
 
 There is no kubelet, so the tests call a node's identity keeper and the init container's code themselves. In place of
-restoring etcd, they put the earlier objects back. RAFTSAFE_LEAVING_SECRETS=200 runs leaving.md at full size.
+restoring etcd, they put the earlier objects back. RAFTSAFE_LEAVING_SECRETS=200 moves that many secrets back.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from .programs import ROOT, blocks, need, shell
 
 SECRET, CONFIG_MAP = (f"/api/v1/namespaces/raftsafe/{plural}/{NAME}" for plural in ("secrets", "configmaps"))
 SAVE = (ROOT / "docs/etcd-restore.md").read_text("utf-8").split("```sh\n")[1].partition("```")[0]
+COPY, FIND_WORKLOADS, COMPARE = blocks("operating.md", "Move back to Kubernetes Secrets")
 LEAVING_SECRETS = int(os.environ.get("RAFTSAFE_LEAVING_SECRETS", "5"))
 NAMESPACES = ("till", "bank", "team-7")
 SHAPES = (
@@ -172,10 +173,9 @@ def test_leaving_copies_every_secret_and_overwrites_none(plane, monkeypatch):
             client.change("PUT", f"/v1/secrets/{name}", body={"fields": fields})
         env = store.client_env() | {"KUBECONFIG": plane.kubeconfig}
         shell("safe delete till/gone; safe backup keygen recovery.key; safe backup save last", plane.folder, **env)
-        done = shell(*blocks("leaving.md", "2. Copy the secrets"), plane.folder, **env)
-        (compare,) = blocks("leaving.md", "4. Uninstall")
-        assert shell(compare, plane.folder, **env).stdout == "NOT COPIED: till/old\n"
-        assert shell(f"safe delete till/old >&2\n{compare}", plane.folder, **env).stdout == "true\n"
+        done = shell(COPY, plane.folder, **env)
+        assert shell(COMPARE, plane.folder, **env).stdout == "NOT COPIED: till/old\n"
+        assert shell(f"safe delete till/old >&2\n{COMPARE}", plane.folder, **env).stdout == "true\n"
     assert [line for line in done.stdout.splitlines() if "NOT COPIED" in line] == ["NOT COPIED: till/old"]
     values = {value for _, data in secrets.values() for value in data.values() if len(value) > 8}
     assert not any(value in done.stdout + done.stderr for value in values)
@@ -201,10 +201,10 @@ def test_uninstalling_waits_for_moved_workloads(plane):
             kubectl -n mill patch deployment asleep -p '{json.dumps(spec)}'
             kubectl -n mill patch cronjob monthly -p '{json.dumps({"spec": {"jobTemplate": spec}})}'""")
 
-    (check,) = blocks("leaving.md", "3. Move the workloads back")
     annotate("true")
-    assert plane.shell(check).splitlines() == ["Pod mill/running", "Deployment mill/asleep", "CronJob mill/monthly"]
+    found = plane.shell(FIND_WORKLOADS).splitlines()
+    assert found == ["Pod mill/running", "Deployment mill/asleep", "CronJob mill/monthly"]
     annotate(None)
     plane.http.delete("/api/v1/namespaces/mill/pods/running").raise_for_status()
-    assert plane.shell(check) == "no workload uses raftsafe\n"
-    assert not shell(check, plane.folder, check=False).stdout, "without a cluster, it must not print that"
+    assert plane.shell(FIND_WORKLOADS) == "no workload uses raftsafe\n"
+    assert not shell(FIND_WORKLOADS, plane.folder, check=False).stdout, "without a cluster, it must print nothing"
