@@ -198,11 +198,16 @@ def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("section", "guide"), [("Install in a cluster", "install.md"), ("Move a Helm chart to the store", "helm.md")]
+    ("section", "guide"),
+    [
+        ("Install in a cluster", "install.md"),
+        ("Deliver a secret", "canary.md"),
+        ("Move a Helm chart to the store", "helm.md"),
+    ],
 )
 def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
     def code(text: str) -> list[str]:
-        text = text.replace(' "${my_options[@]}"', "")  # the README installs without options
+        text = text.replace('"${my_options[@]}"', "--restart-workloads")  # the README's example needs this option
         return [re.sub(" +# .*", "", line) for block in FENCE.findall(text) for line in block.splitlines()[1:-1]]
 
     shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
@@ -210,12 +215,10 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
     assert set(shown) <= set(code(steps_of(ROOT / "docs" / guide)))
 
 
-def test_the_plain_case_of_the_readme_is_the_test_secret_of_the_installation_guide() -> None:
-    section = (ROOT / "README.md").read_text("utf-8").split("\n## Deliver a secret\n")[1].partition("\n## ")[0]
-    (put,), annotations = (block.splitlines()[1:-1] for block in FENCE.findall(section))
-    assert f"\n{put} " in (ROOT / "docs" / "install.md").read_text("utf-8")
-    assert len(annotations) == 2
-    assert set(annotations) <= set(map(str.strip, (ROOT / "docs" / "demo.yaml").read_text("utf-8").splitlines()))
+def test_the_readme_checks_a_helm_upgrade_before_it_runs_it() -> None:
+    upgrades = re.findall(r"^helm upgrade .*", (ROOT / "README.md").read_text("utf-8").replace("\\\n", ""), re.M)
+    check, move = upgrades
+    assert check.startswith(move) and check.endswith("| safe doctor -f -")
 
 
 def test_what_does_not_exist_is_found() -> None:

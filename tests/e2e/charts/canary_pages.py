@@ -28,8 +28,23 @@ class Step(NamedTuple):
 
 
 def steps(page: Path) -> list[Step]:
-    found = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", page.read_text("utf-8"), re.MULTILINE)
+    """Return the steps with the sample application. Another test types those with nginx."""
+    text = page.read_text("utf-8").partition("\n## If the application rereads a file\n")[0]
+    found = re.findall(r"^\$ (.+)\n((?:[^$`].*\n)*)", text, re.MULTILINE)
     return [Step(command, output.splitlines()) for command, output in found]
+
+
+def deployment(page: Path) -> str:
+    """Return the commands that start the sample application."""
+    blocks: list[str] = re.findall(r"^```sh\n(.*?)^```", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+    (commands,) = (block for block in blocks if str(SAMPLE) in block)
+    return commands
+
+
+def install_options() -> list[str]:
+    """Return the options with which the README installs the store."""
+    (options,) = re.findall(r"^safe install (.*)\| kubectl apply", README.read_text("utf-8"), re.MULTILINE)
+    return str(options).split()
 
 
 def _comparable(line: str) -> str:
@@ -43,17 +58,15 @@ class Reader:
     def __init__(self, namespace: Namespace, folder: Path) -> None:
         self.namespace, self.folder = namespace, folder
 
-    def deploy(self) -> None:
+    def deploy(self, page: Path) -> None:
         (self.folder / SAMPLE).parent.mkdir(parents=True)
         (self.folder / SAMPLE).write_text(self._renamed((host.ROOT / SAMPLE).read_text("utf-8")))
-        (self.folder / "typo.txt").write_text("secnod")
-        (commands,) = re.findall(r"^```sh\n(.*?)^```", GUIDE.read_text("utf-8"), re.MULTILINE | re.DOTALL)
-        self._shell(commands)
+        self._shell(deployment(page))
         self.wait_for_replicas()
 
     def type(self, step: Step) -> str:
         """Run a command, require the page's output and the exit code that goes with it, and return all output."""
-        code = int(any("was undone" in line for line in step.output))
+        code = int(any(line.startswith("undone: ") for line in step.output))
         printed = self._shell(f"code=0; {{ {step.command}\n}} 2>&1 || code=$?; [ $code = {code} ]")
         say(f"$ {step.command}\n{printed}")
         lines = iter(map(_comparable, printed.splitlines()))
@@ -108,10 +121,10 @@ class Reader:
 
 
 def readme(namespace: Namespace) -> None:
-    """A key with a typo reaches one of three pods, and is undone."""
+    """A wrong key reaches one of three pods, and is undone."""
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
-        reader.deploy()
+        reader.deploy(README)
         reader.try_wrong_key(*steps(README))
 
 
@@ -120,7 +133,7 @@ def canary_guide(namespace: Namespace) -> None:
     wrong, undone, right, passed, history = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
-        reader.deploy()
+        reader.deploy(GUIDE)
         reader.try_wrong_key(wrong, undone)
         reader.type(right)
         reader.type(passed)

@@ -1,4 +1,4 @@
-"""Types the nginx example of docs/applications.md against a real store, four sidecars and four nginx servers.
+"""Types the nginx example of docs/canary.md against a real store, four sidecars and four nginx servers.
 
 The annotations and nginx's configuration come from that page too. The pods share one host here, so each gets
 its own port and directory, and its sidecar finds nginx by a PID file instead of by name.
@@ -38,9 +38,9 @@ pytestmark = [
     pytest.mark.skipif(not NGINX, reason="nginx not found: run tests/process/cluster/install-nginx"),
 ]
 
-PAGE = ROOT / "docs" / "applications.md"
+PAGE = ROOT / "docs" / "canary.md"
 MARKER = "<!-- typed by tests/process/cluster/test_nginx_canary.py -->"
-POD_TEMPLATE, SERVER_BLOCK, _ = blocks("applications.md", "A wrong password in nginx")
+POD_TEMPLATE, SERVER_BLOCK, _ = blocks("canary.md", "If the application rereads a file")
 PODS = ("web-1", "web-2", "web-3", "web-4")
 PASSWORD, TYPO = b"correct-horse", b"correct-house"
 OK, UNAUTHORIZED, NO_RESPONSE = 200, 401, 0
