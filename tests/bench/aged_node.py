@@ -5,6 +5,10 @@
 In each round, new simulated pods (generator/) connect, get a change and are deleted, and new secrets are written and
 purged. Nodes remember some of that for ten minutes, so a shorter run ends before their memory levels off. The exit code
 is 0 whatever the figures are, and 1 if they could not be measured.
+
+Memory levels off because each of these has a limit: the pods that left or connected in the last ten minutes, the
+results of requests, idempotency keys, purged names, recent and refused tokens, and access reviews. They explain most of
+the rise. The rest is mainly freed memory that the allocators still hold.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@
 The pods are simulated (generator/). Each result is printed as soon as it is known, and a table follows at the end. Run
 it on an idle host. The exit code is 0 whatever the figures are, 1 if something could not be measured, and 3 if no
 system is available.
+
+`--profile` samples the nodes, and prints the shares of Python, the kernel and the libraries. It needs root and `perf`.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ nothing. The *classic* pod is the moved one in `mode: classic`, and the *probe* 
 
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 Exit code 0 whatever the figures are, 1 if they could not be measured, 3 if this machine cannot run the lab.
+
+The floor's containers have the real image, resources and security context.
 """
 
 from __future__ import annotations

@@ -5,6 +5,14 @@
 Rows: put, memory, kill, change. They are skipped unless `vault` is on PATH or tests/lab/kms/install has installed it.
 Run it on an idle host; `memory` needs root. The exit code is 0 whatever the figures are, 1 if a row failed,
 and 3 if Vault is missing.
+
+A change costs raftsafe more than a new secret, because it also decrypts the previous version for its content checks,
+and keeps it in the history. In the rows for new secrets, a run's PUTs after the first 5,000 at a node are changes. A
+root token makes Vault's requests cheaper than a token with a policy, and raftsafe has no such token. Every raftsafe
+node validates and encrypts its own clients' requests on one CPU, whereas Vault's active node does all that work on all
+CPUs.
+
+To see where a change spends its time, run `py-spy record --gil` on the leader. No single step dominates.
 """
 
 from __future__ import annotations
