@@ -55,7 +55,7 @@ DECISION_PAUSE_SECONDS: Final = 0.02
 heartbeats meanwhile, so that a report and the decisions on several canaries do not add up to an election timeout.
 """
 MAX_ACTIVE_CANARIES: Final = 32
-"""Canaries that run at one time. Others wait until one of these ends."""
+"""Canaries that run at one time. Others wait until one of these ends, and start oldest first."""
 RESERVED_PER_NAMESPACE: Final = 4
 """Canaries that a namespace may run even beyond MAX_ACTIVE_CANARIES, up to as many again in the whole store."""
 FIRST_REPORT_DELAY_SECONDS: Final = 20.0

@@ -218,7 +218,10 @@ class PodHealth:
                 self._starting_at[pod.full_name] = previous.get(pod.full_name, now)
 
     def may_be_starting(self, pod: str, now: float) -> bool:
-        """Whether a slow start may explain why the application of a pod (namespace/name) cannot be reached."""
+        """Whether a slow start may explain why the application of a pod (namespace/name) cannot be reached.
+
+        A pod without a readiness or startup probe is Ready at once, so it gets only RETRY_SECONDS.
+        """
         return self._listing.is_pending or now - self._starting_at.get(pod, -math.inf) < RETRY_SECONDS
 
     def may_be_shutting_down(self, name: str, failing_since: float) -> bool:

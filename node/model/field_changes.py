@@ -2,6 +2,10 @@
 
 Nothing shows which fields an application uses if its pod gets all of them. It is assumed to read those that the secret
 already had, and none that the version adds, because a mistyped name looks like any other new field.
+
+A pod names fields with `secretKeyRef`, a volume with `items` or `subPath`, `env: db:FIELD`, or an inline template with
+only literal calls such as `secret("db", "FIELD")`. It is then assumed not to read others from its plain files. Removed
+fields count as changed only if the version writes no other.
 """
 
 from __future__ import annotations

@@ -253,7 +253,11 @@ class Record(Stored, frozen=True):
 
     @property
     def last_canary(self) -> Canary | None:
-        """The canary that users see. The cleanup after an undo clears `canary`, but is not a user's next write."""
+        """The canary that users see. The cleanup after an undo clears `canary`, but is not a user's next write.
+
+        The report of an undo still ends if the cleanup writes two versions, or if the version before the canary leaves
+        the history.
+        """
         if self.canary is not None or not self._ends_cleanup_after_undo():
             return self.canary
         *earlier, tried, undo = self.history

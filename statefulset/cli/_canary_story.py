@@ -2,6 +2,9 @@
 
 Pods that reload the secret get it in *waves*. A workload whose pods read it only at startup tries it in a *first pod*,
 and is then restarted. A line says only what a poll has shown, so a stage that ends between two polls has none.
+
+The lines go to standard error. A finished canary is `passed` until the store node that was its leader restarts, and
+`ended` after that, or while that node does not respond.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 or that its canary will restart a whole workload.
 
 These lookups never fail a command. They are skipped for a user who may not read the secret's metadata.
+
+A new field that resembles no other gets no warning if a pod takes all fields, unless the write has a canary.
 """
 
 from __future__ import annotations

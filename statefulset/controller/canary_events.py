@@ -6,6 +6,8 @@ pod, they refer to the secret's SafeSecret, whether or not that exists.
 A *canary* gives a new version of a secret to a growing share of its pods, in *waves*. It is *undone* if the pods are
 returned to the previous version. Each wave, and the undoing, is a *step*. A version is *untried* if its canary ended
 without any pod trying it.
+
+The store is polled, so a step shorter than 5 s may be only in the audit log.
 """
 
 from __future__ import annotations

@@ -275,7 +275,8 @@ class Restarts:
         rejected: Set[str],
     ) -> None:
         """Revert the annotation that the canary's restart set, so that pods from before it keep running. If that would
-        leave an outdated pod other than a first pod, restart the workload again instead.
+        leave an outdated pod other than a first pod, restart the workload again instead. So does a safe-control that
+        was replaced since the canary's restart, because the earlier annotation was only in its memory.
         """
         path = namespace.path(workload)
         moment: str | None = self._now()
