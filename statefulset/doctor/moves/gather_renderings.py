@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from node.model import kube_paths, routes
@@ -37,7 +37,7 @@ def changes(
         read = renderings.read_keys(name, workloads)
         differing = renderings.compare(source.rendering, previous)
         relevant = {key: change for key, change in differing.items() if key in keys and (read is None or key in read)}
-        found[name] = dict(_not_in_store(target, stored, source.rendering, previous, relevant, timeout))
+        found[name] = _not_in_store(target, stored, source.rendering, previous, relevant, timeout)
     return found
 
 
@@ -68,18 +68,23 @@ def _not_in_store(
     previous: Mapping[str, bytes],
     differing: Mapping[str, Change],
     timeout: float,
-) -> Iterator[tuple[str, Change]]:
+) -> dict[str, Change]:
     """Leave out the changes that the store has too. Its values are read only if their sizes allow that."""
     sizes = {each.name: each.size for each in stored.fields}
-    alike = {key for key in differing if differing[key] == "changed" and sizes[key] == len(rendering.values[key])}
-    values = _reveal(target, stored.name, timeout) if alike else {}
-    for key, change in differing.items():
-        if key not in alike:
-            yield key, change
-        elif values is None:  # only a size that has followed the change is evidence
-            yield key, change if key in previous and len(previous[key]) == sizes[key] else "unconfirmed"
-        elif values.get(key) != rendering.values[key]:
-            yield key, change
+    same_size = {key for key in differing if differing[key] == "changed" and sizes[key] == len(rendering.values[key])}
+    values = _reveal(target, stored.name, timeout) if same_size else {}
+
+    def judge(key: str) -> Change | None:
+        """Return the change of one key, or None if the store has it too."""
+        if key not in same_size:
+            return differing[key]
+        if values is not None:
+            return None if values.get(key) == rendering.values[key] else "changed"
+        # The user may not read the values. Only a size that has followed the change is evidence that the store has it.
+        has_previous_size = key in previous and len(previous[key]) == sizes[key]
+        return "changed" if has_previous_size else "unconfirmed"
+
+    return {key: change for key in differing if (change := judge(key))}
 
 
 def _reveal(target: Target, name: str, timeout: float) -> Mapping[str, bytes] | None:
