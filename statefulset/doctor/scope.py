@@ -10,14 +10,16 @@ import msgspec
 
 from node.model.answers import Secret
 from statefulset.client.hung_pods import HungPods
-from statefulset.doctor import readers
 from statefulset.doctor.facts import Document, Facts, Installed, Unknown
 
 _Item = TypeVar("_Item")
 
 
 def only_in(namespace: str, facts: Facts) -> Facts:
-    """Leave out the pods and secrets of other namespaces."""
+    """Leave out the pods and secrets of other namespaces.
+
+    A test fails for a fact that is neither limited here, nor listed there with the reason why it may stay whole.
+    """
 
     def concerns(secret: Secret) -> bool:
         return not {namespace, "*"}.isdisjoint(map(_namespace_of, (secret.name, *secret.grants)))
@@ -28,7 +30,7 @@ def only_in(namespace: str, facts: Facts) -> Facts:
     def is_own(name: str) -> bool:
         return _namespace_of(name) == namespace or name in shared
 
-    facts, quotas = readers.only_in(namespace, facts), facts.quotas
+    quotas = facts.quotas
     if not isinstance(quotas, Unknown):
         own = tuple(each for each in quotas.namespaces if each.namespace == namespace)
         quotas = msgspec.structs.replace(quotas, namespaces=own, store=quotas.store if own else None)
@@ -66,6 +68,7 @@ def _installed(namespace: str, installed: Installed) -> Installed:
         safesecrets=_kept(installed.safesecrets, is_inside),
         failed_creations=_kept(installed.failed_creations, lambda e: e["involvedObject"].get("namespace") == namespace),
         running_pods=_kept(installed.running_pods, lambda pod: pod.namespace == namespace),
+        readers=_kept(installed.readers, lambda reader: f"{namespace}/*" in reader.grants),
         cut_off={pod: cause for pod, cause in installed.cut_off.items() if is_own(pod)},
         client_priorities=_by_name(installed.client_priorities, is_own),
         left_out=[(check, where) for check, where in installed.left_out if where == namespace],

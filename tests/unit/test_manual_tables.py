@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from pathlib import Path
 from types import ModuleType
 
@@ -17,8 +16,11 @@ from statefulset.client import connection, discovery
 from statefulset.controller import secrets, trouble
 from statefulset.controller import settings as of_control
 from statefulset.doctor import findings
+from statefulset.doctor.moves import checks
 from statefulset.identity import start
 from statefulset.injector.annotations import KNOWN
+
+from .statefulset.doctor import healthy
 
 DOCS = Path(__file__).parents[2] / "docs"
 VARIABLE = re.compile("SAFE_[A-Z_]*[A-Z]")
@@ -88,10 +90,20 @@ def test_every_reason_of_an_event_is_a_row() -> None:
     assert {"NotInjected", "Stale", "DeletionRefused"} <= found <= set(names("troubleshooting.md", "Reasons"))
 
 
+def doctor_checks(source: str) -> set[str]:
+    """The names that a module gives to the functions that take the name of a check."""
+    first = r"\b(?:Finding|installation_check)\(\s*(?:check=)?"
+    return set(re.findall(rf'(?:{first}|\babout\([^,()]+,\s*|CHECK(?:: Final)? = )"([^"]+)"', source))
+
+
 def test_every_check_of_the_doctor_is_a_row() -> None:
-    modules = {sys.modules[check.__module__] for check in findings.CHECKS}
-    found = {name for module in modules for name in re.findall(r'Finding\(\s*"([a-z]+)"', text(module))}
-    assert {"quorum", "access"} <= found <= set(names("troubleshooting.md", "Reasons"))
+    sources = [path.read_text("utf-8") for path in Path(findings.__file__).parent.rglob("*.py")]
+    found = {name for source in sources for name in doctor_checks(source)}
+    # A name that reaches a finding in any other way shows when its check runs.
+    found |= {each.check for each in (*findings.examine(healthy.facts()), *checks.skipped("any reason"))}
+    rows = {*names("troubleshooting.md", "Reasons"), *names("reference/doctor.md", "Checks")}
+    assert {"quorum", "access", "images", "appliers", "egress"} <= found
+    assert found - rows == set()
 
 
 def test_troubleshooting_quotes_messages_that_the_product_prints() -> None:
