@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from node.api import context
+from node.api import context, repeats
 from node.api.admin_api import AdminApi
-from node.api.values import decrypt_version
+from node.api.values import comparer, decrypt_version
 from node.backup import rotation
 from node.backup.entry import BackupEntry, settled_version
 from node.backup.plan import RestoreStep, has_released_nothing
@@ -100,11 +100,19 @@ class RestoreCommands:
             notes += _describe_applier(step, existing) + settled_notes
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
+        if keeps := self._way_back(existing, settled):
+            released, trial, settled = (_keeping(puts, keeps) for puts in (released, trial, settled))
         if (released or trial) and (command := _first_that_fits(batch, released + trial + settled, released + settled)):
             return command, notes
         if released:
             notes += ("the version that waited for the applier is too large to restore as well; write it again",)
         return batch(changes=released or settled), notes
+
+    def _way_back(self, existing: Record | None, settled: Sequence[commands.Put]) -> int:
+        """Return the version with the last different value if the restore repeats the settled one, and otherwise 0."""
+        if existing is None or not settled:
+            return 0
+        return repeats.keeping_way_back(existing, settled[-1], comparer(self._api, existing.name)).keeps
 
     def _build_settled(
         self, origin: Origin, step: RestoreStep, saved: BackupEntry, existing: Record | None
@@ -257,6 +265,10 @@ class RestoreCommands:
         )
         restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
         return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms)
+
+
+def _keeping(puts: Sequence[commands.Put], version: int) -> tuple[commands.Put, ...]:
+    return tuple(replace(put, keeps=version) for put in puts)
 
 
 def _first_that_fits(batch: Callable[..., commands.Batch], *choices: tuple[commands.Put, ...]) -> commands.Batch | None:

@@ -149,7 +149,7 @@ def _next_version(secret, fields, kept=None, spared=None, **changes):
     return replace(secret, **{"versions": versions, "canary": None, "deleted": False, **changes})
 
 
-def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False, first=1, born=0, now=0):
+def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False, first=1, born=0, now=0, spares=None):
     """`first`: the version with which a new secret begins. `joins`: it is a patch of the version on trial."""
     kept = ALWAYS if secret is None else secret.trial.window if secret.trial and not canary else secret.window
     window = merged_window(kept, window)
@@ -159,7 +159,7 @@ def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False
         return Secret((Version(first, fields),), grants or frozenset(), window, undecided=grants is None, born=born)
     trial, settled = None, secret.settled()
     is_settled = bool(settled) and settled[0] == fields
-    spared = way_back(secret) if not secret.deleted and (canary or is_settled) else None
+    spared = way_back(secret) if not secret.deleted and (canary or is_settled) else spares
     is_newest = (fields, window) == (secret.current.fields, secret.window) and grants in (None, secret.grants)
     if canary and secret.trial and not secret.deleted and is_newest:
         return secret
@@ -331,6 +331,9 @@ def _restored(saved, there, **new):
             for one in there.versions
         ]
         there = replace(there, versions=tuple(versions))
+        settled = [each.settled() for each in (saved, there)]
+        if all(settled) and settled[0][0] == settled[1][0] and not (there.deleted or there.trial):
+            new = new | {"spares": way_back(there)}
     if saved.trial:
         there = put(there, saved.current.fields, grants=saved.grants, **new)
         there = replace(there, versions=(*there.versions[:-1], replace(there.current, past="tried")), deleted=True)

@@ -149,3 +149,17 @@ def test_restore_says_which_recovery_key_protects_later_backups(safe, saved, tmp
         warning = safe(*restore, *options).error
         assert f"the backup's recovery key {key_id}" in warning and "safe backup keygen FILE --replace" in warning
     assert f"this store's recovery key {key_id}" in safe(*restore).error
+
+
+@pytest.mark.parametrize("in_canary", [False, True])
+def test_restores_of_the_same_value_keep_the_last_different_one(safe, server, saved, tmp_path, in_canary):
+    safe("put", "a/b", stdin=b"newer")
+    if in_canary:
+        safe("put", "a/b", "--canary", stdin=b"on trial")
+    assert safe("backup", "save", str(tmp_path / "newer")).code == 0
+    for _ in range(11):
+        safe("put", "a/b", "--expires", "30d", stdin=b"newer")
+        done = safe("backup", "restore", str(tmp_path / "newer"), "--key", str(tmp_path / "key"), "--replace", "--yes")
+        assert done.code == 0, done.error
+    assert safe("rollback", "a/b", "--to", "1").code == 0
+    assert server.node.value("a/b") == {"value": b"hunter2"}
