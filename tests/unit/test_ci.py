@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import configparser
+import json
+import os
 import re
+import subprocess
+import sys
 
 import pytest
 import yaml
 
 from ..checkout import ROOT
+from ..long.suites import RELEASES, SUITES
+from ..process.upgrade.builds import LAST_RELEASE
 from .test_docs import wrong_links, wrong_names
 
 TOX = configparser.ConfigParser(interpolation=None)
@@ -54,7 +60,7 @@ def workflow(name: str) -> dict:
 
 
 def scheduled_environments() -> set[str]:
-    long_runs = {run.split()[0] for run in workflow("nightly.yml")["jobs"]["long"]["strategy"]["matrix"]["run"]}
+    long_runs = {name for suite in SUITES for name in (suite.environment or suite.name).split(",")}
     return long_runs | set(re.findall(r"tox run -e ([\w-]+)", str(workflow("dependencies.yml"))))
 
 
@@ -80,6 +86,18 @@ def test_the_jobs_on_github_run_each_step_once():
 
 def test_scheduled_workflows_run_those_environments_and_only_ones_that_exist():
     assert set(SCHEDULED_ONLY) <= scheduled_environments() <= set(ENVIRONMENTS)
+
+
+def test_the_nightly_workflow_gets_the_long_suites_without_any_package():
+    steps = workflow("nightly.yml")["jobs"]["list"]["steps"]
+    (arguments,) = re.findall(r"\$\(python3 (.*)\)", steps[-1]["run"])
+    listed = subprocess.run([sys.executable, "-S", *arguments.split()], cwd=ROOT, capture_output=True, check=True)
+    assert json.loads(listed.stdout) == [suite.name for suite in SUITES]
+    assert all(os.access(ROOT / installer, os.X_OK) for suite in SUITES for installer in suite.installers)
+
+
+def test_the_long_suites_upgrade_from_the_last_release():
+    assert RELEASES[-1] == LAST_RELEASE
 
 
 def test_a_scheduled_workflow_runs_the_tests_that_are_marked_nightly():

@@ -1,0 +1,53 @@
+"""The suites that are too long for CI. The nightly workflow and `python -m tests.long` both run this list."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+LAB: Final = "tests/lab/install"
+KMS: Final = "tests/lab/kms/install"
+INTEGRATIONS: Final = "tests/process/integrations/install"
+RELEASES: Final = ("c4a5339", "da1cc55", "4404b8ab", "6b76f071", "e6555295", "3639166c", "ad9cab23")
+"""The commit of each release, oldest first."""
+
+
+@dataclass(frozen=True)
+class Suite:
+    name: str
+    arguments: str = ""
+    """For the test program. `{seed}` is a new number in each run, and `{seeds}` the size of a search."""
+    installers: tuple[str, ...] = ()
+    environment: str = ""
+    """The tox environments, if they differ from the name."""
+    seeds: int = 0
+    python: str = ""
+    """The version of conda-forge's Python. It lacks os.memfd_create and os.pidfd_open, and is run without root."""
+
+
+SUITES: Final = (
+    Suite("e2e", installers=(LAB, KMS)),
+    *(
+        Suite(f"e2e-from-{release}", f"--from {release}", (LAB,), environment="e2e")
+        for release in (RELEASES[0], RELEASES[1], RELEASES[-1])
+    ),
+    Suite("applications", installers=(LAB, INTEGRATIONS)),
+    *(Suite(name, installers=(LAB,)) for name in ("charts", "twins", "healing", "machines", "combined", "release")),
+    Suite("integrations", installers=(LAB, INTEGRATIONS)),
+    Suite("years", installers=(LAB, "tests/process/years/install")),
+    Suite("slow", "--hypothesis-seed {seed}", (LAB, KMS, INTEGRATIONS, "tests/process/cluster/install-nginx")),
+    Suite("unit", "-m 'not slow' --hypothesis-seed {seed}", (LAB, INTEGRATIONS)),
+    Suite("api", "--hypothesis-seed {seed}"),
+    Suite("model", "--hypothesis-seed {seed}"),
+    Suite("product", "--seeds {seeds}", seeds=10),
+    Suite("simulation", "--seeds {seeds} --first 1", seeds=3000),
+    Suite("behavior", "--seed {seed} --scripts {seeds} --pods 1500", (LAB,), seeds=300),
+    Suite("fuzz", "--guided"),
+    *map(Suite, ("exhaustive", "logins", "mutation", "daytwo", "delivery", "canary", "rotation", "soak")),
+    *(Suite(f"upgrade-from-{release}", f"--from {release}", environment="upgrade") for release in RELEASES),
+    *(Suite(f"python-{each}", environment="all,model", python=each) for each in ("3.11", "3.12", "3.13", "3.14")),
+    Suite("lowest"),
+    Suite("benchmarks", installers=(LAB,)),
+    *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "api")),
+    Suite("bench-instructions", "--quick", ("tests/bench/install-valgrind",)),
+)
