@@ -1,6 +1,20 @@
 """Fixtures for the cluster that KUBECONFIG names. A failure prints the state of the cluster.
 
-Progress goes to standard output. docs/internals/testing.md, "A real cluster", lists the requirements.
+Progress goes to standard output. The tests need `kubectl` and cluster admin access. These variables configure them:
+
+- RAFTSAFE_CONTEXT: the kubeconfig's context, if it is not the current one.
+- RAFTSAFE_NODE_IMAGE, RAFTSAFE_CONTROL_IMAGE, RAFTSAFE_SIDECAR_IMAGE: preloaded images. The defaults are the names from
+  statefulset/images/build.
+- RAFTSAFE_BARE_IMAGE: an image with only a static program, `show`, that prints its environment. The default is the node
+  image.
+- RAFTSAFE_STORAGE_CLASS: empty for volumes without a class. The default is a class with three unbound volumes, then the
+  default class, then no volumes.
+- RAFTSAFE_VOLUMES: the maximum number of volumes. Most tests need three, and some five.
+- RAFTSAFE_E2E_NAMESPACE: the namespace that is created for workloads, and deleted afterwards (raftsafe-e2e).
+- RAFTSAFE_PATIENCE: seconds to wait for each condition (300).
+
+Everything that a run creates is labeled raftsafe.io/e2e, and the next run removes any leftovers. Without a package
+index, run `pytest tests/e2e -x -s -rs -o timeout=3600` in an environment with `raftsafe[test]`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Installs a store and uses it. Each test depends on the previous one, and test_troubles.py and test_uninstall.py
 continue from here.
 
-Run it with `tox run -e e2e`. docs/internals/testing.md, "A real cluster", lists the variables.
+Run it with `tox run -e e2e`. conftest.py lists the variables.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """python -m tests.lab.enforcer MACHINE ADDRESSES: enforces NetworkPolicies on one machine. `boot` starts it.
 
 ADDRESSES are the machine's own, separated by commas. The rules stay as they are while the API server is unreachable.
+
+A pod's rules apply from when the kubelet reports its address. Open connections stay open.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Follows docs/databases.md for each database, from a running application and its Kubernetes Secret to a leak.
 
 `web` takes a user and a password from the Secret, `worker` a connection URL, and the CronJob `report` runs each minute.
+
+The server must count no failed login in the move and three rotations. After a `--now` and a restart, it must still
+refuse the original password, and tables and views must have kept their owner.
 """
 
 from __future__ import annotations

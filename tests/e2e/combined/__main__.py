@@ -5,6 +5,8 @@ pairs, unless they are named, and for each pair the members that it affects and 
 repeated, as a script would repeat them. If a lab is running in RAFTSAFE_LAB, the store is installed there. Otherwise, a
 lab is started and removed.
 
+Writes may fail while faults take the majority or the API server, and for 30 s afterwards.
+
 Exit code 1 if an acknowledged write is lost, a pod's file is wrong or 30 s late, an operation never completes, the store
 does not become healthy by itself, or a write or a backup fails although the faults alone have taken neither the
 majority nor the API server. Exit code 3: this machine cannot run the lab.

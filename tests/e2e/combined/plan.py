@@ -1,4 +1,8 @@
-"""Choose the pairs of a run, and their members and timing, from a seed."""
+"""Choose the pairs of a run, and their members and timing, from a seed.
+
+An operation starts at least 5 s after a fault, unless `--delay` is set. A fault that strikes a second member in the
+middle of an operation is not tested: it takes the majority of any three-member store.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Runs the Raft simulation for a range of seeds, and prints each failing one. Replay one with --seeds 1 --first N."""
+"""Runs the Raft simulation for a range of seeds, and prints each failing one. Replay one with --seeds 1 --first N.
+
+Processes, disks, networks and clocks fail, and files are corrupted or deleted. Meanwhile the store scales, replaces
+members, and runs canaries, rotations and purges. Raft's invariants are checked against the disks after each step, and
+the final history must be linearizable.
+"""
 
 from __future__ import annotations
 

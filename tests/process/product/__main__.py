@@ -1,4 +1,9 @@
-"""Compares the whole product with a model that is written from the manual."""
+"""Compares the whole product with a model that is written from the manual.
+
+Random commands run against three nodes and four sidecars, with node and disk failures in between. After each, the
+output, the store, the pods' files, backups and the audit log must match model.py. A failing run is shrunk to a few
+commands.
+"""
 
 import argparse
 import functools

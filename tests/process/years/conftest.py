@@ -1,4 +1,12 @@
-"""One cluster for all tests. Each test leaves it working, so they can run in any order."""
+"""One cluster for all tests. Each test leaves it working, so they can run in any order.
+
+The suite differs from a real cluster in these ways:
+
+- faketime has no effect on Kubernetes. A store is therefore created in the past, and its clock then moves to the
+  present. Until then, its tokens last longer than real ones.
+- It does not wait for the kubelet's renewal of tokens. It renews those that would be due after the stated time.
+- Services carry only the API server's calls of the webhook, and no liveness probe runs.
+"""
 
 from __future__ import annotations
 

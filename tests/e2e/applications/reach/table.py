@@ -1,6 +1,13 @@
 """Measures how many pods a value reaches, for each kind of workload that reads it at startup, and prints the table.
 
 Each row and each twin has its own namespace. They run concurrently, because most of their time is spent waiting.
+
+`--cases` selects rows by name, such as `stateful-8-late` or `killed`. The rows must end as follows:
+
+- A wrong value is undone after one pod of each workload has started with it, and with at most one pod unavailable.
+- If a deployment or a drain removes the first pod, at most two pods start with it, one after the other.
+- With one replica, or a budget that allows nothing, it is undone, and the put and a dry run must warn.
+- A right value passes without a failed request, and with at most one extra restart in each workload.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ notified of it, if a good value does not reach all pods, or if a file is missing
 Meanwhile, a Deployment that reads another secret only at startup gets a canary with each bad value, and with the last
 good one unless there is only one round. safe-control loses its memory at each fault. Exit code 1 also if more than one
 of those pods starts with a bad value, or if more than one is unavailable at a time.
+
+That Deployment is simulated, around real sidecars and the restart logic of safe-control.
 """
 
 from __future__ import annotations
