@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
-import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
@@ -35,8 +34,6 @@ from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 TIMEOUT_SECONDS: Final = 3.5
 """Shorter than the deadline of a request, so that its response can give the cause."""
-_SCHEDULED_TIME: Final = re.compile(r"-\d{8,}$")
-"""What a CronJob appends to its own name, to name a Job."""
 _API_GROUPS: Final = {
     kind: kube_paths.root(kube_paths.workloads(kind).api_version) for kind in ("CronJob", *RESTARTABLE_KINDS)
 }
@@ -197,17 +194,14 @@ def _creation(account: Mapping[str, Any]) -> tuple[str, int]:
 def _describe(
     record: Record, pod: Pod, may_restart: bool, not_replaced: str, ready_templates: set[tuple[str, str]]
 ) -> Consumer:
-    kind, _, name = (pod.workload or pod.owner or f"Pod/{pod.name}").partition("/")
-    if kind == "Job" and _SCHEDULED_TIME.search(name):
-        kind, name = "CronJob", _SCHEDULED_TIME.sub("", name)
     is_init = pods.mode_for(pod.sidecars, record.name) == "init"
     is_settled = record.trying is None and not record.is_held
     reading = reading_of(pod, record.name)
     return Consumer(
         namespace=pod.namespace,
         pod=pod.name,
-        kind=kind,
-        workload=name,
+        kind=pod.kind,
+        workload=pod.group.rpartition("/")[2],
         notify_kind=pod.notify_kind,
         verifies=pod.verifies,
         pinned=is_init or pod.restarts or record.name in pod.variables,

@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
+from node.model._lenient import convert
+from node.model._workload import Metadata
 from sidecar.settings import render_rules, replacement
 from sidecar.settings.replacement import Replacement
 from sidecar.wire import names
@@ -141,15 +143,6 @@ def restarts(pod: Mapping[str, Any], store: str) -> bool:
     return any(rule.split()[:1] == ["restart"] for rule in rules)
 
 
-def owner(pod: Mapping[str, Any]) -> str:
-    """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
-    for reference in pod["metadata"].get("ownerReferences") or ():
-        if reference.get("controller"):
-            group = reference.get("apiVersion", "").rpartition("/")[0]
-            return f"{reference['kind']}{f'.{group}' if '.' in group else ''}/{reference['name']}"
-    return ""
-
-
 def has_probe(pod: Mapping[str, Any]) -> bool:
     """Return whether a container of the application that mounts the secrets has a readiness or startup probe."""
     return bool(_probes(pod))
@@ -245,3 +238,12 @@ def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: s
     asked = (each if isinstance(each, Request) else Request(*each) for each in sidecars)
     modes = {mode for mode, named, excluded in asked if (secret in named if named else secret not in excluded)}
     return "run" if "run" in modes else "init" if modes else ""
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def owner(pod: Mapping[str, Any]) -> str:
+    """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
+    controller = convert(pod["metadata"], Metadata).controller
+    return controller.kind_and_name if controller else ""

@@ -12,6 +12,8 @@ from node.clock import Clock
 from node.delivery import policy
 from node.errors import describe_unexpected
 from node.model import field_reads, kube_paths, pods, weight
+from node.model._lenient import convert
+from node.model._workload import Metadata, Workload
 from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
 from node.model.workloads import restart_mark, restarted_at
@@ -30,8 +32,6 @@ MAX_PAGE_BYTES: Final = object_list.MAX_PAGE_BYTES
 MAX_LISTED_NAMESPACES: Final = 8
 """For a secret that is granted to more namespaces, all pods of the cluster are listed at once."""
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
-_CRON_RUN: Final = re.compile(r"Job/(.+)-\d{8}")
-"""A CronJob names its Jobs after itself and the scheduled minute."""
 _OWNER: Final = re.compile(r"[A-Za-z0-9.-]+/[a-z0-9.-]{1,253}")
 _OTHER_SECRETS: Final = "(others)"
 Item = TypeVar("Item")
@@ -183,16 +183,17 @@ async def list_objects(
     return objects.items
 
 
-def _group(pod: Mapping[str, Any]) -> str:
+def _group(metadata: Metadata) -> str:
     """Return `Pod.group`. A pod can name any owner, so one with an impossible name counts as none."""
-    metadata = pod["metadata"]
-    owner = pod_status.workload(metadata) or pods.owner(pod)
-    if run := _CRON_RUN.fullmatch(owner):
-        owner = f"CronJob/{run[1]}"
-    group = f"{metadata['namespace']}/{owner}"
+    owner = metadata.canary_workload.kind_and_name
+    group = f"{metadata.namespace}/{owner}"
     if len(group) <= MAX_WORKLOAD_CHARACTERS and _OWNER.fullmatch(owner):
         return group
-    return f"{metadata['namespace']}/Pod/{metadata['name']}"
+    return f"{metadata.namespace}/Pod/{metadata.name}"
+
+
+def _short_name(workload: Workload | None) -> str:
+    return weight.shortened(workload.kind_and_name) if workload else ""
 
 
 class Census:
@@ -266,19 +267,19 @@ class Census:
             return known
 
     def _with_details(self, known: Pod, pod: Mapping[str, Any]) -> Pod:
-        metadata = pod["metadata"]
-        labels = metadata.get("labels") or {}
+        metadata = convert(pod["metadata"], Metadata)
+        labels = metadata.labels
         parsed = _ParsedPod(*known)._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
-            workload=weight.shortened(pod_status.workload(metadata)),
+            workload=_short_name(metadata.restartable_workload),
             status=pod_status.parse(pod),
             notify_kind=weight.shortened(pods.notify_kind(pod, self._store)),
-            owner=weight.shortened(pods.owner(pod)),
+            owner=_short_name(metadata.controller),
             has_probe=pods.has_probe(pod),
             probes_only_port=pods.probes_only_port(pod),
-            group=_group(pod),
+            group=_group(metadata),
             revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
             restarted_at=restart_mark(restarted_at(pod)),
             has_started=(pod.get("status") or {}).get("phase") != "Pending",

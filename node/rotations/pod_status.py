@@ -7,6 +7,8 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from node.model import cut_off, pods
+from node.model._lenient import convert
+from node.model._workload import Metadata
 from node.model.evidence import MAX_OBSERVATION_SECONDS
 from node.rotations import _probes
 
@@ -99,22 +101,6 @@ def milliseconds(timestamp: str | None) -> int:
         return round(datetime.fromisoformat(timestamp).timestamp() * 1000) if timestamp else 0
     except ValueError:
         return 0
-
-
-def workload(metadata: Object) -> str:
-    """Return Kind/name of the workload that replaces the pod in a rolling update, or ""."""
-    owner: Object = next(
-        (reference for reference in metadata.get("ownerReferences") or () if reference.get("controller")), {}
-    )
-    kind, name = owner.get("kind"), owner.get("name", "")
-    if not owner.get("apiVersion", "apps/v1").startswith("apps/"):
-        return ""
-    if kind in ("StatefulSet", "DaemonSet"):
-        return f"{kind}/{name}"
-    template_hash = (metadata.get("labels") or {}).get("pod-template-hash")
-    if kind == "ReplicaSet" and template_hash:
-        return f"Deployment/{name.removesuffix(f'-{template_hash}')}"
-    return ""
 
 
 def parse(pod: Object) -> PodStatus | None:
@@ -288,3 +274,12 @@ def _allowed_startup_seconds(container: Object) -> float:
     """Return how long the startup and readiness probes together allow a container to start."""
     probes = (container.get(kind) or {} for kind in ("startupProbe", "readinessProbe"))
     return float(sum(probe.get("initialDelaySeconds", 0) + _probes.failure_seconds(probe) for probe in probes))
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def workload(metadata: Object) -> str:
+    """Return Kind/name of the workload that replaces the pod in a rolling update, or ""."""
+    found = convert(metadata, Metadata).restartable_workload
+    return found.kind_and_name if found else ""

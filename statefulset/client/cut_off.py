@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.model import cut_off, kube_paths
 from node.model import pods as specs
-from node.model.evidence import JOB_KINDS
+from node.model._workload import workload_of
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError
 
@@ -24,7 +24,7 @@ def stays_connected(pod: Document) -> bool:
     That excludes a pod that is not running, is terminating, is on a NotReady Kubernetes node, or belongs to a Job.
     """
     is_running = (pod.get("status") or {}).get("phase") == "Running" and not pod["metadata"].get("deletionTimestamp")
-    return is_running and not pod_status.abandoned(pod) and specs.owner(pod).partition("/")[0] not in JOB_KINDS
+    return is_running and not pod_status.abandoned(pod) and not workload_of(pod["metadata"]).is_job
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

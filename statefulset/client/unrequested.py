@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from node.model import pods as specs
+from node.model._workload import workload_of
 from statefulset import output
-from statefulset.kube import pod_health, pod_status
+from statefulset.kube import pod_status
 
 REMEDY: Final = "annotate the pod template with `raftsafe.io/secrets: (referenced)`, and add any others that it needs"
 _MAX_NAMED: Final = 5
@@ -30,8 +31,8 @@ def readers(pods: Iterable[Mapping[str, Any]], store: str) -> set[Reader]:
         if not pod_status.ended(pod) and (named := specs.named_by_moved_pod(pod, store)) is not None:
             namespace, account = pod["metadata"]["namespace"], pod["spec"].get("serviceAccountName") or "default"
             grants = frozenset({f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"})
-            kind, _, name = pod_health.workload_name(pod["metadata"]).partition(" ")
-            found.add(Reader(f"{kind} {namespace}/{name}", grants, named))
+            workload = workload_of(pod["metadata"])
+            found.add(Reader(f"{workload.kind} {namespace}/{workload.name}", grants, named))
     return found
 
 

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node.model import kube_paths
+from node.model._lenient import convert
+from node.model._workload import Metadata
 from node.model.evidence import JOB_KINDS
 from sidecar.settings.notify_rule import RESTART
 from statefulset.injector.annotations import PREFIX
@@ -27,9 +29,8 @@ def owner(metadata: Mapping[str, Any]) -> tuple[str, str]:
 
     An object declares its own owner, and Kubernetes accepts any name for it. An impossible one counts as none.
     """
-    controllers = (reference for reference in metadata.get("ownerReferences") or () if reference.get("controller"))
-    kind, name = next(((reference["kind"], reference["name"]) for reference in controllers), ("", ""))
-    return (kind, name) if kube_paths.is_object_name(name) else ("", "")
+    found = convert(metadata, Metadata).controller
+    return (found.kind, found.name) if found and kube_paths.is_object_name(found.name) else ("", "")
 
 
 def warnings(metadata: Mapping[str, Any]) -> list[str]:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from node.model import pods, weight
+from node.model._workload import workload_of
 from statefulset.kube import pod_status
 from statefulset.kube.pod_status import Document, ms
 
@@ -83,6 +84,7 @@ class PodHealth(NamedTuple):
 def observe(pod: Document, now_ms: int) -> PodHealth:
     """Summarize a Pod object. With too many variables to keep, it counts as reading every secret only at startup."""
     metadata = pod["metadata"]
+    workload = workload_of(metadata)
     containers, states = _application(pod)
     crashes = [(crash, state) for state in states if (crash := _last_crash(state))]
     last = max((crash for crash, _ in crashes), default=None)
@@ -92,7 +94,7 @@ def observe(pod: Document, now_ms: int) -> PodHealth:
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata.get("uid", ""),
-        workload=weight.shortened(workload_name(metadata)),
+        workload=weight.shortened(f"{workload.kind} {workload.name}"),
         program=hash(str([[container.get(key) for key in ("image", "command", "args")] for container in containers])),
         digests=tuple(map(_digest, states[:_MAX_DIGESTS])),
         reloads=_reloads(pod) and not is_heavy,
@@ -119,17 +121,6 @@ def _application(pod: Document) -> tuple[list[Document], list[Document]]:
     names = {container.get("name") for container in containers}
     states = (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
     return containers, [state for state in states if state["name"] in names]
-
-
-def workload_name(metadata: Document) -> str:
-    """Return the kind and name of the pod's workload, or of the pod if it has none."""
-    owners = (owner for owner in metadata.get("ownerReferences") or () if owner.get("controller"))
-    owner = next(owners, {"kind": "Pod", "name": metadata["name"]})
-    labels = metadata.get("labels") or {}
-    for kind, label in (("Deployment", "pod-template-hash"), ("Rollout", "rollouts-pod-template-hash")):
-        if owner["kind"] == "ReplicaSet" and label in labels:
-            return f"{kind} {owner['name'].removesuffix(f'-{labels[label]}')}"
-    return f"{owner['kind']} {owner['name']}"
 
 
 def _reloads(pod: Document) -> bool:
@@ -165,3 +156,12 @@ def _last_crash(state: Document) -> Crash | None:
     ended_ms = ms(ended.get("finishedAt"))
     started_ms = ms(ended.get("startedAt")) or ended_ms
     return Crash(ended_ms, started_ms, state["name"], ended.get("exitCode", 0), _digest(state))
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def workload_name(metadata: Document) -> str:
+    """Return the kind and name of the pod's workload, or of the pod if it has none."""
+    workload = workload_of(metadata)
+    return f"{workload.kind} {workload.name}"

@@ -13,6 +13,8 @@ from hypothesis import example, given, settings
 from kubernetes.utils import parse_quantity as reference_quantity
 
 from node.model import basic, kube_paths
+from node.model._lenient import convert
+from node.model._workload import Metadata
 from node.rotations import census
 from node.store.canary import FirstPod
 from sidecar.settings.environment import load
@@ -54,9 +56,9 @@ def test_the_pods_of_an_owner_with_a_long_kind_and_group_are_one_workload():
     kind, group = "FlexibleServerActiveDirectoryAdministrator", "dbforpostgresql.azure.platform.example.com"
     owner = {"apiVersion": f"{group}/v1", "kind": kind, "name": "main", "controller": True}
     metadata = {"namespace": "shop", "name": "main-0", "ownerReferences": [owner]}
-    assert census._group({"metadata": metadata}) == f"shop/{kind}.{group}/main"
+    assert census._group(convert(metadata, Metadata)) == f"shop/{kind}.{group}/main"
     owner["apiVersion"], owner["name"] = f"{'g' * 200}.example/v1", "n" * 253
-    assert census._group({"metadata": metadata}) == "shop/Pod/main-0", "a canary could not record this one"
+    assert census._group(convert(metadata, Metadata)) == "shop/Pod/main-0", "a canary could not record this one"
 
 
 @quick

@@ -9,8 +9,9 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from node.model._workload import workload_of
 from statefulset.doctor.moves.objects import dig
-from statefulset.injector import _quota_scopes, restart
+from statefulset.injector import _quota_scopes
 from statefulset.kube import pod_status, scheduling
 
 _ALIASES: Final = {
@@ -35,7 +36,7 @@ class LivePod(NamedTuple):
     """All that is kept of a pod in a namespace with a quota."""
 
     workload: tuple[str, str]
-    """The kind and name of its Deployment or other controller, or else its own."""
+    """The kind and name of its workload."""
     labels: Mapping[str, str]
     charge: Charge
 
@@ -45,10 +46,8 @@ def of_live_pod(pod: Mapping[str, Any]) -> LivePod | None:
     metadata = pod["metadata"]
     if metadata.get("deletionTimestamp") or pod_status.ended(pod):
         return None
-    labels, (kind, name) = metadata.get("labels") or {}, restart.owner(metadata)
-    if kind == restart.REPLICA_SET and (suffix := labels.get("pod-template-hash")):
-        kind, name = "Deployment", name.removesuffix(f"-{suffix}")
-    return LivePod((kind, name) if kind else ("Pod", metadata["name"]), labels, of(pod["spec"]))
+    workload = workload_of(metadata)
+    return LivePod((workload.kind, workload.name), metadata.get("labels") or {}, of(pod["spec"]))
 
 
 def of(spec: Mapping[str, Any]) -> Charge:

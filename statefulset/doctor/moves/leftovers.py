@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from node.model import grants
+from node.model._workload import workload_of
 from node.model.answers import Secret
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
@@ -18,7 +19,7 @@ from statefulset.doctor.moves.prediction import REPLACE, Workload, why_unserved
 from statefulset.doctor.moves.references import Reference
 from statefulset.doctor.moves.scene import LiveSecret, Scene
 from statefulset.injector.annotations import INJECT
-from statefulset.kube import ownership, pod_health, pod_status
+from statefulset.kube import ownership, pod_status
 from statefulset.kube.secret_writers import Writer, writer_of
 
 _DATABASE_IMAGE: Final = re.compile(r"(.*/)?(postgres|postgresql|mysql|mariadb|redis)([:@][^/]*)?")
@@ -36,8 +37,9 @@ def _remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
         owner = source.key
         replaced = Workload(source).replaced
         if source.is_live and source.kind == "Pod":
-            kind, _, name = pod_health.workload_name(source.body["metadata"]).partition(" ")
-            owner, replaced = (kind, source.namespace, name), frozenset()  # the webhook has had its turn
+            workload = workload_of(source.body["metadata"])
+            owner = workload.kind, source.namespace, workload.name
+            replaced = frozenset()  # the webhook has had its turn
             if pod_status.ended(source.body) or _will_be_replaced(source, scene.objects.get(owner)):
                 continue
         for reference in references.find(source):
@@ -55,7 +57,7 @@ def remaining_users(scene: Scene, name: str) -> list[str]:
 def _will_be_replaced(pod: Object, owner: Object | None) -> bool:
     if pod.body["metadata"].get("deletionTimestamp"):
         return True
-    if owner is None or owner.is_live:
+    if owner is None or owner.is_live or owner.kind == "CronJob":  # a run keeps its template
         return False
     return bool(dig(owner.body, "spec", "updateStrategy", "type") != "OnDelete")
 

@@ -205,9 +205,7 @@ def _unchanged(live: Sequence[LivePod]) -> list[_Pods]:
 
 
 def _owns(workload: Workload, pod: LivePod) -> bool:
-    source, (kind, name) = workload.source, pod.workload
-    if source.kind == "CronJob":
-        return kind == "Job" and name.rpartition("-")[0] == source.name and name.rpartition("-")[2].isdigit()
+    source, (_, name) = workload.source, pod.workload
     if source.kind in _BUILT_IN:
         return pod.workload == (source.kind, source.name)
     # The controller of a custom resource may create its pods through any other object.

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from node.model import shell
+from node.model._workload import workload_of
 from sidecar.settings import render_rules
 from statefulset import VERSION, output
 from statefulset.doctor import egress
@@ -20,7 +21,7 @@ from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX
 from statefulset.injector.patch import INJECTED
 from statefulset.installation import DELIVERY_PORT, without_digest
-from statefulset.kube import pod_health, pod_status
+from statefulset.kube import pod_status
 
 ENTRYPOINT: Final = PREFIX + "entrypoint"
 _LAUNCH_FAILURES: Final = {126: "cannot be run", 127: "is not found"}
@@ -192,6 +193,6 @@ def _runs_like(pod: Object, workload: Workload) -> bool:
     """Return whether a pod seems to be the workload's, and has the same entrypoint annotation."""
     return (
         pod.namespace == workload.source.namespace
-        and pod_health.workload_name(pod.body["metadata"]).partition(" ")[2].startswith(workload.source.name)
+        and workload_of(pod.body["metadata"]).name.startswith(workload.source.name)
         and pod.annotations.get(ENTRYPOINT) == workload.annotations[ENTRYPOINT]
     )
