@@ -23,6 +23,7 @@ from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
 from node.model import cut_off, kube_paths, pods
+from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
@@ -172,13 +173,11 @@ class ConsumerFinder:
     def _parse_podless(
         self, record: Record, kind: str, with_pods: Set[str], workload: Mapping[str, Any]
     ) -> _Workload | None:
-        metadata, spec = workload["metadata"], workload["spec"]
+        metadata = workload["metadata"]
         is_wanting = kind != "CronJob" and wants_pods(kind, workload)
-        if kind == "CronJob":
-            spec = spec["jobTemplate"]["spec"]
-        elif is_wanting and f"{metadata['namespace']}/{kind}/{metadata['name']}" in with_pods:
+        if is_wanting and f"{metadata['namespace']}/{kind}/{metadata['name']}" in with_pods:
             return None
-        namespace, template = metadata["namespace"], spec["template"]
+        namespace, template = metadata["namespace"], template_of(kind, workload)
         account = template["spec"].get("serviceAccountName") or "default"
         is_granted = policy.is_granted(record.grants, namespace, account)
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):

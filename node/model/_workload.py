@@ -6,6 +6,8 @@ ReplicaSet between them.
 
 from __future__ import annotations
 
+import functools
+import operator
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -101,3 +103,13 @@ def _cron_job_of(owner: Workload, first_minute: int) -> Workload | None:
 def workload_of(metadata: Mapping[str, Any]) -> Workload:
     """Return the workload of a pod with this metadata."""
     return convert(metadata, Metadata).workload
+
+
+def template_path(kind: str) -> tuple[str, ...]:
+    """Return the keys that lead to the pod template of a workload. Most custom resources follow the Deployment."""
+    return ("spec", "jobTemplate", "spec", "template") if kind == "CronJob" else ("spec", "template")
+
+
+def template_of(kind: str, workload: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the pod template of a workload. Raises KeyError."""
+    return functools.reduce(operator.getitem, template_path(kind), workload)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from node.model._workload import template_of, template_path
 from statefulset.injector import amounts, restart, tools
 from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
 from statefulset.injector.pods import Pod, deep_copy
@@ -26,12 +27,11 @@ Document = dict[str, Any]
 
 def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mapping[str, Any]]) -> Pod:
     """Returns a pod of the workload, in a namespace with these LimitRanges and ResourceQuotas."""
-    workload_spec = workload["spec"]["jobTemplate"]["spec"] if kind == "CronJob" else workload["spec"]
-    template = deep_copy(workload_spec["template"])
+    template = deep_copy(template_of(kind, workload))
     owner = {"kind": kind, "name": workload["metadata"].get("name", ""), "controller": True}
     metadata = {**(template.get("metadata") or {}), "ownerReferences": [owner]}
     spec = template["spec"]
-    _add_pvc_volumes(spec, workload_spec.get("volumeClaimTemplates") or ())
+    _add_pvc_volumes(spec, workload["spec"].get("volumeClaimTemplates") or ())
     _mount_token(spec)
     _default_requests(spec)
     _apply_limit_ranges(spec, policies)
@@ -42,7 +42,7 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     """Yield a warning for annotations that have no effect because of where they are, or of how pods are updated."""
     annotations = pod["metadata"].get("annotations") or {}
     inject = annotations.get(INJECT, (pod["metadata"].get("labels") or {}).get(INJECT))
-    template = "spec.jobTemplate.spec.template" if kind == "CronJob" else "spec.template"
+    template = ".".join(template_path(kind))
     if misplaced := _own_settings(workload) - annotations.keys() - ({INJECT} if inject else set()):
         yield f"no effect on the {kind} itself; move to {template}.metadata.annotations: {', '.join(sorted(misplaced))}"
     if inject is None and (ignored := _POD_ANNOTATIONS & annotations.keys()):

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Literal
 
+from node.model import _workload
+
 FieldPath = tuple[str | int, ...]
 """The keys and list positions that lead to a field."""
 Key = tuple[str, str, str]
@@ -90,7 +92,7 @@ class Object:
             return ()
         if self.nested_templates:
             return self.nested_templates[0]
-        path = ("spec", "jobTemplate", "spec", "template") if self.kind == "CronJob" else ("spec", "template")
+        path = _workload.template_path(self.kind)
         return path if dig(self.body, *path, "spec", "containers") else None
 
     @property
