@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal, get_args
 
 from msgspec import Meta
 
+from node.model import _quantity
 from node.model.basic import END, LABEL, MAX_INT, Count
 
 Resource = Literal["secrets", "bytes"]
@@ -27,9 +28,6 @@ MAX_LIMITS: Final = 4096
 NEARLY_FULL: Final = 0.8
 """The fraction of a limit at which doctor and the alerts start to warn."""
 
-_UNITS: Final = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
-
-
 _LIMIT: Final = f"([0-9]{{1,16}}([kMG]|[KMG]i)?|{UNLIMITED})"
 QUOTA: Final = re.compile(f",*(secrets={_LIMIT}(,+bytes={_LIMIT})?|bytes={_LIMIT}(,+secrets={_LIMIT})?)?,*")
 """The syntax that parse_quota accepts, for the Helm chart's schema."""
@@ -39,10 +37,10 @@ def parse_limit(text: str) -> Limit:
     """Parse a limit such as `500`, `64Mi` or `unlimited`. Raises ValueError."""
     if text == UNLIMITED:
         return UNLIMITED
-    match = re.fullmatch(r"([0-9]{1,16})(|[kMG]|[KMG]i)", text)
-    if match is None or (limit := int(match[1]) * _UNITS[match[2]]) > MAX_INT:
+    limit = _quantity.parse(text) if re.fullmatch(_LIMIT, text) else None
+    if limit is None or limit > MAX_INT:
         raise ValueError("expected an integer such as 500 or 64Mi, or unlimited")
-    return limit
+    return int(limit)
 
 
 def parse_quota(text: str) -> dict[Resource, Limit]:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, fields
 from fractions import Fraction
 from typing import Any, Final
 
+from node.model import _quantity
 from sidecar.settings import render_rules, replacement
 from sidecar.settings.render_rules import RenderRule
 from sidecar.wire.names import is_secret
@@ -47,14 +48,6 @@ MAX_SIZE_BYTES: Final = 256 << 20
 """The maximum volume size. The files count toward the sidecar's memory, and configuration is never this large."""
 _MAX_OBJECT_BYTES: Final = 3 << 20
 
-_QUANTITY = re.compile(r"\+?([0-9]{1,99}(?:\.[0-9]{0,99})?|\.[0-9]{1,99})([KMGTPE]i|[numkMGTPE]?|[eE][+-]?[0-9]{1,3})")
-_UNIT: Final = {
-    **{
-        unit: Fraction(10) ** (3 * power)
-        for power, unit in enumerate(("n", "u", "m", "", "k", "M", "G", "T", "P", "E"), -3)
-    },
-    **{f"{unit}i": Fraction(1024) ** power for power, unit in enumerate("KMGTPE", 1)},
-}
 MAX_QUANTITY: Final = 1 << 50
 """An upper bound that exceeds any resource of any Kubernetes node."""
 _NOT_A_QUANTITY: Final = "a number of bytes, for example 16Mi"
@@ -175,15 +168,10 @@ class Options:
 
 
 def parse_quantity(text: str) -> Fraction:
-    """Parse a Kubernetes quantity such as 16Mi, 0.5, 250m, 1e3 or 0. Raises ValueError.
-
-    https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/
-    """
-    if not (match := _QUANTITY.fullmatch(text)):
+    """Parse a quantity without a minus sign, such as 16Mi or 0. Raises ValueError."""
+    if (amount := _quantity.parse(text)) is None or amount.is_signed():
         raise ValueError(_NOT_A_QUANTITY)
-    unit = match[2]
-    # A suffix that is not a unit is an exponent, such as e3.
-    return Fraction(match[1]) * (_UNIT[unit] if unit in _UNIT else Fraction(10) ** int(unit[1:]))
+    return Fraction(amount)
 
 
 def parse_bytes(text: str) -> int:

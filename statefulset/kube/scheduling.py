@@ -14,11 +14,11 @@ import collections
 import dataclasses
 import datetime
 import json
-import re
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 from typing import Any, Final
 
+from node.model import _quantity
 from node.model.labels import holds
 from node.model.labels import selects as selects  # noqa: PLC0414  # it is released under this name too
 from statefulset.kube import pod_status
@@ -30,17 +30,11 @@ OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
 ZONE: Final = "topology.kubernetes.io/zone"
 _CORDON: Final = "node.kubernetes.io/unschedulable"
 _DRIVERS: Final = "csi.volume.kubernetes.io/nodeid"
-_QUANTITY: Final = re.compile(r"([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)(|[numkMGTPE]|[KMGTPE]i)")
-_UNITS: Final = {
-    **{unit: Decimal(1000) ** power for power, unit in enumerate(("n", "u", "m", "", *"kMGTPE"), -3)},
-    **{f"{unit}i": Decimal(1024) ** power for power, unit in enumerate("KMGTPE", 1)},
-}
 
 
 def quantity(text: object) -> Decimal:
     """Parse a quantity that the API server has validated, such as 100m or 4Gi. A missing one is 0."""
-    match = _QUANTITY.fullmatch(str(text))
-    return Decimal(match[1]) * _UNITS[match[2]] if match else Decimal(0)
+    return _quantity.parse(str(text)) or Decimal(0)
 
 
 def seconds(timestamp: str | None) -> float:
