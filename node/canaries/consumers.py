@@ -23,13 +23,13 @@ from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
 from node.model import cut_off, kube_paths, pods
+from node.model._pod import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
 from node.model.workloads import wants_pods
 from node.rotations.census import Census, Pod, list_objects, probes_of, reading_of, scopes
-from node.rotations.pod_status import milliseconds
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 

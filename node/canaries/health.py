@@ -22,8 +22,8 @@ from node.canaries.holders import Holder
 from node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
 from node.model.evidence import MAX_OBSERVATION_SECONDS, PodFacts
 from node.model.pods import mode_for
+from node.rotations._health import Health
 from node.rotations.census import Pod, probes_of
-from node.rotations.pod_status import PodStatus
 from node.store.canary import admission_index
 from node.store.records import Record
 
@@ -107,7 +107,7 @@ class _Baseline:
     running_since: float | None = None
     ready_since: float | None = None
 
-    def reset(self, status: PodStatus) -> None:
+    def reset(self, status: Health) -> None:
         """Start again from the present status, because the version has not caused it."""
         self.was_ready, self.crashes = False, status.crashes
         self.running_since = self.ready_since = None
@@ -204,7 +204,7 @@ class PodHealth:
             if present != self._baselines.get(pod.uid) and not admission_index(record.name, canary, pod.full_name):
                 self._baselines[pod.uid] = present
 
-    def _note_starting(self, listed: Iterable[tuple[Pod, PodStatus]], wave_began_ms: int, now: float) -> None:
+    def _note_starting(self, listed: Iterable[tuple[Pod, Health]], wave_began_ms: int, now: float) -> None:
         """Record when each pod was last seen starting, for `may_be_starting`.
 
         A pod that became Ready in this wave counts too, because it may have done so just before this leader was
@@ -307,7 +307,7 @@ class PodHealth:
         is_late = self._held[uid].seen_at - self._first_start_at > OBSERVATION_SECONDS
         return is_late and self._baselines[uid].started_with_it
 
-    def _baseline(self, pod: Pod, status: PodStatus, wave_began_ms: int) -> _Baseline:
+    def _baseline(self, pod: Pod, status: Health, wave_began_ms: int) -> _Baseline:
         """Return the baseline of a holder, and create it if needed.
 
         A pod that started with the version has no past. For one that was not listed before it got the version, as after
@@ -333,7 +333,7 @@ class PodHealth:
         self._baselines[pod.uid] = baseline
         return baseline
 
-    def _judge(self, pod: Pod, status: PodStatus, baseline: _Baseline) -> tuple[HolderState, str]:
+    def _judge(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[HolderState, str]:
         """Return the state of a holder and, if it has failed, why. Advances its baseline."""
         if status.is_disrupted or (status.node_restarted and status.crashes > baseline.crashes):
             baseline.reset(status)
@@ -358,7 +358,7 @@ class PodHealth:
             return HolderState.FAILED, f"it started with this version, and was not Ready within {limit:.0f} s"
         return HolderState.STARTING, ""
 
-    def _judge_ready(self, pod: Pod, status: PodStatus, baseline: _Baseline) -> tuple[HolderState, str]:
+    def _judge_ready(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[HolderState, str]:
         """Judge a holder that is Ready. It is healthy once its sidecar has confirmed and its probes have had time to
         fail.
         """
@@ -385,7 +385,7 @@ class PodHealth:
             )
         return HolderState.STARTING, ""
 
-    def _probe_seconds(self, pod: Pod, status: PodStatus, since: float, *, is_new: bool) -> float:
+    def _probe_seconds(self, pod: Pod, status: Health, since: float, *, is_new: bool) -> float:
         """Return how long after `since` the status of a Ready pod shows a failed probe at the latest.
 
         The initial delays of a new pod are counted by its kubelet's clock alone, from when it became Ready.
@@ -394,7 +394,7 @@ class PodHealth:
         seconds = probes_of(pod).seconds_from(status.ready_changed_ms if is_new else since_ms)
         return seconds and seconds + STATUS_DELAY_SECONDS
 
-    def _ready_at(self, status: PodStatus, held: _HolderTimes, seen_ready_at: float) -> float:
+    def _ready_at(self, status: Health, held: _HolderTimes, seen_ready_at: float) -> float:
         """Return since when a pod has been Ready, which may be before this leader was elected.
 
         Its timestamp is from another clock, so it counts only as far back as the connection of its sidecar.
@@ -404,7 +404,7 @@ class PodHealth:
             return seen_ready_at
         return min(seen_ready_at, max(stamped_at, held.seen_at - held.connected_seconds))
 
-    def _startup_limit(self, pod: Pod, status: PodStatus) -> float:
+    def _startup_limit(self, pod: Pod, status: Health) -> float:
         """Return the seconds that a pod may run without being Ready.
 
         That is a multiple of what the other pods of its workload needed, within limits. It is the maximum if that is

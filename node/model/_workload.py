@@ -59,6 +59,7 @@ class Metadata(Part, frozen=True):
     creation_timestamp: str | None = None
     deletion_timestamp: str | None = None
     labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
     owner_references: tuple[_Owner, ...] = ()
 
     @property

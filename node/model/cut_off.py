@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model._pod import decode
+
 ACCOUNT_RECREATED: Final = "account_recreated"
 ACCOUNT_DELETED: Final = "account_deleted"
 SIDECAR_DOWN: Final = "sidecar_down"
@@ -35,14 +37,9 @@ def cause(pod_created_ms: int, account_created_ms: int | None, sidecar_down: boo
     return ACCOUNT_RECREATED if is_recreated else NO_CONNECTION
 
 
+# Released names, which raftsafe itself no longer uses.
+
+
 def is_sidecar_down(pod: Mapping[str, Any]) -> bool:
     """Return whether the status of a Pod object shows that a long-running sidecar is not ready."""
-    spec, status = pod.get("spec") or {}, pod.get("status") or {}
-    natives = (each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")
-    sidecars = {
-        container.get("name")
-        for container in (*natives, *(spec.get("containers") or ()))
-        if any(variable["name"] == "SAFE_TARGET" for variable in container.get("env") or ())
-    }
-    states = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
-    return any(state.get("name") in sidecars and not state.get("ready") for state in states)
+    return decode(pod).is_sidecar_down

@@ -11,9 +11,10 @@ import functools
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from node.model import pods, weight
+from node.model._pod import AnyPod, Pod, decode
 from node.model.field_changes import Reading
 from sidecar.settings import render_rules, replacement
 from sidecar.settings.render_rules import ALL_FIELDS, RenderRule
@@ -59,13 +60,14 @@ class FieldReads:
         return FieldReads(light, self.private & {secret})
 
 
-def parse(pod: Mapping[str, Any], store: str) -> FieldReads:
+def parse(pod: AnyPod, store: str) -> FieldReads:
     """Return what a Pod object gets through its sidecars of this store."""
+    pod = decode(pod)
     settings = tuple(tuple(env.get(name, "") for name in _SETTINGS) for env in pods.environments(pod, store))
     mounted = frozenset(_mounted_paths(pod) if len(settings) <= _MAX_SIDECARS else ())
     size = sum(len(text) + 1 for texts in (*settings, mounted) for text in texts)
     read = _parse if size <= _MAX_CACHED_CHARS else _parse.__wrapped__
-    return read(pod["metadata"]["namespace"], settings, mounted)
+    return read(pod.metadata.namespace, settings, mounted)
 
 
 @functools.lru_cache(maxsize=64)  # the replicas of a workload share one result
@@ -85,13 +87,13 @@ def _parse(namespace: str, settings: tuple[tuple[str, ...], ...], mounted: froze
     return FieldReads({secret: frozenset(fields) for secret, fields in referenced.items()}, frozenset(private))
 
 
-def _mounted_paths(pod: Mapping[str, Any]) -> Iterator[str]:
+def _mounted_paths(pod: Pod) -> Iterator[str]:
     """Yield VOLUME or VOLUME/PATH for each mount of a replaced volume. An expression could name any path."""
-    for container in (*(pod["spec"].get("initContainers") or ()), *(pod["spec"].get("containers") or ())):
-        for mount in container.get("volumeMounts") or ():
-            parts = (mount.get("subPath") or mount.get("subPathExpr") or "").split("/")
+    for container in pod.spec.all_containers:
+        for mount in container.volume_mounts:
+            parts = (mount.sub_path or mount.sub_path_expr).split("/")
             if parts[0] == replacement.VOLUMES:
-                parts = parts[1:] if mount.get("subPath") else parts[1:2]
+                parts = parts[1:] if mount.sub_path else parts[1:2]
                 yield "/".join(part for part in parts if part not in ("", ".", "..data"))
 
 

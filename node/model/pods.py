@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from node.model._lenient import convert
-from node.model._workload import Metadata
+from node.model._pod import AnyPod, Container, Probe, decode
 from sidecar.settings import render_rules, replacement
 from sidecar.settings.replacement import Replacement
 from sidecar.wire import names
@@ -21,9 +21,6 @@ from sidecar.wire import names
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
-_GATE: Final = "raftsafe-init"
-"""The init container that waits for a native sidecar's files. In the other modes, a sidecar has this name. If the pod
-has a container of its own with that name, a number is appended."""
 _MESH_PROXIES: Final = ("istio-proxy", "linkerd-proxy")
 
 
@@ -37,29 +34,26 @@ class Request(NamedTuple):
     """The secrets that it does not get, because they replace Secrets to which the pod has no reference."""
 
 
-def _sidecars(pod: Mapping[str, Any], store: str) -> Iterator[tuple[str, dict[str, str]]]:
+def _sidecars(pod: AnyPod, store: str) -> Iterator[tuple[str, dict[str, str]]]:
     """Yield the mode and the environment of each of the pod's sidecars that uses this store, or names no store.
 
-    A container is a sidecar if it has the variable SAFE_TARGET. Its store is the namespace in the addresses of
-    SAFE_NODES. An init container with `restartPolicy: Always` keeps running.
+    A sidecar's store is the namespace in the addresses of SAFE_NODES.
     """
-    for kind in ("initContainers", "containers"):
-        for container in (pod.get("spec") or {}).get(kind) or ():
-            env = {variable["name"]: variable.get("value") or "" for variable in container.get("env") or ()}
-            if "SAFE_TARGET" not in env:
-                continue
+    spec = decode(pod).spec
+    for containers, are_inits in ((spec.init_containers, True), (spec.containers, False)):
+        for sidecar in (each for each in containers if each.target is not None):
+            env = {variable.name: variable.value for variable in sidecar.env}
             named_stores = _STORE.findall(env.get("SAFE_NODES", ""))
             if not store or not named_stores or store in named_stores:
-                exits = kind == "initContainers" and container.get("restartPolicy") != "Always"
-                yield "init" if exits else "run", env
+                yield "init" if are_inits and not sidecar.is_native_sidecar else "run", env
 
 
-def environments(pod: Mapping[str, Any], store: str) -> list[dict[str, str]]:
+def environments(pod: AnyPod, store: str) -> list[dict[str, str]]:
     """Return the variables of each of the pod's sidecars."""
     return [env for _, env in _sidecars(pod, store)]
 
 
-def requests(pod: Mapping[str, Any], store: str) -> list[Request]:
+def requests(pod: AnyPod, store: str) -> list[Request]:
     """Return what each of the pod's sidecars asks for."""
     return [
         Request(mode, frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split()), _excluded(env))
@@ -87,7 +81,7 @@ def rules_of(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
         yield from render_rules.parse_env(env.get("SAFE_ENV", "")).values()
 
 
-def named_by_moved_pod(pod: Mapping[str, Any], store: str) -> frozenset[str] | None:
+def named_by_moved_pod(pod: AnyPod, store: str) -> frozenset[str] | None:
     """Return the secrets that a pod names, if it replaces Secrets and also gets all other granted ones; else None.
 
     The set also has other words from templates, so use it only for membership tests.
@@ -98,37 +92,38 @@ def named_by_moved_pod(pod: Mapping[str, Any], store: str) -> frozenset[str] | N
     named = {*replaced.private, *replaced.referenced()}
     for rule in rules_of(env):
         named.update(rule.secrets or _WORD.findall(rule.template))
-    return names.qualified(named, pod["metadata"]["namespace"])
+    return names.qualified(named, decode(pod).metadata.namespace)
 
 
-def variables(pod: Mapping[str, Any], store: str) -> frozenset[str]:
+def variables(pod: AnyPod, store: str) -> frozenset[str]:
     """Return the secrets that the pod reads as environment variables, or from a replaced Secret only at startup.
 
     The set also has other words from SAFE_ENV, so use it only for membership tests.
     """
+    pod = decode(pod)
     words: set[str] = set()
     is_restarted = restarts(pod, store)
     for _, env in _sidecars(pod, store):
         words.update(_WORD.findall(env.get("SAFE_ENV", "")))
         if replaced := replacement_of(env):
             words |= replaced.referenced() if is_restarted else replaced.pinned()
-    return frozenset(word if "/" in word else f"{pod['metadata']['namespace']}/{word}" for word in words)
+    return frozenset(word if "/" in word else f"{pod.metadata.namespace}/{word}" for word in words)
 
 
-def verifies(pod: Mapping[str, Any], store: str) -> bool:
+def verifies(pod: AnyPod, store: str) -> bool:
     """Return whether a long-running sidecar checks the health of the pod's application."""
     return any(
         mode == "run" and _first_word(env.get("SAFE_VERIFY", "")) != "none" for mode, env in _sidecars(pod, store)
     )
 
 
-def notify_kind(pod: Mapping[str, Any], store: str) -> str:
+def notify_kind(pod: AnyPod, store: str) -> str:
     """Return how a long-running sidecar notifies the pod's application: none, signal, http or restart."""
     kinds = (_first_word(env.get("SAFE_NOTIFY", "")) for mode, env in _sidecars(pod, store) if mode == "run")
     return next((kind for kind in kinds if kind != "none"), "none")
 
 
-def rereads(pod: Mapping[str, Any], store: str) -> bool:
+def rereads(pod: AnyPod, store: str) -> bool:
     """Return whether an explicit `notify: none` declares that the pod's application rereads its files."""
     return any(env.get("SAFE_NOTIFY", "").strip() == "none" for _, env in _sidecars(pod, store))
 
@@ -137,69 +132,50 @@ def _first_word(rule: str) -> str:
     return next(iter(rule.split()), "none")
 
 
-def restarts(pod: Mapping[str, Any], store: str) -> bool:
+def restarts(pod: AnyPod, store: str) -> bool:
     """Return whether a long-running sidecar has `notify: restart`."""
     rules = (env.get("SAFE_NOTIFY", "") for mode, env in _sidecars(pod, store) if mode == "run")
     return any(rule.split()[:1] == ["restart"] for rule in rules)
 
 
-def has_probe(pod: Mapping[str, Any]) -> bool:
+def has_probe(pod: AnyPod) -> bool:
     """Return whether a container of the application that mounts the secrets has a readiness or startup probe."""
     return bool(_probes(pod))
 
 
-def probes_only_port(pod: Mapping[str, Any]) -> bool:
+def probes_only_port(pod: AnyPod) -> bool:
     """Return whether the pod has such probes, and all of them only open a TCP connection."""
     probes = _probes(pod)
-    return bool(probes) and all(probe.get("tcpSocket") is not None for probe in probes)
+    return bool(probes) and all(probe.tcp_socket is not None for probe in probes)
 
 
-def _probes(pod: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    containers = [container for kind in ("initContainers", "containers") for container in pod["spec"].get(kind) or ()]
+def _probes(pod: AnyPod) -> list[Probe]:
+    containers = decode(pod).spec.all_containers
     volumes = {volume for container in containers for volume in _target_volumes(container)}
-    applications = [each for each in containers if not is_ours(each) and each.get("name") not in _MESH_PROXIES]
-    readers = [each for each in applications if _mounts_any(each, volumes)]
-    return [
-        each[kind] for each in readers or applications for kind in ("readinessProbe", "startupProbe") if each.get(kind)
-    ]
+    applications = [each for each in containers if not each.is_ours and each.name not in _MESH_PROXIES]
+    readers = [each for each in applications if any(mount.name in volumes for mount in each.volume_mounts)]
+    return [probe for each in readers or applications for probe in (each.readiness_probe, each.startup_probe) if probe]
 
 
-def is_ours(container: Mapping[str, Any]) -> bool:
-    """Return whether a container is a sidecar or waits for one, and so is no part of the application."""
-    return container.get("name") == _GATE or is_injected_init(container) or _target(container) is not None
-
-
-def is_injected_init(container: Mapping[str, Any]) -> bool:
-    """Return whether a container fetches the pod's first files or waits for them, and does not just have that name."""
-    if not re.fullmatch(rf"{_GATE}(-\d+)?", container.get("name") or ""):
-        return False
-    words = (*(container.get("command") or ()), *(container.get("args") or ()))
-    return any("safe-sidecar" in word for word in words) or _target(container) is not None
-
-
-def _target(container: Mapping[str, Any]) -> str | None:
-    """Return the directory to which a sidecar writes, or None for any other container."""
-    return next((each.get("value") or "" for each in container.get("env") or () if each["name"] == "SAFE_TARGET"), None)
-
-
-def _target_volumes(container: Mapping[str, Any]) -> list[str]:
-    if not (target := PurePosixPath(_target(container) or "").parts):
+def _target_volumes(container: Container) -> list[str]:
+    if not (target := PurePosixPath(container.target or "").parts):
         return []
-    mounts = ((each["name"], PurePosixPath(each["mountPath"]).parts) for each in container.get("volumeMounts") or ())
+    mounts = ((each.name, PurePosixPath(each.mount_path).parts) for each in container.volume_mounts)
     return [name for name, path in mounts if target[: len(path)] == path]
 
 
-def _mounts_any(container: Mapping[str, Any], volumes: set[str]) -> bool:
-    return any(mount["name"] in volumes for mount in container.get("volumeMounts") or ())
+def is_injected_init(container: Mapping[str, Any]) -> bool:
+    """Return `Container.is_injected_init` for the webhook."""
+    return convert(container, Container).is_injected_init
 
 
 def template_requests(template: Mapping[str, Any], namespace: str, store: str, secret: str) -> bool:
     """Return whether the pods of a template would request a secret, with their own sidecar or an injected one."""
-    if sidecars := requests(template, store):
+    pod = decode(template)
+    if sidecars := requests(pod, store):
         return bool(mode_for(sidecars, secret))
-    metadata = template.get("metadata") or {}
-    annotations = metadata.get("annotations") or {}
-    if ((metadata.get("labels") or {}) | annotations).get("raftsafe.io/inject") != "true":
+    annotations = pod.metadata.annotations
+    if (pod.metadata.labels | annotations).get("raftsafe.io/inject") != "true":
         return False
     spellings = {secret, secret.removeprefix(f"{namespace}/")}
     is_named = not spellings.isdisjoint(_annotation_words(annotations))
@@ -245,5 +221,10 @@ def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: s
 
 def owner(pod: Mapping[str, Any]) -> str:
     """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
-    controller = convert(pod["metadata"], Metadata).controller
+    controller = decode(pod).metadata.controller
     return controller.kind_and_name if controller else ""
+
+
+def is_ours(container: Mapping[str, Any]) -> bool:
+    """Return whether a container is a sidecar or waits for one, and so is no part of the application."""
+    return convert(container, Container).is_ours

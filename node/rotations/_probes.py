@@ -16,14 +16,13 @@ tests/e2e/charts/probe_times.py compares the result with a real kubelet.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-_Object = Mapping[str, Any]
+from node.model._pod import Container, Probe, Spec
 
 MIN_GRACE_SECONDS: Final = 2
-DEFAULT_GRACE_SECONDS: Final = 30
 RESTART_SECONDS: Final = 5
 """How long the runtime may take to start a container whose image is on the Kubernetes node."""
 
@@ -45,15 +44,14 @@ class ProbeTimes:
         return max(self.after_change, self.after_start - running_seconds)
 
 
-def probe_times(spec: _Object, containers: Sequence[_Object], started_ms: int, hook_seconds: float) -> ProbeTimes:
+def probe_times(spec: Spec, containers: Sequence[Container], started_ms: int, hook_seconds: float) -> ProbeTimes:
     """Return the times for these containers of a pod. A postStart hook of unknown duration takes `hook_seconds`."""
-    restarted = [container for container in containers if container.get("livenessProbe")]
-    restart_seconds = sum(_restart_seconds(spec, container, hook_seconds) for container in restarted)
+    restart_seconds = sum(_restart_seconds(spec, container, hook_seconds) for container in containers)
     probes = [
-        (probe.get("initialDelaySeconds", 0), failure_seconds(probe) + seconds_to_show)
-        for kind, seconds_to_show in (("readinessProbe", 0.0), ("livenessProbe", restart_seconds))
+        (probe.initial_delay_seconds, failure_seconds(probe) + seconds_to_show)
         for container in containers
-        if (probe := container.get(kind))
+        for probe, seconds_to_show in ((container.readiness_probe, 0.0), (container.liveness_probe, restart_seconds))
+        if probe
     ]
     return ProbeTimes(
         after_change=max((seconds for _, seconds in probes), default=0.0),
@@ -62,20 +60,18 @@ def probe_times(spec: _Object, containers: Sequence[_Object], started_ms: int, h
     )
 
 
-def failure_seconds(probe: _Object | None) -> float:
-    """Return the longest time that a running probe takes to fail. The fallback numbers are Kubernetes' defaults."""
-    if not probe:
-        return 0.0
-    period, timeout = probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)
-    return float(max(period, timeout) * probe.get("failureThreshold", 3) + timeout)
+def failure_seconds(probe: Probe) -> float:
+    """Return the longest time that a running probe takes to fail."""
+    return float(max(probe.period_seconds, probe.timeout_seconds) * probe.failure_threshold + probe.timeout_seconds)
 
 
-def _restart_seconds(spec: _Object, container: _Object, hook_seconds: float) -> float:
+def _restart_seconds(spec: Spec, container: Container, hook_seconds: float) -> float:
     """Return the longest time from the failure of a container's liveness probe until it has been restarted."""
-    of_pod = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_SECONDS)
-    grace = container["livenessProbe"].get("terminationGracePeriodSeconds", of_pod)
-    hooks = container.get("lifecycle") or {}
-    stopping = grace + MIN_GRACE_SECONDS if hooks.get("preStop") else max(grace, MIN_GRACE_SECONDS)
-    post_start = hooks.get("postStart")
-    starting = (post_start.get("sleep") or {}).get("seconds", hook_seconds) if post_start else 0
-    return float(stopping + RESTART_SECONDS + starting)
+    if container.liveness_probe is None:
+        return 0.0
+    if (grace := container.liveness_probe.termination_grace_period_seconds) is None:
+        grace = spec.termination_grace_period_seconds
+    stopping = grace + MIN_GRACE_SECONDS if container.lifecycle.pre_stop else max(grace, MIN_GRACE_SECONDS)
+    if (post_start := container.lifecycle.post_start) is None:
+        return stopping + RESTART_SECONDS
+    return stopping + RESTART_SECONDS + (post_start.sleep.seconds if post_start.sleep else hook_seconds)

@@ -11,13 +11,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 from node.clock import Clock
 from node.delivery import policy
 from node.errors import describe_unexpected
-from node.model import field_reads, kube_paths, pods, weight
-from node.model._lenient import convert
+from node.model import _pod, field_reads, kube_paths, pods, weight
 from node.model._workload import Metadata, Workload
 from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
-from node.model.workloads import restart_mark, restarted_at
-from node.rotations import object_list, pod_status
+from node.model.workloads import RESTARTED_AT, restart_mark
+from node.rotations import _health, object_list
 from node.rotations._probes import ProbeTimes
 from node.rotations.object_list import ObjectList, Turns, path_of
 from node.rotations.shared_lists import SharedLists
@@ -59,7 +58,7 @@ class Pod(NamedTuple):
     """It has `notify: restart`."""
     workload: str = ""
     """Kind/name of the workload that would replace it, or ""."""
-    status: pod_status.PodStatus | None = None
+    status: _health.Health | None = None
     notify_kind: str = "none"
     owner: str = ""
     """Kind/name of its controller, or ""."""
@@ -245,20 +244,21 @@ class Census:
             return pod
         return _HeavyPod(*pod.key, pod.created_ms, sidecars=[pods.Request("run", frozenset())])
 
-    def _parse_pod(self, pod: Mapping[str, Any]) -> Pod | None:
+    def _parse_pod(self, listed: Mapping[str, Any]) -> Pod | None:
         """Convert a Pod object of the API server. Return None if it has no sidecar of this store."""
-        metadata, spec = pod["metadata"], pod["spec"]
+        pod = _pod.decode(listed)
         if not (sidecars := pods.requests(pod, self._store)):
             return None
+        metadata = pod.metadata
         known = Pod(
-            namespace=metadata["namespace"],
-            serviceaccount=spec.get("serviceAccountName") or "default",
-            name=metadata["name"],
-            created_ms=pod_status.milliseconds(metadata["creationTimestamp"]),
+            namespace=metadata.namespace,
+            serviceaccount=pod.spec.account,
+            name=metadata.name,
+            created_ms=pod.created_ms,
             sidecars=sidecars,
-            uid=metadata.get("uid") or "",
-            scheduled=bool(spec.get("nodeName")),
-            group=f"{metadata['namespace']}/Pod/{metadata['name']}",
+            uid=metadata.uid,
+            scheduled=bool(pod.spec.node_name),
+            group=f"{metadata.namespace}/Pod/{metadata.name}",
         )
         try:
             return self._with_details(known, pod)
@@ -266,24 +266,23 @@ class Census:
             log.error("pod %s is read only in part: internal error: %s", known.full_name, describe_unexpected(error))
             return known
 
-    def _with_details(self, known: Pod, pod: Mapping[str, Any]) -> Pod:
-        metadata = convert(pod["metadata"], Metadata)
-        labels = metadata.labels
+    def _with_details(self, known: Pod, pod: _pod.Pod) -> Pod:
+        metadata, labels = pod.metadata, pod.metadata.labels
         parsed = _ParsedPod(*known)._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
             workload=_short_name(metadata.restartable_workload),
-            status=pod_status.parse(pod),
+            status=_health.of(pod),
             notify_kind=weight.shortened(pods.notify_kind(pod, self._store)),
             owner=_short_name(metadata.controller),
             has_probe=pods.has_probe(pod),
             probes_only_port=pods.probes_only_port(pod),
             group=_group(metadata),
             revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
-            restarted_at=restart_mark(restarted_at(pod)),
-            has_started=(pod.get("status") or {}).get("phase") != "Pending",
+            restarted_at=restart_mark(metadata.annotations.get(RESTARTED_AT)),
+            has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
-        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), pod_status.probe_times(pod)
+        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), _health.probe_times(pod)
         return parsed

@@ -274,9 +274,9 @@ def test_a_store_node_reads_the_pod(caplog, texts, kind):
     assert_no_internal_error(caplog)
 
 
-def test_a_pod_that_a_store_node_cannot_read_still_counts_as_a_user_of_its_secrets():
+def test_a_pod_that_a_store_node_cannot_read_still_counts_as_a_user_of_its_secrets(monkeypatch):
     pod = pod_of({"SECRETS": "team/db"}, "Deployment")
-    pod["spec"]["containers"][0]["readinessProbe"] = {"periodSeconds": "often"}
+    monkeypatch.setattr(pods, "has_probe", lambda _: 1 / 0)
     parsed = Census(None, "", ManualClock())._parse_pod(pod)
     assert (parsed.full_name, parsed.status, pods.mode_for(parsed.sidecars, "team/db")) == ("team/web-0", None, "run")
 

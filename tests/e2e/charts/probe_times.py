@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.canaries.health import STATUS_DELAY_SECONDS
-from node.rotations import pod_status
+from node.model._pod import decode
+from node.rotations import _health
 from statefulset import VERSION
 from statefulset.manifests import NODE_IMAGE
 
@@ -86,10 +87,12 @@ def probe_times(namespace: Namespace) -> None:
     def look() -> bool:
         began = time.monotonic()
         for listed in namespace.get("pods")["items"]:
-            name, status = listed["metadata"]["name"], pod_status.parse(listed)
+            name, status = listed["metadata"]["name"], _health.of(decode(listed))
             is_healthy = status is not None and status.ready and not status.crashes
             if status is not None and is_healthy and name not in measured:
-                derived = pod_status.probe_times(listed).seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS
+                derived = (
+                    _health.probe_times(decode(listed)).seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS
+                )
                 measured[name] = Measurement(began, derived)
             if (times := measured.get(name)) and times.shown is None:
                 if is_healthy:
