@@ -5,16 +5,13 @@ All containers but raftsafe's count, including init containers and native sideca
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from node.model import pods, weight
+from node.model import _pod, pods, weight
+from node.model._pod import ContainerStatus, Pod, milliseconds
 from node.model._workload import workload_of
-from statefulset.kube import pod_status
-from statefulset.kube.pod_status import Document, ms
+from statefulset.kube.pod_status import Document
 
-OTHER_CAUSES: Final = ("Unknown", "ContainerStatusUnknown", "OOMKilled")
-"""The kubelet's reasons for a container that ended with its Kubernetes node, or for lack of memory."""
 STABLE_MS: Final = 300_000
 """How long after a crash a Ready pod counts as healthy again."""
 RECOVERY_MARGIN_MS: Final = 20_000
@@ -83,82 +80,65 @@ class PodHealth(NamedTuple):
 
 def observe(pod: Document, now_ms: int) -> PodHealth:
     """Summarize a Pod object. With too many variables to keep, it counts as reading every secret only at startup."""
-    metadata = pod["metadata"]
-    workload = workload_of(metadata)
-    containers, states = _application(pod)
-    crashes = [(crash, state) for state in states if (crash := _last_crash(state))]
+    decoded = _pod.decode(pod)
+    metadata, workload = decoded.metadata, decoded.metadata.workload
+    containers = [container for container in decoded.spec.all_containers if not container.is_ours]
+    states = decoded.status.of(containers)
+    starts = [each.started_ms for each in states if each.state.running]
+    crashes = [(crash, each) for each in states if (crash := _last_crash(each))]
     last = max((crash for crash, _ in crashes), default=None)
-    variables = pods.variables(pod, "")
+    variables = pods.variables(decoded, "")
     is_heavy = weight.is_heavy(variables)
     return PodHealth(
-        namespace=metadata["namespace"],
-        name=metadata["name"],
-        uid=metadata.get("uid", ""),
+        namespace=metadata.namespace,
+        name=metadata.name,
+        uid=metadata.uid,
         workload=weight.shortened(f"{workload.kind} {workload.name}"),
-        program=hash(str([[container.get(key) for key in ("image", "command", "args")] for container in containers])),
+        program=hash(tuple((container.image, container.command, container.args) for container in containers)),
         digests=tuple(map(_digest, states[:_MAX_DIGESTS])),
-        reloads=_reloads(pod) and not is_heavy,
+        reloads=_reloads(decoded) and not is_heavy,
         variables=frozenset() if is_heavy else variables,
-        created_ms=ms(metadata.get("creationTimestamp")),
-        started_ms=min(_starts(states), default=0),
-        restarted_ms=max(_starts(states), default=0),
-        healthy_since_ms=_healthy_since_ms(pod, last),
-        crashes=sum(state.get("restartCount", 0) + (not _details(state, "state", "running")) for _, state in crashes),
+        created_ms=decoded.created_ms,
+        started_ms=min(starts, default=0),
+        restarted_ms=max(starts, default=0),
+        healthy_since_ms=_healthy_since_ms(decoded, last),
+        crashes=sum(each.restart_count + (not each.state.running) for _, each in crashes),
         crash=last,
-        leaving=bool(metadata.get("deletionTimestamp")) or pod_status.ended(pod),
+        leaving=decoded.is_terminating or decoded.status.has_ended,
         at_ms=now_ms,
     )
 
 
-def _application(pod: Document) -> tuple[list[Document], list[Document]]:
-    """Return the application's containers and their statuses."""
-    spec, status = pod.get("spec") or {}, pod.get("status") or {}
-    containers = [
-        container
-        for container in (*spec.get("initContainers", ()), *spec.get("containers", ()))
-        if not pods.is_ours(container)
-    ]
-    names = {container.get("name") for container in containers}
-    states = (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
-    return containers, [state for state in states if state["name"] in names]
-
-
-def _reloads(pod: Document) -> bool:
+def _reloads(pod: Pod) -> bool:
     notify = pods.notify_kind(pod, "")
     return notify in ("signal", "http") or (notify == "none" and pods.verifies(pod, ""))
 
 
-def _details(state: Document, which: str, kind: str) -> Document:
-    return (state.get(which) or {}).get(kind) or {}
+def _digest(container: ContainerStatus) -> str:
+    return container.image_id.rpartition("@")[2]
 
 
-def _digest(state: Document) -> str:
-    return str(state.get("imageID", "")).rpartition("@")[2]
-
-
-def _starts(states: Sequence[Document]) -> list[int]:
-    return [ms(running.get("startedAt")) for state in states if (running := _details(state, "state", "running"))]
-
-
-def _healthy_since_ms(pod: Document, crash: Crash | None) -> int | None:
-    if not pod_status.ready(pod):
+def _healthy_since_ms(pod: Pod, crash: Crash | None) -> int | None:
+    ready = pod.status.condition("Ready")
+    if not ready.is_true or pod.is_terminating:
         return None
-    ready_ms = ms(pod_status.condition(pod, "Ready").get("lastTransitionTime"))
-    return max(ready_ms, crash.ended_ms + STABLE_MS) if crash else ready_ms
+    return max(ready.changed_ms, crash.ended_ms + STABLE_MS) if crash else ready.changed_ms
 
 
-def _last_crash(state: Document) -> Crash | None:
+def _last_crash(container: ContainerStatus) -> Crash | None:
     """Return a container's last failed run. Exit code 0 is a failure only if the container is then restarted."""
-    stopped = _details(state, "state", "terminated")
-    ended = stopped or _details(state, "lastState", "terminated")
-    if not ended or stopped.get("exitCode") == 0 or ended.get("reason") in OTHER_CAUSES:
+    stopped = container.state.terminated
+    ended = stopped or container.last_state.terminated
+    if not ended or (stopped and not stopped.exit_code) or ended.is_lost_with_node or ended.is_out_of_memory:
         return None
-    ended_ms = ms(ended.get("finishedAt"))
-    started_ms = ms(ended.get("startedAt")) or ended_ms
-    return Crash(ended_ms, started_ms, state["name"], ended.get("exitCode", 0), _digest(state))
+    ended_ms = milliseconds(ended.finished_at)
+    started_ms = milliseconds(ended.started_at) or ended_ms
+    return Crash(ended_ms, started_ms, container.name, ended.exit_code, _digest(container))
 
 
 # Released names, which raftsafe itself no longer uses.
+
+OTHER_CAUSES: Final = (*_pod.LOST_WITH_NODE, _pod.OUT_OF_MEMORY)
 
 
 def workload_name(metadata: Document) -> str:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
 from typing import Any, Final
+
+from node.model._pod import decode, milliseconds
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""
@@ -20,13 +21,8 @@ Document = Mapping[str, Any]
 
 
 def ms(moment: str | None) -> int:
-    """Convert an API server timestamp to milliseconds since the epoch. Return 0 for None, and for a year that only
-    Kubernetes accepts, such as 0000 in an Event that a team has written.
-    """
-    try:
-        return round(datetime.fromisoformat(moment).timestamp() * 1000) if moment else 0
-    except ValueError:
-        return 0
+    """Convert an API server timestamp to milliseconds since the epoch, or to 0."""
+    return milliseconds(moment)
 
 
 def condition(document: Document, kind: str) -> Document:
@@ -41,14 +37,8 @@ def machine(pod: Document) -> str:
 
 
 def abandoned(pod: Document) -> bool:
-    """Return whether the pod's status shows that its Kubernetes node is NotReady.
-
-    The node controller then sets Ready to False without a reason, and leaves ContainersReady true. A kubelet always
-    gives a reason (kubernetes, MarkPodsNotReady).
-    """
-    ready = condition(pod, "Ready")
-    marked = ready.get("status") == "False" and not ready.get("reason")
-    return marked and condition(pod, "ContainersReady").get("status") == "True"
+    """Return whether the pod's status shows that its Kubernetes node is NotReady."""
+    return decode(pod).status.is_abandoned
 
 
 def not_ready_since(node: Document) -> int | None:
