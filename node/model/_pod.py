@@ -114,6 +114,7 @@ class Container(Part, frozen=True):
 class Spec(Part, frozen=True):
     service_account_name: str = ""
     node_name: str = ""
+    priority: int = 0
     restart_policy: str = "Always"
     termination_grace_period_seconds: _Seconds = 30
     init_containers: tuple[Container, ...] = ()

@@ -20,13 +20,13 @@ from typing import Any, Final
 
 from node.model import answers_consumers
 from node.model import pods as specs
+from node.model._pod import AnyPod, decode
 from node.model.answers import HIDDEN, Sidecar, Standing
 from node.model.cut_off import CAUSES, NO_CONNECTION
 from sidecar.wire import reasons
 from statefulset.client.cut_off import stays_connected
 from statefulset.client.decoding import amended
 from statefulset.client.merge import Rollout, key
-from statefulset.kube import pod_status
 
 Name = tuple[str, str]
 """Namespace and name of a pod."""
@@ -55,16 +55,16 @@ class Pod:
     """Whether it is cut off unless its sidecar is connected."""
 
     @classmethod
-    def of(cls, pod: Document) -> Pod:
-        metadata, spec = pod["metadata"], pod.get("spec") or {}
+    def of(cls, pod: AnyPod) -> Pod:
+        pod = decode(pod)
         return cls(
-            metadata["namespace"],
-            metadata["name"],
-            spec.get("serviceAccountName") or "default",
-            pod_status.machine(pod),
-            pod_status.ms(metadata.get("creationTimestamp")),
-            bool(metadata.get("deletionTimestamp")),
-            pod_status.abandoned(pod),
+            pod.metadata.namespace,
+            pod.metadata.name,
+            pod.spec.account,
+            pod.spec.node_name,
+            pod.created_ms,
+            pod.is_terminating,
+            pod.status.is_abandoned,
             stays_connected(pod),
         )
 
@@ -117,7 +117,7 @@ def is_lost(receipt: Receipt) -> bool:
     return not receipt.connected and not (isinstance(receipt, Sidecar) and receipt.left)
 
 
-def requested_mode(pod: Document, secret: str, store_namespace: str) -> str:
+def requested_mode(pod: AnyPod, secret: str, store_namespace: str) -> str:
     """Return the mode in which a pod's spec requests a secret from the store: "run", "init", or "" if it does not."""
     return specs.mode_for(specs.requests(pod, store_namespace), secret)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.model import cut_off, kube_paths
 from node.model import pods as specs
-from node.model._workload import workload_of
+from node.model._pod import AnyPod, decode
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError
 
@@ -18,13 +18,14 @@ if TYPE_CHECKING:
 Document = Mapping[str, Any]
 
 
-def stays_connected(pod: Document) -> bool:
+def stays_connected(pod: AnyPod) -> bool:
     """Return whether a pod with a sidecar is cut off unless that is connected.
 
     That excludes a pod that is not running, is terminating, is on a NotReady Kubernetes node, or belongs to a Job.
     """
-    is_running = (pod.get("status") or {}).get("phase") == "Running" and not pod["metadata"].get("deletionTimestamp")
-    return is_running and not pod_status.abandoned(pod) and not workload_of(pod["metadata"]).is_job
+    pod = decode(pod)
+    is_running = pod.status.phase == "Running" and not pod.is_terminating
+    return is_running and not pod.status.is_abandoned and not pod.metadata.workload.is_job
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -40,19 +41,13 @@ class RunningPod:
     is_sidecar_down: bool
 
     @classmethod
-    def of(cls, pod: Document, store: str) -> RunningPod | None:
+    def of(cls, pod: AnyPod, store: str) -> RunningPod | None:
         """Convert a Pod object. Return None unless it must be connected to the store in the namespace `store`."""
+        pod = decode(pod)
         if not stays_connected(pod) or all(sidecar.mode != "run" for sidecar in specs.requests(pod, store)):
             return None
-        metadata = pod["metadata"]
-        return cls(
-            metadata["namespace"],
-            metadata["name"],
-            pod["spec"].get("serviceAccountName") or "default",
-            pod_status.machine(pod),
-            pod_status.ms(metadata.get("creationTimestamp")),
-            cut_off.is_sidecar_down(pod),
-        )
+        namespace, name = pod.metadata.namespace, pod.metadata.name
+        return cls(namespace, name, pod.spec.account, pod.spec.node_name, pod.created_ms, pod.is_sidecar_down)
 
     @property
     def full_name(self) -> str:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from node.model import kube_paths
+from node.model._pod import decode
 from node.model.answers import HIDDEN
 from statefulset.client import census
 from statefulset.client.census import Census, Consumers, Name, Pod, Receipt
@@ -123,8 +124,8 @@ class PodLookup:
     def _list_pods(self, namespace: str, field_selector: str = "") -> Iterator[Pod]:
         """Yield the pods of a namespace that match a field selector and have not terminated."""
         query = {"fieldSelector": field_selector} if field_selector else {}
-        pods = self._items(kube_paths.PODS.within(namespace), **query)
-        return (Pod.of(pod) for pod in pods if not pod_status.ended(pod))
+        pods = map(decode, self._items(kube_paths.PODS.within(namespace), **query))
+        return (Pod.of(pod) for pod in pods if not pod.status.has_ended)
 
     def _list_consumers(self, secret: str, grants: Sequence[str], changed_ms: int) -> Consumers:
         """List the running pods that request a secret and match its grants.
@@ -147,10 +148,8 @@ class PodLookup:
         fields = kube_paths.fields(
             {"status.phase": "Running"} | ({} if account == "*" else {"spec.serviceAccountName": account})
         )
-        modes = (
-            (pod, census.requested_mode(pod, secret, self._store)) for pod in self._items(path, fieldSelector=fields)
-        )
-        return [(Pod.of(pod), mode) for pod, mode in modes if mode]
+        pods = map(decode, self._items(path, fieldSelector=fields))
+        return [(Pod.of(pod), mode) for pod in pods if (mode := census.requested_mode(pod, secret, self._store))]
 
 
 def _run_in_batches(calls: Sequence[Callable[[], Result]]) -> list[Result]:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from node.model import pods as specs
-from node.model._workload import workload_of
+from node.model._pod import AnyPod, decode
 from statefulset import output
-from statefulset.kube import pod_status
 
 REMEDY: Final = "annotate the pod template with `raftsafe.io/secrets: (referenced)`, and add any others that it needs"
 _MAX_NAMED: Final = 5
@@ -24,14 +23,13 @@ class Reader(NamedTuple):
     """The secrets that it asks for or excludes."""
 
 
-def readers(pods: Iterable[Mapping[str, Any]], store: str) -> set[Reader]:
+def readers(pods: Iterable[AnyPod], store: str) -> set[Reader]:
     """Return the readers among the workloads of these pods. `store` is the store's namespace."""
     found = set()
-    for pod in pods:
-        if not pod_status.ended(pod) and (named := specs.named_by_moved_pod(pod, store)) is not None:
-            namespace, account = pod["metadata"]["namespace"], pod["spec"].get("serviceAccountName") or "default"
+    for pod in map(decode, pods):
+        if not pod.status.has_ended and (named := specs.named_by_moved_pod(pod, store)) is not None:
+            namespace, account, workload = pod.metadata.namespace, pod.spec.account, pod.metadata.workload
             grants = frozenset({f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"})
-            workload = workload_of(pod["metadata"])
             found.add(Reader(f"{workload.kind} {namespace}/{workload.name}", grants, named))
     return found
 

@@ -16,6 +16,7 @@ from typing import Final
 
 from node.model import cut_off, kube_paths, queries, rolling_update, routes
 from node.model import pods as specs
+from node.model._pod import decode
 from node.model.answers import Sidecar
 from node.model.workloads import not_replaced
 from sidecar.wire import reasons
@@ -193,8 +194,8 @@ class CutOffRestarts:
     ) -> str | None:
         """Return why the pod is not replaced, or "" if it is due. None means that it has not been cut off for long."""
         selector = kube_paths.by_name(pod["name"])
-        listed = list(self._api.items(kube_paths.PODS.within(namespace.name), fieldSelector=selector))
-        if not listed or pod_status.uid(listed[0]) != pod["uid"] or not (running := RunningPod.of(listed[0], "")):
+        listed = list(map(decode, self._api.items(kube_paths.PODS.within(namespace.name), fieldSelector=selector)))
+        if not listed or listed[0].metadata.uid != pod["uid"] or not (running := RunningPod.of(listed[0], "")):
             return None
         absence, cause = self._absences[pod["uid"]], causes.of(running)
         if cause != cut_off.ACCOUNT_RECREATED:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from node.model import kube_paths
+from node.model._pod import decode
 from statefulset.client import unrequested
 from statefulset.client.cut_off import RunningPod
 from statefulset.doctor.facts import Document, Unknown
@@ -65,11 +66,11 @@ def _clients(
     priorities, running = {}, []
     readers: set[unrequested.Reader] = set()
     # Small pages, because whole pods are large, and another list of them is read at the same time.
-    for pod in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):
-        if address in str(pod.get("spec")) and not pod_status.ended(pod):
-            priorities[f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = pod["spec"].get("priority", 0)
+    for listed in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):
+        if address in str(listed.get("spec")) and not (pod := decode(listed)).status.has_ended:
+            priorities[f"{pod.metadata.namespace}/{pod.metadata.name}"] = pod.spec.priority
             new = unrequested.readers([pod], namespace) - readers
-            readers |= {each for each in new if budget.admits("readers", pod["metadata"]["namespace"], each)}
+            readers |= {each for each in new if budget.admits("readers", pod.metadata.namespace, each)}
             running.append(RunningPod.of(pod, namespace))
     return priorities, readers, list(filter(None, running))
 
