@@ -136,7 +136,7 @@ class LazyGroup(Group):
         """Write the closing notes, and the directory of the manual if there is one. Images have no manual."""
         formatter.write(EPILOG)
         for root in (Path(__file__).parents[2], Path(sys.prefix, "share", "doc", "raftsafe")):
-            if (root / DOCS / "commands.md").exists():
+            if (root / DOCS / "reference" / "commands.md").exists():
                 formatter.write(f"Manual: {root / DOCS}\n")
                 return
 
