@@ -24,6 +24,7 @@ import uvloop
 from node import unhandled
 from node.clock import Clock, SystemClock
 from node.errors import DOCS, Fatal, Retry, SafeError, describe_unexpected
+from sidecar.wire import _sentences
 
 # Modules that need the `node` extra are imported late, so that `run_command` can report a missing package.
 if TYPE_CHECKING:
@@ -207,7 +208,8 @@ def permission_hint(error: OSError) -> str:
         return ""
     who = f"{os.getuid()}:{os.getgid()}"
     return (
-        f"\nhint: this process runs as user {who} and needs write access there; for a hostPath volume, chown {who} "
+        f"\n{_sentences.HINT}this process runs as user {who} and needs write access there; "
+        f"for a hostPath volume, chown {who} "
         "the directory on the host"
     )
 
@@ -251,9 +253,9 @@ def report_failure(cause: str) -> None:
 
     The termination message is needed because, in the container's log, audit lines may follow the cause and hide it.
     """
-    print(f"safe-node: {cause}", file=sys.stderr)
+    print(f"{_sentences.NODE_ERROR}{cause}", file=sys.stderr)
     with contextlib.suppress(OSError), TERMINATION_LOG.open("r+", encoding="utf-8") as file:
-        file.write(f"safe-node: {cause}\n")
+        file.write(f"{_sentences.NODE_ERROR}{cause}\n")
 
 
 def run_command(options: argparse.Namespace) -> int:
@@ -262,7 +264,7 @@ def run_command(options: argparse.Namespace) -> int:
         # Only `serve` returns a value: True if the node must restart.
         return RESTART if options.run(options) else 0
     except SafeError as error:
-        hint = f"\nhint: {error.hint}" if error.hint else ""
+        hint = f"\n{_sentences.HINT}{error.hint}" if error.hint else ""
         report_failure(f"{error.message}{hint}")
         if isinstance(error, Retry) and options.run is convert_identity:
             # This tells `safe-control identity` that another attempt may succeed.
@@ -288,7 +290,7 @@ def main() -> None:
     code = run_command(parse_arguments())
     audit_log = sys.modules.get("node.audit.audit_log")  # not loaded unless a node ran
     if audit_log is not None and not audit_log.uninstall(AUDIT_FLUSH_TIMEOUT_SECONDS):
-        print("safe-node: the last audit lines could not be written", file=sys.stderr)
+        print(f"{_sentences.NODE_ERROR}the {_sentences.LAST_AUDIT_LINES} could not be written", file=sys.stderr)
     sys.stdout.flush()
     sys.stderr.flush()
     if code == RESTART:  # exec keeps the process ID, so that the restart does not look like a crash

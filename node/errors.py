@@ -14,6 +14,8 @@ from __future__ import annotations
 import os
 from typing import Final
 
+from sidecar.wire import _sentences
+
 DOCS: Final = "docs"
 """The location of the manual, which hints use as a prefix for its pages."""
 NEW_VOLUME: Final = (
@@ -31,10 +33,12 @@ MAX_LOGGED_FRAMES: Final = 6
 LEVEL_TOO_LOW: Final = "level_too_low"
 UNKNOWN_QUERY: Final = "unknown_query"
 UNKNOWN_KEY: Final = "unknown_key"
-
-# Released clients recognize a change that may still take effect by these words in the message. Do not reword them.
-NO_ANSWER: Final = "did not answer in time"
-PAST_DEADLINE: Final = "within its deadline"
+UNKNOWN_ROUTE: Final = "unknown_route"
+UNKNOWN_OUTCOME: Final = "unknown_outcome"
+"""The change may still take effect."""
+NODE_TOKEN_REJECTED: Final = "node_token_rejected"  # noqa: S105 - a code
+"""The API server rejects the node's own token."""
+SUBCODES: Final = (LEVEL_TOO_LOW, UNKNOWN_QUERY, UNKNOWN_KEY, UNKNOWN_ROUTE, UNKNOWN_OUTCOME, NODE_TOKEN_REJECTED)
 
 
 class SafeError(Exception):
@@ -73,9 +77,10 @@ class Retry(SafeError):
 
     def unsure(self) -> Retry:
         """Return a copy which says that the change may still be applied, because a leader may have logged it."""
-        message = self.message if NO_ANSWER in self.message else f"{self.message}; the cluster {NO_ANSWER}"
+        words = _sentences.NO_ANSWER
+        message = self.message if words in self.message else f"{self.message}; the cluster {words}"
         hint = "the change may have been applied, or may be applied later: check before you retry"
-        return Retry(message, code=self.code, hint=hint, after=self.after)
+        return Retry(message, code=self.code, hint=hint, after=self.after, subcode=UNKNOWN_OUTCOME)
 
 
 def level_too_low(message: str, hint: str) -> Retry:
@@ -106,3 +111,8 @@ def describe_unexpected(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__, limit=-MAX_LOGGED_FRAMES)
     where = " < ".join(f"{os.path.basename(frame.filename)}:{frame.lineno}" for frame in reversed(frames))
     return f"{type(error).__name__} at {where or 'an unknown location'}"
+
+
+# Released names. raftsafe itself no longer uses them.
+NO_ANSWER: Final = _sentences.NO_ANSWER
+PAST_DEADLINE: Final = _sentences.PAST_DEADLINE

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from node.errors import NO_ANSWER, Retry
+from node.errors import UNKNOWN_OUTCOME, Retry
 from node.raft.node import RaftNode
 from node.store.store import Store
 
@@ -43,7 +43,7 @@ class ProposalTracker:
         try:
             result: dict[str, Any] = msgspec.msgpack.decode(await self._raft.propose(command, timeout))
         except Retry as error:
-            if NO_ANSWER in error.message:  # after any other error, the command is in no log
+            if error.subcode == UNKNOWN_OUTCOME:  # after any other error, the command is in no log
                 self.track(rid, on_applied)
             raise
         except asyncio.CancelledError:

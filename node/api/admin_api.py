@@ -41,6 +41,7 @@ from node.store.commands import RID_SIZE, Origin
 from node.store.proposing import check_unmarked, with_settled_attributes
 from node.store.records import Record
 from node.store.store import Rehearsal
+from sidecar.wire import _sentences
 
 MAX_ATTEMPTS: Final = 8
 """Proposals for one request before the caller is told to retry. Each conflict means that another write came first."""
@@ -220,7 +221,7 @@ class AdminApi:
             index = await raft.read_barrier(ctx.remaining_seconds())
         except Retry as error:
             if error.code == "no_quorum":
-                error.hint = "add ?consistency=local (safe: --local) to read this node's own copy, which may be stale"
+                error.hint = f"add {_sentences.LOCAL_READ} to read this node's own copy, which may be stale"
             raise
         if not await raft.wait_applied(index, ctx.remaining_seconds()):
             raise Retry("this node has not caught up yet", hint="try again, or use another node", after=1.0)

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from node.clock import Clock
-from node.errors import PAST_DEADLINE, Rejected, Retry
+from node.errors import UNKNOWN_OUTCOME, Rejected, Retry
 from node.tokens.reviews import User
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 
 DEADLINE_MARGIN_SECONDS = 0.25
 """Subtracted from the time left, so that an inner operation times out first and can report its own cause."""
@@ -90,9 +90,10 @@ class RequestContext:
 def deadline_error() -> Retry:
     """Return the error for a request that has timed out."""
     return Retry(
-        f"the request did not complete {PAST_DEADLINE}; a change may still take effect",
+        f"the request did not complete {_sentences.PAST_DEADLINE}; a change may still take effect",
         hint="resend it with the same Idempotency-Key: the change is applied only once, even if this attempt succeeded",
         after=1.0,
+        subcode=UNKNOWN_OUTCOME,
     )
 
 

@@ -19,11 +19,12 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, NOTIFY_DETAIL, Canary, CanaryWorkload, FirstPod, Secret, Standing
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Secret, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
 from node.store.records import Record
+from sidecar.wire import _sentences
 
 MAX_REVIEWED_NAMESPACES: Final = 32
 """The number of other namespaces for which one request makes an access review. The pods of any further ones are hidden,
@@ -66,7 +67,7 @@ class PodFilter:
             namespace=HIDDEN,
             pod=self._pseudonym(secret, pod.namespace, pod.pod),
             serviceaccount=self._pseudonym(secret, pod.namespace, pod.pod, pod.serviceaccount),
-            detail=f"{NOTIFY_DETAIL}failed" if pod.notification_failed else "",
+            detail=f"{_sentences.NOTIFY_DETAIL}failed" if pod.notification_failed else "",
             unwell=HIDDEN_HEALTH_REASON if pod.unwell else "",
         )
 

@@ -14,8 +14,9 @@ from aiohttp import web
 from msgspec import UNSET
 
 from node import json_line
-from node.errors import Rejected, Retry, SafeError
+from node.errors import UNKNOWN_ROUTE, Rejected, Retry, SafeError
 from node.model.answers import Problem
+from sidecar.wire import _sentences
 from sidecar.wire.reasons import HINTS, STATUS, TITLES
 
 CLI_OPTIONS: Final[Mapping[str, str]] = {
@@ -62,7 +63,7 @@ def hint_of(error: SafeError) -> str:
         error.code, HINTS["unauthenticated" if error.code.startswith("token_") else "invalid"]
     )
     options = [words for key, words in CLI_OPTIONS.items() if key in error.message or key in hint]
-    return f"{hint} (with `safe`: {'; '.join(options)})" if options else hint
+    return f"{hint}{_sentences.WITH_SAFE}{'; '.join(options)})" if options else hint
 
 
 def to_response(error: SafeError, request_id: str) -> web.Response:
@@ -96,7 +97,8 @@ def to_response(error: SafeError, request_id: str) -> web.Response:
 def from_http(error: web.HTTPException) -> SafeError:
     """Convert an error from aiohttp, such as an unknown route, to one of ours. The message never quotes the path."""
     if error.status == 404:
-        return Rejected("there is no such route", code="not_found", hint="see /v1/openapi.json for the routes")
+        hint = "see /v1/openapi.json for the routes"
+        return Rejected(_sentences.NO_ROUTE, code="not_found", hint=hint, subcode=UNKNOWN_ROUTE)
     if error.status == 405:
         return WrongMethod(error.headers.get("Allow", ""))
     if error.status == 413:

@@ -34,6 +34,7 @@ from node.store.records import Record, Version
 from node.store.rotation import Rotation
 from node.store.rotation_transitions import attributes_after_rollback
 from node.store.rules import Action
+from sidecar.wire import _sentences
 
 # The names of earlier releases.
 get = secret_reads.get
@@ -185,7 +186,7 @@ async def _require_update_unless_new(api: AdminApi, name: str, if_version: int |
         if not record.deleted:
             # Reject it here, not in the store: by then the secret may be deleted, and this put would restore it.
             message = f"{name} exists already with version {record.version}"
-            raise Rejected(message, code="conflict", hint="read it again and decide anew")
+            raise Rejected(message, code="conflict", hint=_sentences.DECIDE_ANEW)
     forbidden.hint += "; with if_version 0, the create permission alone is enough for a new secret"
     raise forbidden
 
@@ -338,7 +339,7 @@ def _build_rollback_with_overlap(api: AdminApi, name: str, body: _Rollback, orig
 async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     """End a canary, and go back to the version before it."""
     origin = api.origin(call)
-    why = call.body.why or f"undone by {origin['actor']}"
+    why = call.body.why or f"{_sentences.UNDONE_BY}{origin['actor']}"
     name, has_applier = call.name, await _has_applier(api, call.name)
     before = api.services.store.get(name)
     if has_applier:

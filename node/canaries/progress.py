@@ -29,6 +29,7 @@ from node.canaries.report import CanaryReport, Departure, DepartureKind, Eligibl
 from node.model import evidence as model
 from node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
 from node.store.records import Record
+from sidecar.wire import _sentences
 
 MIN_WAVE_SECONDS: Final = model.MIN_WAVE_SECONDS
 PROGRESS_TIMEOUT_SECONDS: Final = 300.0
@@ -287,6 +288,6 @@ def _timeout_reason(by_node: Mapping[str, CanaryReport | None], reports: list[Ca
     for report in reports:
         if report.oldest_waiting:
             minutes = PROGRESS_TIMEOUT_SECONDS / 60
-            return f"{report.oldest_waiting.description} has not reported healthy within {minutes:g} minutes"
+            return f"{report.oldest_waiting.description} {_sentences.NOT_REPORTED} healthy within {minutes:g} minutes"
     silent_node = next((node for node, report in by_node.items() if report not in reports), "")
     return f"{silent_node} has not reported the health of its pods"

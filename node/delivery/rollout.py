@@ -28,12 +28,11 @@ from node.delivery import policy
 from node.delivery.hub import Hub
 from node.delivery.orphans import Orphans
 from node.delivery.receipts import Receipt, why_left_out
-from node.model.answers import NOTIFY_DETAIL, Standing
+from node.model.answers import Standing
 from node.store.canary import admission_index
 from node.store.records import Record
-from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import _sentences, reasons
 from sidecar.wire import messages as m
-from sidecar.wire import reasons
 from sidecar.wire.protocol import carries
 from sidecar.wire.reasons import is_absence
 
@@ -241,7 +240,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         well=is_healthy,
         unwell=problem,
         # A sidecar of 0.2.0 shows it only by asking for a restart.
-        pinned=pinned or notify == RESTART_DUE,
+        pinned=pinned or notify == _sentences.RESTART_DUE,
         in_use=_in_use(due.name, receipt) if pinned else None,
         init=receipt.mode == "init",
         started_on_trial=on_trial,
@@ -263,7 +262,7 @@ def _failing_step(report: m.Report | None, is_judged: bool) -> str:
     if report is None:
         return ""
     if report.notify:
-        return NOTIFY_DETAIL + report.notify
+        return _sentences.NOTIFY_DETAIL + report.notify
     return f"verify: {report.unwell}" if report.unwell and report.told == 0 and not is_judged else ""
 
 

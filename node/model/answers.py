@@ -14,15 +14,14 @@ from typing import Annotated, Final, get_args
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from node.errors import LEVEL_TOO_LOW, UNKNOWN_KEY, UNKNOWN_QUERY
+from node.errors import SUBCODES
 from node.model.attributes import Attributes
 from node.model.basic import Mark, limits_of
-from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import _sentences
 
 HIDDEN: Final = "(other)"
 """Replaces the namespace of a pod that the caller may not see. It is not a valid namespace name."""
-_CAUSE: Final = re.compile(r"([a-z0-9-]+)/\S*?(?:[:,] | \(| has not (?:said|reported))")
-"""The start of a cause that names a pod (node/canaries/progress.py). Release 0.2.0 stored "has not said"."""
+_CAUSE: Final = re.compile(_sentences.BLAMED_POD_PATTERN)
 
 
 def blamed_namespace(cause: str) -> str:
@@ -408,10 +407,6 @@ class Sidecar(Pod, frozen=True, kw_only=True):
     former: Annotated[tuple[str, ...], doc("Secrets whose files are from a former store, and not in `placed`.")] = ()
 
 
-NOTIFY_DETAIL = "notify: "
-"""The start of a `Standing.detail` that holds the error of the pod's latest notification."""
-
-
 class Standing(Pod, frozen=True, kw_only=True):
     """The status of one pod in the rollout of a secret."""
 
@@ -446,9 +441,14 @@ class Standing(Pod, frozen=True, kw_only=True):
     lacks_secret: Annotated[bool, doc("A new pod like this one would wait for a missing secret.")] | UnsetType = UNSET
 
     @property
+    def is_restart_due(self) -> bool:
+        """Return whether the pod has asked for a restart."""
+        return self.detail == _sentences.NOTIFY_DETAIL + _sentences.RESTART_DUE
+
+    @property
     def notification_failed(self) -> bool:
         """Return whether the pod's latest notification failed. Waiting for a restart is not a failure."""
-        return self.detail.startswith(NOTIFY_DETAIL) and self.detail != NOTIFY_DETAIL + RESTART_DUE
+        return self.detail.startswith(_sentences.NOTIFY_DETAIL) and not self.is_restart_due
 
 
 class LostMember(Answer, frozen=True, kw_only=True):
@@ -498,7 +498,11 @@ class Problem(Answer, frozen=True, kw_only=True):
     code: Annotated[str, doc("A stable code. It is token_* if a token was not accepted.")] = ""
     subcode: Annotated[
         str | UnsetType,
-        one_of(LEVEL_TOO_LOW, UNKNOWN_QUERY, UNKNOWN_KEY, description="Narrows down the code of some errors."),
+        one_of(*SUBCODES, description="Narrows down the code of some errors."),
     ] = UNSET
     hint: str = ""
     request_id: str = ""
+
+
+# Released names. raftsafe itself no longer uses them.
+NOTIFY_DETAIL = _sentences.NOTIFY_DETAIL

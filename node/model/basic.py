@@ -12,7 +12,7 @@ from msgspec import Meta
 
 from node.model.levels import Level
 from sidecar.settings import duration
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 
 MAX_INT: Final = (1 << 53) - 1
 """The largest integer that every JSON reader accepts without loss."""
@@ -21,8 +21,6 @@ MAX_BATCH: Final = 256
 """Secrets in one batch. Applying it blocks the event loop for a few milliseconds."""
 MAX_WHY: Final = 1024
 """The maximum number of characters in a reason, which may quote a program's output."""
-WHY_NOT_KEPT: Final = "the audit log has the reason"
-"""The reason that is shown for an undone canary once the cleanup after it has ended."""
 
 END: Final = r"$(?!\n)"
 """The end of the text, in Python and in JSON Schema alike. In Python, `$` alone also matches before a last newline."""
@@ -90,3 +88,7 @@ def limits_of(name: str) -> Meta:
 def since(level: int) -> Meta:
     """Mark a stored field with the storage level that introduced it (a `Level`)."""
     return Meta(extra={"level": level})
+
+
+# Released names. raftsafe itself no longer uses them.
+WHY_NOT_KEPT: Final = _sentences.WHY_NOT_KEPT

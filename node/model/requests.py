@@ -16,14 +16,12 @@ from node.model import basic, blank
 from node.model.attributes import KEPT, WINDOW_KEPT, Attributes, merge
 from node.model.basic import END, LABEL, MAX_BATCH, MAX_WHY, Count, Positive, documented, limits_of
 from node.model.quota import Limit
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 
 MAX_BODY_BYTES: Final = 2 << 20
 """1 MiB of values is 1.4 MiB in base64, and the rest leaves room for names, grants and whitespace."""
 MAX_PREFIX: Final = 320
 """The maximum number of characters in a name or a prefix. The longest namespace/name has 317."""
-NUMBERED: Final = "secret number"
-"""Begins a message about one secret of a batch. Released clients replace it with the name, so do not reword it."""
 
 
 def about(description: str = "", **wording: str) -> Meta:
@@ -241,7 +239,7 @@ class Apply(Request, frozen=True, kw_only=True):
     """Several secrets in their desired state."""
 
     secrets: Annotated[
-        tuple[Annotated[Declared, about(within=NUMBERED + " {number}")], ...],
+        tuple[Annotated[Declared, about(within=_sentences.NUMBERED + " {number}")], ...],
         Meta(min_length=1, max_length=MAX_BATCH),
         about(
             wrong=_NO_SECRETS,
@@ -257,7 +255,7 @@ class Apply(Request, frozen=True, kw_only=True):
         for number, secret in enumerate(self.secrets, start=1):
             if secret.name in seen:
                 hint = "each name may appear only once"
-                raise Rejected(f"{NUMBERED} {number} has the same name as an earlier one", hint=hint)
+                raise Rejected(f"{_sentences.NUMBERED} {number} has the same name as an earlier one", hint=hint)
             seen.add(secret.name)
 
 
@@ -383,3 +381,7 @@ class KmsChange(Request, frozen=True, kw_only=True):
     """Whether the identity is to be stored encrypted by the KMS."""
 
     enabled: Annotated[bool, about(hint='send {"enabled": true} or {"enabled": false}')]
+
+
+# Released names. raftsafe itself no longer uses them.
+NUMBERED: Final = _sentences.NUMBERED

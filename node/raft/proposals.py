@@ -18,6 +18,7 @@ from node.raft.interfaces import REGULAR, StateMachine
 from node.raft.membership import Membership, name_of
 from node.raft.replication import Replication
 from node.raft.state import APPLIED, DISK_BYTES_PER_ENTRY_BYTE, LOST, OVERLOADED, REFUSED, RaftState
+from sidecar.wire import _sentences
 
 MAX_PROPOSALS = 20_000
 """The most proposals that may wait for a batch. Further callers must retry."""
@@ -84,11 +85,6 @@ class Proposals:
 
 
 # -- admission -----------------------------------------------------------------------------------------------------
-NO_ROOM_PREFIX: Final = "no room on "
-"""Starts the reason for a refusal for lack of room, followed by the names of the full members.
-
-The outcome of such a refusal is OVERLOADED, which all releases understand.
-"""
 
 
 class Admission:
@@ -131,7 +127,7 @@ class Admission:
             return False
         rooms = self._room_by_voter()
         # Name the voters that limit the writes: those that have no more room than the majority has.
-        reason = NO_ROOM_PREFIX + ", ".join(
+        reason = _sentences.NO_ROOM_PREFIX + ", ".join(
             sorted(name_of(member) for member, voter_room in rooms.items() if voter_room <= max(room, 0))
         )
         admitted = []
@@ -175,3 +171,7 @@ def apply_committed(state: RaftState, machine: StateMachine, proposals: Proposal
         if (len(data) > LARGE_ENTRY_BYTES or not index % CLOCK_CHECK_ENTRIES) and now() > deadline:
             break
     state.last_applied = index
+
+
+# Released names. raftsafe itself no longer uses them.
+NO_ROOM_PREFIX: Final = _sentences.NO_ROOM_PREFIX

@@ -16,15 +16,15 @@ from collections.abc import Callable
 from typing import Any
 
 from node.clock import Clock
-from node.errors import Retry
+from node.errors import UNKNOWN_OUTCOME, Retry
 from node.histogram import Histogram
 from node.raft import codec
 from node.raft.core import Core
 from node.raft.membership import name_of
-from node.raft.proposals import NO_ROOM_PREFIX
 from node.raft.state import APPLIED, LOST, OVERLOADED, READ
 from node.raft.transport import PeerTransport, encode
 from node.settings import Settings
+from sidecar.wire import _sentences
 
 NO_LEADER_TIMEOUTS = 4
 """After this many election timeouts with no leader and no reachable majority, a request fails as "no quorum" without
@@ -236,9 +236,9 @@ class Proposer:
         The retry is left to the client, which waits longer. Each attempt sends up to 1 MiB to the leader, so fast
         retries would delay its heartbeats.
         """
-        if isinstance(reason, str) and reason.startswith(NO_ROOM_PREFIX):
+        if isinstance(reason, str) and reason.startswith(_sentences.NO_ROOM_PREFIX):
             return Retry(
-                f"the volumes of too many nodes are full: {reason.removeprefix(NO_ROOM_PREFIX)}",
+                f"the volumes of too many nodes are full: {reason.removeprefix(_sentences.NO_ROOM_PREFIX)}",
                 code="volume_full",
                 hint="revoke, delete and purge still work; purge secrets or expand the volumes, and writes resume "
                 "automatically. `safe doctor` shows the required size",
@@ -255,7 +255,7 @@ class Proposer:
         """Build the error for a request that reached its deadline."""
         if not self.core.has_quorum:
             return self._no_quorum_error()
-        return Retry("the cluster did not answer in time", code="unavailable", hint="try again", after=0.5)
+        return Retry(f"the cluster {_sentences.NO_ANSWER}", hint="try again", subcode=UNKNOWN_OUTCOME)
 
     def _no_quorum_error(self) -> Retry:
         """Build the error for a request that cannot reach a majority of the voters."""

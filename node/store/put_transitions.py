@@ -23,6 +23,7 @@ from node.store.outcomes import refusal
 from node.store.records import SUPERSEDED, UNTRIED, Limits, Record, Version, history_after, make_room, trim_history
 from node.store.rotation import Rotation, fit_rotation
 from node.store.state import View
+from sidecar.wire import _sentences
 
 
 def record_after_put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
@@ -148,4 +149,4 @@ def _check_put_version(command: c.Put, wanted: int, old: Record | None) -> None:
         message = f"{command.name} exists already with version {current}"
     else:
         message = f"{command.name} has version {current}, not {wanted}"
-    raise refusal("conflict", message, "read it again and decide anew")
+    raise refusal("conflict", message, _sentences.DECIDE_ANEW)

@@ -18,12 +18,13 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import force_setattr, replace
 
 from node.model.attributes import Attributes
-from node.model.basic import WHY_NOT_KEPT, Count, Grant, Mark, Millis, Name, Positive, since
+from node.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
 from node.model.levels import Level
 from node.store.applier import Applying
 from node.store.canary import Canary, Skipped
 from node.store.columns import Sealed, Sizes, Stored, WriteId
 from node.store.rotation import CLEANUP, NO_RECIPE, Recipe, Rotation, fit_rotation
+from sidecar.wire._sentences import WHY_NOT_KEPT
 
 STRING_OVERHEAD_BYTES: Final = 64
 """Added to the length of each field name and each grant: about what one more string costs in memory."""

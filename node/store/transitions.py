@@ -46,6 +46,7 @@ from node.store.records import (
 )
 from node.store.rotation import fit_rotation
 from node.store.state import Draft, State, View
+from sidecar.wire import _sentences
 
 
 def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outcome:
@@ -376,7 +377,7 @@ def _check_version(command: c.Delete | c.Purge | c.Rollback | c.PatchMeta | c.Un
     """Raise Rejected if the command requires another version than the current one."""
     if command.if_version is not None and command.if_version != record.version:
         message = f"{record.name} has version {record.version}, not {command.if_version}"
-        raise refusal("conflict", message, "read it again and decide anew")
+        raise refusal("conflict", message, _sentences.DECIDE_ANEW)
 
 
 def _check_weight(state: View, old: Record | None, record: Record, limits: Limits) -> None:

@@ -68,7 +68,7 @@ class ApiQueue:
         """The earliest time at which the rate allows the next request, in monotonic seconds."""
         self._backoff_until = 0.0
         """Requests are rejected until this time, because an earlier one has failed."""
-        self._backoff_reason = ""
+        self._backoff_reason = self._backoff_subcode = ""
         """Why that request has failed."""
         self._failures = 0
         """How many requests in a row have failed."""
@@ -123,7 +123,7 @@ class ApiQueue:
             self.counters["turned_away"] += 1
             if self.waiting >= self._max_waiting:
                 raise QueueFull
-            raise ApiUnavailable(self._backoff_reason)
+            raise ApiUnavailable(self._backoff_reason, subcode=self._backoff_subcode)
         self.waiting += 1
         try:
             await self._wait_for_slot()
@@ -146,7 +146,7 @@ class ApiQueue:
         """Send a request, and record whether the API server responded."""
         if self._clock.now() < self._backoff_until:  # An earlier request failed while this one was waiting.
             self.counters["turned_away"] += 1
-            raise ApiUnavailable(self._backoff_reason)
+            raise ApiUnavailable(self._backoff_reason, subcode=self._backoff_subcode)
         self.counters["asked"] += 1
         sent_at = self._clock.now()
         self._sent_at.append(sent_at)
@@ -172,5 +172,5 @@ class ApiQueue:
             log.warning("the API server is not responding to %s: %s", self._description, error.reason)
         pause = min(MAX_BACKOFF_SECONDS, INITIAL_BACKOFF_SECONDS * 2 ** min(self._failures, 10))
         self._failures += 1
-        self._backoff_reason = error.reason
+        self._backoff_reason, self._backoff_subcode = error.reason, error.subcode
         self._backoff_until = self._clock.now() + max(error.after, self._clock.uniform(0.5 * pause, pause))

@@ -26,6 +26,7 @@ from node.tokens.api_queue import ApiQueue
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.reviews import REQUEST_PREFIX, Right, Undecided, User
 from node.tokens.verify import Verifier
+from sidecar.wire import _sentences
 
 Key = TypeVar("Key", bound=Hashable)
 Answer = TypeVar("Answer")
@@ -168,15 +169,15 @@ class Authorizer:
 
     async def _look_up(self, cache: AnswerCache[Key, Answer], key: Key) -> Answer:
         """Return an answer from the cache or the API server. Raises Retry if neither has one."""
-        reason = ""
         try:
             return await cache.get(key)
         except ApiUnavailable as error:
-            reason = error.reason
+            reason, subcode = error.reason, error.subcode
         raise Retry(
-            f"the API server cannot check permissions: {reason}",
+            f"the API server {_sentences.CANNOT_CHECK}{reason}",
             hint=f"try again; in an emergency, use the admin socket in a store pod: see {DOCS}/access.md",
             after=1.0,
+            subcode=subcode,
         )
 
     def _require_user(self, user: User | None) -> User:

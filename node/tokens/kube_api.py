@@ -16,10 +16,12 @@ from typing import Any, Final, TypeVar
 
 import aiohttp
 
+from node.errors import NODE_TOKEN_REJECTED
 from node.settings import MAX_TOKEN
 from node.tokens import reviews
 from node.tokens.own_token import OwnToken
 from node.tokens.reviews import Right, TokenReview, User
+from sidecar.wire import _sentences
 
 Answer = TypeVar("Answer")
 
@@ -35,13 +37,14 @@ MAX_RESPONSE_BYTES: Final = 1 << 20
 class ApiUnavailable(Exception):
     """The API server gave no usable response. The message never contains a token.
 
-    `after` is the number of seconds that the server asked clients to wait, or 0.
+    `after` is the number of seconds that the server asked clients to wait, or 0. `subcode` is from node/errors.py.
     """
 
-    def __init__(self, reason: str, after: float = 0.0) -> None:
+    def __init__(self, reason: str, after: float = 0.0, subcode: str = "") -> None:
         super().__init__(reason)
         self.reason = reason
         self.after = after
+        self.subcode = subcode
 
 
 class Throttled(ApiUnavailable):
@@ -248,13 +251,14 @@ def _parse_response(status: int, headers: Mapping[str, str], body: bytes, parse:
     raise ApiUnavailable(reason)
 
 
-def _describe_error_status(status: int, headers: Mapping[str, str]) -> tuple[str, float]:
-    """Return a description of an error status, and the seconds that its Retry-After header asks for (at most 60)."""
+def _describe_error_status(status: int, headers: Mapping[str, str]) -> tuple[str, float, str]:
+    """Return an error status's description, the seconds that Retry-After asks for (at most 60), and its subcode."""
     after = 0.0
     with contextlib.suppress(ValueError):  # The header may also be a date, which is ignored.
         after = min(60.0, max(0.0, float(headers.get("Retry-After", 0))))
-    if status == 401:  # `safe doctor` looks for the words before the colon.
-        return "it returned 401: it rejects this node's own token, as after a change of issuer or signing key", after
+    if status == 401:
+        cause = "it rejects this node's own token, as after a change of issuer or signing key"
+        return f"{_sentences.RETURNED_401}: {cause}", after, NODE_TOKEN_REJECTED
     if status == 403:
-        return f"it returned {status}: this node is not authorized; bind system:auth-delegator to it", after
-    return f"it returned {status}", after
+        return f"it returned {status}: this node is not authorized; bind system:auth-delegator to it", after, ""
+    return f"it returned {status}", after, ""

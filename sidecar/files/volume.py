@@ -20,6 +20,7 @@ from sidecar.files.tree import DIRECTORY_MODE, STATUS_TMP
 from sidecar.settings.environment import ALLOW_DISK, SettingsError
 from sidecar.settings.mounts import MEMORY, file_system
 from sidecar.settings.render_rules import ENV_PROGRAM
+from sidecar.wire import _sentences
 
 
 def prepare(target: str, allow_disk: bool) -> None:
@@ -32,8 +33,8 @@ def prepare(target: str, allow_disk: bool) -> None:
         kind = file_system(nearest_existing)
         if kind not in MEMORY and not allow_disk:
             raise SettingsError(
-                f"SAFE_TARGET {target} is on {kind or 'an unknown file system'}, not in memory: mount an emptyDir with"
-                f" medium: Memory, or set SAFE_ALLOW_DISK={ALLOW_DISK}"
+                f"SAFE_TARGET {target} is on {kind or 'an unknown file system'}, {_sentences.NOT_IN_MEMORY}:"
+                f" mount an emptyDir with medium: Memory, or set SAFE_ALLOW_DISK={ALLOW_DISK}"
             )
         if nearest_existing != target:
             os.makedirs(target, exist_ok=True)

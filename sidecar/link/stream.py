@@ -8,6 +8,7 @@ import socket
 import ssl
 from typing import Final, Protocol, cast
 
+from sidecar.wire import _sentences
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import ClientProtocol
 
@@ -70,17 +71,17 @@ def _create_context(pem: bytes) -> ssl.SSLContext:
 def describe_error(error: BaseException) -> str:
     """Describe why a dial or a stream failed, for the log."""
     if isinstance(error, TimeoutError):
-        return "timed out"
+        return _sentences.TIMED_OUT
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate was rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return f"TLS failed: {getattr(error, 'reason', None) or 'no reason given'}"
     if isinstance(error, socket.gaierror):
-        return "its name cannot be resolved"
+        return _sentences.UNRESOLVED
     if isinstance(error, OSError) and error.strerror:
         return os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
     if isinstance(error, ConnectionAbortedError):  # raised by the event loop when the handshake times out
-        return "its handshake timed out"
+        return f"its handshake {_sentences.TIMED_OUT}"
     if isinstance(error, ConnectionError):
         return "it closed the connection"
     return type(error).__name__

@@ -17,7 +17,7 @@ from sidecar.notify.check import check
 from sidecar.notify.schedule import FollowUp
 from sidecar.notify.send import Outcome, probe, send
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
-from sidecar.wire.reasons import NotifyWords
+from sidecar.wire._sentences import NotifyWords
 
 if TYPE_CHECKING:
     from sidecar.wire import messages as m

@@ -15,7 +15,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule
+from sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule
+from sidecar.wire import _sentences
 from sidecar.wire import messages as m
 from sidecar.wire.reasons import is_rejection
 
@@ -328,7 +329,7 @@ class FollowUp:
             self._end_interim_check(running, now, error)
             return before != (self.confirmed_index, self.health_error)
         # Neither an error for older files nor a pending restart is a failure of the current files.
-        self._failure = "" if self._outdated or error == RESTART_DUE else error
+        self._failure = "" if self._outdated or error == _sentences.RESTART_DUE else error
         self._outdated = False
         if isinstance(running, NotificationSchedule):
             should_report = self._end_notification(running, now, error)
@@ -363,7 +364,7 @@ class FollowUp:
             self._await_result(self._attempt_index, now)
         if notification.has_failed:
             # An application that waits for a restart keeps the old values, and is as healthy as before.
-            self.health_error = "" if error == RESTART_DUE else error
+            self.health_error = "" if error == _sentences.RESTART_DUE else error
             self._settled, self._interim = True, None
         elif self.notification_due:
             pass  # a retry or a newer change follows

@@ -26,8 +26,10 @@ from typing import Final, NamedTuple
 
 import msgpack
 
-from sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule, parse_loopback_url
-from sidecar.wire.reasons import NotifyWords, is_absence
+from sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule, parse_loopback_url
+from sidecar.wire import _sentences
+from sidecar.wire._sentences import NotifyWords
+from sidecar.wire.reasons import is_absence
 
 PROCESS_OVERHEAD_SECONDS: Final = 2.0
 """Time for the child process to start and exit, in addition to the request's timeout."""
@@ -63,7 +65,7 @@ async def send(rule: NotifyRule | VerifyRule, retried_error: str = "") -> str:
         return send_signal(rule.what, rule.target)
     if rule.kind == RESTART:
         # The sidecar cannot restart its pod. It reports this text, and safe-control then replaces the pod.
-        return RESTART_DUE
+        return _sentences.RESTART_DUE
     return (await probe(rule)).error
 
 

@@ -25,8 +25,8 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, NOT_IN_PLACE, RenderRule
-from sidecar.wire import names
+from sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, RenderRule
+from sidecar.wire import _sentences, names
 
 MAX_RENDERED_BYTES: Final = 1 << 20
 """The limit for one rendered file, the same as for one secret. It is below Linux's limit for all variables of a
@@ -90,7 +90,7 @@ def needed_secrets(
             raise RemovedSecretError(rule.title, name)
     for name in wanted:
         if name not in available:
-            raise RenderError(f"{rule.title}: {name} {NOT_IN_PLACE}")
+            raise RenderError(f"{rule.title}: {name} {_sentences.NOT_IN_PLACE}")
     return list(dict.fromkeys(wanted))
 
 

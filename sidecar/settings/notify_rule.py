@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from sidecar.settings import duration
+from sidecar.wire import _sentences
 
 SIGNALS: Final = ("HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "WINCH", "ALRM")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
@@ -28,8 +29,6 @@ _NOTIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
 }
 """The lowest and highest value of each SAFE_NOTIFY option that is a duration."""
 RESTART: Final = "restart"
-RESTART_DUE: Final = "it has to be restarted"
-"""What a sidecar reports until its pod is replaced. safe-control matches this exact text."""
 
 
 class NotifyRule(NamedTuple):
@@ -209,3 +208,7 @@ def _parse_verify_option(word: str) -> tuple[str, float]:
     if key not in _VERIFY_RANGES_SECONDS:
         raise ValueError(f"{word[:40]!r} is not within=SECONDS, delay=SECONDS or timeout=SECONDS")
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])
+
+
+# Released names. raftsafe itself no longer uses them.
+RESTART_DUE: Final = _sentences.RESTART_DUE

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from sidecar.settings import replacement
 from sidecar.settings.replacement import Replacement, Variables, Volume
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 
 TEMPLATE: Final = "template"
 FORMATS: Final = ("env", "docker-env", "json", "yaml", "properties", TEMPLATE)
@@ -35,8 +35,6 @@ FILTERS: Final = ("sh", "json", "yaml", "properties", "b64encode", "b64decode", 
 """The filters that templates have in addition to those of Jinja2."""
 MAX_DEPTH: Final = 4
 """The maximum number of components in a rendered file's path."""
-NOT_IN_PLACE: Final = "is not in place"
-"""Follows a missing secret's name in a render error. `safe doctor` reads it from every release, so do not reword it."""
 ALL_FIELDS: Final = "*"
 CONFIG_MAPS: Final = "/run/raftsafe/configmaps"
 """The template `configmap/NAME:KEY` is the file NAME/KEY in this directory, which the webhook mounts."""
@@ -325,3 +323,7 @@ def _replacement_rule(path: str, part: Volume | Variables) -> RenderRule:
     if not secrets:
         raise ValueError(f"{path} has no secret")
     return RenderRule(path, REPLACED, secrets, mode=0o400, replaces=part)
+
+
+# Released names. raftsafe itself no longer uses them.
+NOT_IN_PLACE: Final = _sentences.NOT_IN_PLACE

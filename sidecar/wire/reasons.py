@@ -6,7 +6,7 @@ for the codes that only one program uses: the errors of `safe` itself, and the E
 
 from typing import Any, Final, NamedTuple
 
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 
 
 class Reason(NamedTuple):
@@ -213,21 +213,15 @@ def grant_remedy(name: str, workload: str, command: str) -> str:
     return f"correct the name in the pod's annotations, or ask the owners of namespace {owner} whether to run {command}"
 
 
-class NotifyWords:
-    """Nodes classify the notification errors of sidecars of any release by these words. Do not reword them."""
-
-    ANSWERED: Final = ": the answer was "
-    REFUSED: Final = ": connection refused"
-    NO_PROCESS: Final = "no process "
-    NOT_RUNNING: Final = " is running in the pod"
-    REMEDY: Final = "; to fix it, "
-
-
 def is_rejection(error: str) -> bool:
     """Return whether a notification error means that the application answered, but not with a 2xx status."""
-    return NotifyWords.ANSWERED in error
+    return _sentences.NotifyWords.ANSWERED in error
 
 
 def is_absence(error: str) -> bool:
     """Return whether a notification error means that the application's process or port did not exist."""
-    return error.endswith(NotifyWords.REFUSED) or error.startswith(NotifyWords.NO_PROCESS)
+    return error.endswith(_sentences.NotifyWords.REFUSED) or error.startswith(_sentences.NotifyWords.NO_PROCESS)
+
+
+# Released names. raftsafe itself no longer uses them.
+NotifyWords = _sentences.NotifyWords

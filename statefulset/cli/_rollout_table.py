@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from node.model.answers import HIDDEN, NOTIFY_DETAIL, Standing
-from sidecar.settings.notify_rule import RESTART_DUE
+from node.model.answers import HIDDEN, Standing
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.client import canaries
@@ -29,7 +28,7 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
-    detail = "" if "until it restarts" in why and pod.detail == NOTIFY_DETAIL + RESTART_DUE else pod.detail
+    detail = "" if "until it restarts" in why and pod.is_restart_due else pod.detail
     return (
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,

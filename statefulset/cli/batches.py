@@ -20,6 +20,7 @@ from node.model import queries, requests, routes
 from node.model.answers_changes import Amount, Applied, AppliedSecret
 from node.model.basic import MAX_BATCH
 from node.model.requests import MAX_BODY_BYTES, Declared
+from sidecar.wire import _sentences
 from statefulset import signals
 from statefulset.cli.input.files import too_large
 from statefulset.client.decoding import encode
@@ -150,7 +151,7 @@ def _name_secret_in_error(error: ClientError, batch: Batch) -> ClientError:
     """Replace the secret's number in a node's error with its name. The number refers to a request that the user never
     sees.
     """
-    match = re.match(rf"{requests.NUMBERED} (\d+)", error.message)
+    match = re.match(rf"{_sentences.NUMBERED} (\d+)", error.message)
     if match and 1 <= int(match[1]) <= len(batch):
         error.message = batch[int(match[1]) - 1].name + error.message[match.end() :]
     return error

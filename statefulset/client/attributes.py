@@ -20,6 +20,7 @@ from msgspec.structs import replace
 
 from node.model import durations
 from node.model.attributes import NAMES, NONE, RECIPE, Attributes
+from sidecar.wire import _sentences
 from statefulset import output
 from statefulset.client import timestamps
 
@@ -34,8 +35,7 @@ _SHOWN_SEPARATELY: Final = ("not_before_ms", "expires_ms", *RECIPE)
 _OPTIONS: Final = OPTION_NAMES | {"if_version": "if-version", "keep_window": "keep-window"}
 _REQUEST_KEY: Final = re.compile(rf"\b(?:{'|'.join(name for name in _OPTIONS if '_' in name)})\b")
 _DATE: Final = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_LOCAL_READ_HINT: Final = "?consistency=local (safe: --local)"
-_SAFE_HINT_SUFFIX: Final = re.compile(r" \(with `safe`: [^)]*\)$")
+_SAFE_HINT_SUFFIX: Final = re.compile(re.escape(_sentences.WITH_SAFE) + r"[^)]*\)$")
 
 
 def is_time(name: str) -> bool:
@@ -64,7 +64,7 @@ def with_option_names(text: str, prefix: str = "--") -> str:
     Pass "" as `prefix` to get the keys of an apply file instead.
     """
     # A node's hints address both API clients and users of `safe`. Keep one wording, with the options of `safe`.
-    text = _SAFE_HINT_SUFFIX.sub("", text).replace(_LOCAL_READ_HINT, "--local")
+    text = _SAFE_HINT_SUFFIX.sub("", text).replace(_sentences.LOCAL_READ, "--local")
     return _REQUEST_KEY.sub(lambda match: prefix + _OPTIONS[match.group()], text)
 
 

@@ -15,6 +15,7 @@ from node.model import queries, routes, shell
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
 from node.model.evidence import SLOW_PROBES
 from node.model.field_changes import UNREAD
+from sidecar.wire import _sentences
 from statefulset import output
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
             why = "because of a pod in another namespace"
         elif foreign and not canary.blamed:
             why = "the cause is visible in the secret's namespace"
-        outcome = why if why.startswith("undone by ") else f"undone: {why}"
+        outcome = why if why.startswith(_sentences.UNDONE_BY) else f"undone: {why}"
         return f"the canary of version {canary.version} was {outcome}"
     if later := describe_later_start(canary):
         return f"version {canary.version} is stored; {later}"

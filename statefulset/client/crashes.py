@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from node.model.answers import History, Sidecar, Standing, Version
+from sidecar.wire import _sentences
 from statefulset import output
 from statefulset.kube.pod_health import STABLE_MS, Crash, PodHealth
 
@@ -27,7 +28,7 @@ PROVEN_MS: Final = 3_600_000
 TIMESTAMP_ERROR_MS: Final = 999
 """Kubernetes rounds its timestamps down to seconds."""
 MAX_NAMED: Final = 3
-_RECORD: Final = re.compile(r"with version (\d{1,18}) of (\S+), and was healthy with (?:version (\d{1,18})|an older)")
+_RECORD: Final = re.compile(_sentences.CRASH_PATTERN)
 
 
 class Use(NamedTuple):
@@ -56,10 +57,8 @@ class Failure(NamedTuple):
         pod, names = self.pods[0], output.few(sorted(pod.name for pod in self.pods), MAX_NAMED)
         before = f"version {self.working}" if self.working else "an older one"
         how = f"exited with code {self.crash.exit_code}" if self.crash.exit_code else "ended, or was stopped by a probe"
-        return (
-            f"{pod.workload} in {pod.namespace} crashes with version {self.version} of {self.secret}, and was healthy "
-            f"with {before}: container {self.crash.container} {how} ({names})"
-        )
+        versions = _sentences.CRASH.format(version=self.version, secret=self.secret, before=before)
+        return f"{pod.workload} in {pod.namespace} {versions}: container {self.crash.container} {how} ({names})"
 
     def remedy(self) -> str:
         back = f"if the old value is still valid, run `safe rollback {self.secret} --to {self.working}`"

@@ -12,7 +12,8 @@ import contextlib
 from collections.abc import Iterator
 from typing import Final
 
-from node.errors import LEVEL_TOO_LOW, UNKNOWN_KEY, UNKNOWN_QUERY
+from node.errors import LEVEL_TOO_LOW, NODE_TOKEN_REJECTED, UNKNOWN_KEY, UNKNOWN_OUTCOME, UNKNOWN_QUERY, UNKNOWN_ROUTE
+from sidecar.wire import _sentences
 from statefulset import DOCS, VERSION, reader
 
 DONE: Final = 0
@@ -25,30 +26,24 @@ INTERRUPTED: Final = 130
 UNAVAILABLE: Final = 3
 """No node could serve the request (no quorum, unavailable, no connection). Retrying later may help."""
 _SUBCODES_BY_PREFIX: Final = {
-    "not all nodes of this store know how to keep that yet": LEVEL_TOO_LOW,
-    "the store cannot keep the field ": LEVEL_TOO_LOW,
-    "keys can be rotated when the store is at level ": LEVEL_TOO_LOW,
-    "the query has a key that does not exist": UNKNOWN_QUERY,
-    "the body has a key that does not exist": UNKNOWN_KEY,
+    **dict.fromkeys(_sentences.OLD_LEVEL_TOO_LOW, LEVEL_TOO_LOW),
+    _sentences.UNKNOWN_QUERY: UNKNOWN_QUERY,
+    f"the body {_sentences.UNKNOWN_KEY}": UNKNOWN_KEY,
+    _sentences.NO_ROUTE: UNKNOWN_ROUTE,
 }
-"""Subcodes by message prefix, for releases 0.1.0 and 0.2.0, which send no subcode. Do not reword these."""
-_NO_ROUTE: Final = "there is no such route"
-_VAGUE_LEVEL: Final = (
-    "not all nodes of this store know how to keep that yet",
-    "some nodes of this store do not support this feature yet",
-)
-"""The messages of 0.2.0 and 0.3.0 while the storage level is too low, even if every node is upgraded."""
-_UNKNOWN_NESTED_KEY: Final = (": expected an object with known keys", ": it is not an object with known keys")
-"""The endings of the messages about an unknown key in one secret of an apply, which have no subcode."""
 _REWORDED_HINTS: Final = {
-    "read it again and decide anew": "check the secret with `safe get`, and retry if the change is still needed",
+    _sentences.DECIDE_ANEW: "check the secret with `safe get`, and retry if the change is still needed",
 }
 """Clearer wordings of hints that nodes cannot change, because they are part of the replicated state."""
 
 
 def infer_subcode(message: str) -> str:
     """Infer the subcode from the message of a release that does not send one. Return "" if there is none."""
-    if message.endswith(_UNKNOWN_NESTED_KEY):
+    if _sentences.NO_ANSWER in message or _sentences.PAST_DEADLINE in message:
+        return UNKNOWN_OUTCOME
+    if _sentences.CANNOT_CHECK + _sentences.RETURNED_401 in message:
+        return NODE_TOKEN_REJECTED
+    if message.endswith((_sentences.UNKNOWN_NESTED_KEY, _sentences.OLD_UNKNOWN_NESTED_KEY)):
         return UNKNOWN_KEY
     return next((subcode for start, subcode in _SUBCODES_BY_PREFIX.items() if message.startswith(start)), "")
 
@@ -58,10 +53,10 @@ def explain_old_release(message: str, hint: str, subcode: str) -> tuple[str, str
 
     An old node cannot explain that itself. Any other message and hint are returned unchanged.
     """
-    if message == _NO_ROUTE or subcode in (UNKNOWN_KEY, UNKNOWN_QUERY):
+    if (subcode or infer_subcode(message)) in (UNKNOWN_ROUTE, UNKNOWN_KEY, UNKNOWN_QUERY):
         cause = f"the store node runs a release before {VERSION} that does not have this feature"
         return cause, f"upgrade the store ({DOCS}/upgrading.md); `safe status` shows each node's version"
-    if message in _VAGUE_LEVEL:
+    if message in _sentences.OLD_VAGUE_LEVEL:
         rises = "the level rises automatically, by default six hours after the last node is upgraded"
         return "this feature waits for the store's level to rise", f"{rises}; `safe status` shows when"
     return message, hint

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from node.model.answers import Sidecar
-from sidecar.wire.reasons import NotifyWords
+from sidecar.wire._sentences import NotifyWords
 from statefulset.kube import pod_status
 from statefulset.kube.pod_status import Document
 

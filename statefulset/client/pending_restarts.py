@@ -9,10 +9,9 @@ from __future__ import annotations
 import dataclasses
 from typing import Final
 
-from node.model.answers import NOTIFY_DETAIL, Standing
+from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS, Gap
-from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.client import evidence
 from statefulset.client.merge import Rollout, full_name
 
@@ -70,7 +69,7 @@ def _asking(rollout: Rollout) -> list[Standing]:
         return bool(pod.tries_at_startup and (pod.in_use or (pod.in_use == 0 and is_own)))
 
     outdated = (pod for pod in rollout.outdated if pod.counts)
-    return [pod for pod in outdated if pod.detail == NOTIFY_DETAIL + RESTART_DUE or will_ask(pod)]
+    return [pod for pod in outdated if pod.is_restart_due or will_ask(pod)]
 
 
 def _workload_of(consumer: Consumer) -> _Workload:

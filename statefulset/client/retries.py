@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
-from node.errors import NO_ANSWER, PAST_DEADLINE
+from node.errors import UNKNOWN_OUTCOME
+from sidecar.wire import _sentences
+from statefulset.client.errors import infer_subcode
 
 CONNECT_SECONDS: Final = 1.0
 """The timeout for TCP and TLS. A reachable node needs milliseconds; an unreachable one must not use up the deadline."""
@@ -20,8 +22,6 @@ READ_SECONDS: Final = 6.0
 BACKOFF_SECONDS: Final = (0.1, 1.0)
 """The first and the longest pause after all servers have failed. An election takes about half a second."""
 
-UNKNOWN_OUTCOME_MESSAGES: Final = (PAST_DEADLINE, NO_ANSWER)
-"""The messages of a node that forwarded a change and received no result. The change may still take effect."""
 TOKEN_TIME_CODES: Final = ("token_expired", "token_not_yet_valid")
 """The error codes that depend on the clock of the node that was asked."""
 MAX_SINGLE_ADDRESS_ATTEMPTS: Final = 4
@@ -131,7 +131,7 @@ class Retries:
         # An attempt with little time left may fail only for that reason, so it does not replace an earlier failure.
         if not (self._hurried and failure.kind in ("lost", "unreachable") and failure.server in self._last):
             self._last[failure.server] = failure
-        self._unsure |= failure.kind == "lost" or any(words in failure.message for words in UNKNOWN_OUTCOME_MESSAGES)
+        self._unsure |= failure.kind == "lost" or (failure.subcode or infer_subcode(failure.message)) == UNKNOWN_OUTCOME
 
     def next(self, now: float) -> Attempt | Wait | Stop:
         """Return the next step: try a server, pause between rounds, or give up.
@@ -181,3 +181,7 @@ class Retries:
         if kinds <= {"untrusted", "unreachable"}:
             return "untrusted" in kinds or not self._patient
         return False
+
+
+# Released names. raftsafe itself no longer uses them.
+UNKNOWN_OUTCOME_MESSAGES: Final = (_sentences.PAST_DEADLINE, _sentences.NO_ANSWER)

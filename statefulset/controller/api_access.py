@@ -15,14 +15,13 @@ import logging
 import ssl
 from typing import Final
 
+from sidecar.wire import _sentences
 from statefulset.kube.errors import CredentialsError, ForbiddenError, UntrustedServerError
 from statefulset.transport.http import Link
 from statefulset.transport.stream import Stream, dial, secured
 
 log = logging.getLogger("safe-control")
 
-TOKEN_REJECTED: Final = "the API server rejects its token"  # noqa: S105 - a message
-SERVER_UNTRUSTED: Final = "it cannot verify the API server's certificate"
 _LASTING_SECONDS: Final = 15.0
 """How long a trouble must last. An API server that is starting can reject a good token."""
 _ASK_INTERVAL_SECONDS: Final = 1.0
@@ -51,7 +50,7 @@ class ApiAccess:
         """
         if isinstance(error, CredentialsError | UntrustedServerError):
             self._since = now if self._since is None else self._since
-            trouble = TOKEN_REJECTED if isinstance(error, CredentialsError) else SERVER_UNTRUSTED
+            trouble = _sentences.TOKEN_REJECTED if isinstance(error, CredentialsError) else _sentences.SERVER_UNTRUSTED
             if now - self._since >= _LASTING_SECONDS and trouble != self.trouble:
                 log.error("this replica can only admit pods until the kubelet renews its files: %s", trouble)
                 self.trouble = trouble
@@ -92,3 +91,8 @@ def _finds_working_replica(host: str, port: int) -> bool:
                 if ask_readiness(stream, host) == "ok":
                     return True
     return False
+
+
+# Released names. raftsafe itself no longer uses them.
+TOKEN_REJECTED: Final = _sentences.TOKEN_REJECTED
+SERVER_UNTRUSTED: Final = _sentences.SERVER_UNTRUSTED

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from node.model import kube_paths, queries, routes
 from node.model.answers import Canary
-from node.model.basic import WHY_NOT_KEPT
+from sidecar.wire import _sentences
 from statefulset.client.canaries import describe_canary, describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule
@@ -147,7 +147,7 @@ class CanaryEvents:
 
     def _needs_event(self, secret: str, canary: Canary) -> bool:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
-        if canary.why == WHY_NOT_KEPT:  # the undo had its Event before the cleanup
+        if canary.why == _sentences.WHY_NOT_KEPT:  # the undo had its Event before the cleanup
             return False
         has_begun = bool(canary.pod) or canary.is_replacing_pods or canary.state == "undone"
         namespace, _ = _subject(secret, canary)

@@ -14,8 +14,7 @@ from typing import Any, Final
 from node.model import shell
 from node.model import workloads as workload_rules
 from node.model.answers import Sidecar
-from sidecar.settings.notify_rule import RESTART_DUE
-from sidecar.wire import reasons
+from sidecar.wire import _sentences, reasons
 from statefulset import output
 from statefulset.client import merge
 from statefulset.injector.restart import NOTIFY, WORKLOADS, owner
@@ -85,7 +84,7 @@ def outdated(
             continue
         state = workloads.setdefault(workload(pod), Outdated())
         state.cannot_start = state.cannot_start or cannot_start(receipt)
-        if receipt.notify == RESTART_DUE or pod["name"] in rejected:
+        if receipt.notify == _sentences.RESTART_DUE or pod["name"] in rejected:
             state.pods.append(pod)
         if receipt.error not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
             versions = state.versions = state.versions or {}

@@ -33,7 +33,7 @@ from typing import Any, Final
 
 from node.model import rolling_update
 from node.model.answers import Sidecar
-from sidecar.settings.notify_rule import RESTART_DUE
+from sidecar.wire import _sentences
 from statefulset.client import merge
 from statefulset.client.errors import ClientError
 from statefulset.controller import restart_evictions, restart_plan
@@ -333,4 +333,4 @@ def _may_need_restart(receipt: Sidecar) -> bool:
     """Return whether a sidecar asks for a restart, or may have started with an undone version. Such a pod is
     replaced without waiting for its sidecar's debounce.
     """
-    return receipt.notify == RESTART_DUE or bool(receipt.tries_at_startup and receipt.started)
+    return receipt.notify == _sentences.RESTART_DUE or bool(receipt.tries_at_startup and receipt.started)

@@ -21,6 +21,7 @@ from node.model import kube_paths, requests, routes
 from node.model.answers import Secret, Version
 from node.model.answers_changes import BROUGHT_BACK, JSON_INVALID, ContentWarning
 from node.model.levels import Level
+from sidecar.wire import _sentences
 from sidecar.wire.reasons import VOLUME_FULL
 from statefulset.client import appliers, census, takeover
 from statefulset.client.canaries import describe_untried
@@ -54,8 +55,6 @@ SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
 MARKS_LEVEL: Final = Level.MARKS  # the name in earlier releases
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
-WARNING: Final = "; warning: "
-"""Precedes each warning in the message of a condition."""
 _WARNING_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPassword"}
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
@@ -257,8 +256,8 @@ class SecretReconciler:
         if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
             return status
         message = reconcile.ready_condition(resource["status"]).get("message", "")
-        if message.partition(WARNING)[0] != ready["message"]:
-            message = WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
+        if message.partition(_sentences.WARNING)[0] != ready["message"]:
+            message = _sentences.WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
         message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
         return status | {"conditions": [ready | {"message": message}, *others]}
 
@@ -285,3 +284,7 @@ class SecretReconciler:
         if message := applier_condition.warning(resource["status"], status):
             self._warn(resource["metadata"], applier_condition.TYPE, message)
         self._write_status(resource, status)
+
+
+# Released names. raftsafe itself no longer uses them.
+WARNING: Final = _sentences.WARNING

@@ -16,8 +16,7 @@ from typing import Any, Final
 
 from node.model.answers import Secret, Sidecar, Verdict
 from node.model.evidence import JOB_KINDS
-from sidecar.settings import notify_rule
-from sidecar.wire import reasons
+from sidecar.wire import _sentences, reasons
 from statefulset.client import merge, notify_checks, rotations
 from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM_NAMESPACES
@@ -188,7 +187,7 @@ def _troubles_of_sidecar(metadata: Metadata, receipt: Sidecar, stale: Collection
         yield _trouble_of(metadata, receipt.error, SHORT_DELAY_SECONDS)
     if receipt.render:
         yield _trouble_of(metadata, reasons.RENDER_FAILED, SHORT_DELAY_SECONDS, detail=receipt.render)
-    if receipt.notify == notify_rule.RESTART_DUE:
+    if receipt.notify == _sentences.RESTART_DUE:
         if not _is_job(metadata):
             yield _trouble_of(metadata, reasons.RESTART_DUE, LONG_DELAY_SECONDS)
     elif receipt.notify:

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from sidecar.wire import _sentences
 from statefulset.doctor import outages
 from statefulset.doctor.facts import Document, Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, node_statuses
 from statefulset.doctor.installation import services
 from statefulset.kube import pod_status
 
-_UNRESOLVED = "its name cannot be resolved"
-"""How sidecars of all releases log a failed lookup."""
 _CACHE_MS = 35_000
 """For this long, cluster DNS may still answer that a new name does not exist."""
 
@@ -67,7 +66,7 @@ def _pods_without_dns(facts: Facts, installed: Installed) -> list[str]:
     failing = {
         f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         for pod, last_log_line in installed.pending_pods
-        if _UNRESOLVED in last_log_line and _uses_cluster_dns(pod["spec"])
+        if _sentences.UNRESOLVED in last_log_line and _uses_cluster_dns(pod["spec"])
     }
     return sorted(failing - installed.blocking_policies.keys())
 

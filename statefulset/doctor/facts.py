@@ -62,6 +62,8 @@ class Node:
     """When the node's TLS certificate becomes valid."""
     no_kubelet: bool = False
     """Whether the kubelet of its Kubernetes node failed to answer a port-forward."""
+    subcode: str = ""
+    """The subcode of the node's error, from node/errors.py."""
 
 
 @dataclass(frozen=True)

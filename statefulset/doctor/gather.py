@@ -199,8 +199,8 @@ def _node_facts(result: Answer[Status] | Failure, target: Connection, server: st
     )
     begins, expires = validity or (None, None)
     if not isinstance(result, Answer):
-        name = result.server.removeprefix("pod ")
-        return Node(name, None, result.message, skew_ms, uncertainty_ms, expires, begins, result.no_kubelet)
+        name, failure = result.server.removeprefix("pod "), result.message
+        return Node(name, None, failure, skew_ms, uncertainty_ms, expires, begins, result.no_kubelet, result.subcode)
     # Assume that the node read its clock halfway through the request. The error is then at most half the round trip.
     began, ended = result.span
     skew = result.data.at_ms - (began + ended) / 2

@@ -12,8 +12,9 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from sidecar.wire import _sentences
 from statefulset.client.together import BackgroundCall
-from statefulset.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED, ask_readiness
+from statefulset.controller.api_access import ask_readiness
 from statefulset.doctor.facts import Unknown
 from statefulset.installation import CONTROL, WEBHOOK_PORT, service_host
 from statefulset.kube import pod_status
@@ -68,7 +69,7 @@ class Handshakes:
 
         def ask(stream: Stream) -> None:
             with contextlib.suppress(OSError):
-                if (answer := ask_readiness(stream, host)) in (TOKEN_REJECTED, SERVER_UNTRUSTED):
+                if (answer := ask_readiness(stream, host)) in (_sentences.TOKEN_REJECTED, _sentences.SERVER_UNTRUSTED):
                     self.troubles[pod] = answer
 
         host = service_host(CONTROL, self._namespace)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from node.errors import NODE_TOKEN_REJECTED
 from node.model import shell
+from sidecar.wire import _sentences
 from statefulset import output
-from statefulset.controller.api_access import TOKEN_REJECTED
 from statefulset.doctor import applied, commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, node_statuses
@@ -119,7 +120,7 @@ def _check_api_access(facts: Facts, installed: Installed, ready: int) -> Iterato
     if not (troubles := installed.control_troubles):
         return
     what = few([f"{pod}: {trouble}" for pod, trouble in sorted(troubles.items())])
-    if set(troubles.values()) == {TOKEN_REJECTED}:
+    if set(troubles.values()) == {_sentences.TOKEN_REJECTED}:
         restart = commands.kubectl(facts, "rollout restart deployment/safe-control")
         remedy = f"{_RENEWAL_WAIT}; for new ones now, run {restart}"
     else:
@@ -196,7 +197,7 @@ def _with_rejected_token(facts: Facts) -> list[str]:
     They respond for some minutes if they remember the user's permissions, and then cannot review the user's token.
     """
     nodes = () if isinstance(facts.nodes, Unknown) else facts.nodes
-    refusing = {node.server for node in nodes if "cannot check permissions: it returned 401" in node.failure}
+    refusing = {node.server for node in nodes if node.subcode == NODE_TOKEN_REJECTED}
     return sorted(refusing | {status.node for status in node_statuses(facts) if status.token_rejected})
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 
+from sidecar.wire import _sentences
 from statefulset import output
-from statefulset.controller.replacement.decide import CORDONED
 from statefulset.doctor import commands, outages
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, newest_warning, node_statuses, recent_events
@@ -119,7 +119,7 @@ def _pod_problems(
             yield drained
             continue
         # A container's error message may end with its own remedy, after "hint: ".
-        problem, _, hint = (image or _why_not_ready(facts, installed, pod)).partition("hint: ")
+        problem, _, hint = (image or _why_not_ready(facts, installed, pod)).partition(_sentences.HINT)
         yield pod["metadata"]["name"], problem.strip(), hint or _remedy(facts, problem, owner, document, pod)
     if len(owned_pods) < wanted:
         creator_kind = "StatefulSet" if name.startswith("StatefulSet") else "ReplicaSet"
@@ -133,7 +133,7 @@ def _drained_member(facts: Facts, installed: Installed, pod: Any) -> tuple[str, 
     """Return (pod, problem, remedy) if safe-control reports that a cordoned Kubernetes node keeps this pod pending."""
     name = pod["metadata"]["name"]
     note = "" if isinstance(installed.replacement, Unknown) else installed.replacement.get(name, "")
-    if CORDONED not in note or pod_status.machine(pod):
+    if _sentences.CORDONED not in note or pod_status.machine(pod):
         return None
     problem = f"is pending, and safe-control reports: {note[: 2 * pod_status.MAX_PROBLEM_LENGTH]}"
     replace = commands.safe(facts, f"replace {name}")

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 from node.model import cut_off
 from node.model.answers import Sidecar
-from sidecar.settings.render_rules import NOT_IN_PLACE
-from sidecar.wire import reasons
+from sidecar.wire import _sentences, reasons
+from sidecar.wire._sentences import NotifyWords
 from statefulset import DOCS, output
 from statefulset.client import merge, notify_checks
 from statefulset.client.census import Census, is_lost, name_of
@@ -189,7 +189,7 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
                 remedy = (
                     "provide what the volume needs, such as a ConfigMap or its key; the pod then starts automatically"
                 )
-            elif "timed out" in problem and network.is_node_policy_broken(facts):
+            elif _sentences.TIMED_OUT in problem and network.is_node_policy_broken(facts):
                 problem = f"the store's {network.NODE_POLICY} is missing or changed: {problem}"
                 remedy = f"{commands.reapply(facts)} restores it"
             yield Finding("sidecars", "FAIL", f"{name} does not start: {problem}", remedy)
@@ -256,7 +256,7 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
 
 def _only_lacks_secrets(sidecar: Sidecar) -> bool:
     """Return whether files cannot be rendered only because of secrets that another check reports as missing."""
-    endings = tuple(f": {name} {NOT_IN_PLACE}" for name in missing_secrets(sidecar))
+    endings = tuple(f": {name} {_sentences.NOT_IN_PLACE}" for name in missing_secrets(sidecar))
     causes = (sidecar.render or "").split("; ")
     return sidecar.error == reasons.RENDER_FAILED and all(cause.endswith(endings) for cause in causes)
 
@@ -355,7 +355,7 @@ def _check_failed_notifications(present: Sequence[Sidecar]) -> Iterator[Finding]
     connected = {full_name(sidecar): sidecar for sidecar in present if sidecar.connected}
     errors = {pod: sidecar.notify for pod, sidecar in connected.items() if sidecar.notify}
     # An error that contains the REMEDY separator names its own fix.
-    explained = {pod: error for pod, error in errors.items() if reasons.NotifyWords.REMEDY in error}
+    explained = {pod: error for pod, error in errors.items() if NotifyWords.REMEDY in error}
     if unexplained := sorted(f"{pod} ({error})" for pod, error in errors.items() if pod not in explained):
         remedy = "restart them, or correct `raftsafe.io/notify`; see `kubectl describe pod`"
         yield Finding("sidecars", "warn", f"{len(unexplained)} may still use old values: {few(unexplained)}", remedy)
@@ -390,7 +390,7 @@ def _group_by_problem(symptom: str, problems: Mapping[str, str]) -> Iterator[Fin
     for pod, problem in sorted(problems.items()):
         pods_by_problem.setdefault(problem, []).append(pod)
     for problem, pods in pods_by_problem.items():
-        cause, _, remedy = problem.partition(reasons.NotifyWords.REMEDY)
+        cause, _, remedy = problem.partition(NotifyWords.REMEDY)
         remedy = remedy or f"see {DOCS}/using.md#notify-the-application"
         yield Finding("sidecars", "warn", f"{len(pods)} {symptom}: {few(pods)} ({cause})", remedy)
 

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from sidecar.wire._sentences import NODE_ERROR
 from statefulset.identity.decide import FILES, ROTATED_KEYS_FILE
 
 NODE_TIMEOUT_SECONDS: Final = 60
@@ -143,5 +144,5 @@ def run_node(*arguments: str, stdin: str = "") -> str:
         raise FolderError(f"safe-node {arguments[0]} did not exit within {NODE_TIMEOUT_SECONDS} s") from None
     if process.returncode != 0:
         error_lines = process.stderr.strip().splitlines()[:1] or ["it printed no error"]
-        raise FolderError(error_lines[0].removeprefix("safe-node: "), retry=process.returncode == os.EX_TEMPFAIL)
+        raise FolderError(error_lines[0].removeprefix(NODE_ERROR), retry=process.returncode == os.EX_TEMPFAIL)
     return process.stdout

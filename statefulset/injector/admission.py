@@ -17,7 +17,7 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
-from sidecar.wire import names
+from sidecar.wire import _sentences, names
 from statefulset.injector import _late_resources, backups, gate, merge, needs, pods, restored, vault, workloads
 from statefulset.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
@@ -97,7 +97,7 @@ def review(
 
 def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     """Return the response that denies the pod of a review."""
-    status = {"code": 400, "reason": "BadRequest", "message": f"raftsafe: {cause}"}
+    status = {"code": 400, "reason": "BadRequest", "message": _sentences.DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
@@ -235,7 +235,7 @@ def _fit_warnings(messages: list[str]) -> list[str]:
         if sum(map(len, fitted)) > MAX_TOTAL_WARNING_CHARS - 2 * MAX_WARNING_CHARS:
             return [
                 *fitted,
-                f"and {len(messages) - len(fitted)} more warnings, which are shown when these are resolved",
+                f"and {len(messages) - len(fitted)} {_sentences.MORE_WARNINGS}",
             ]
         fitted.append(_printable(text[:MAX_WARNING_CHARS]))
     return fitted

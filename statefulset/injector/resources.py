@@ -42,8 +42,8 @@ GUARANTEED_CPU_MILLICORES: Final = 100
 """The amount suggested to Guaranteed pods. As a default, it could make a workload outgrow its quota or nodes."""
 MIN_LIMITS: Final = {"cpu": 10, "memory": 32 << 20, _STORAGE: _STORAGE_BYTES}
 """The lowest useful limits. With less, the sidecar may not start or its pod may be evicted, so no limit is better."""
-YIELDS: Final = "a ResourceQuota is nearly full, so "
-"""Begins the warning of a sidecar that yields."""
+YIELDS: Final = "quota_nearly_full"
+"""The code that begins the warning of a sidecar that yields. A warning of admission has no fields."""
 
 
 class Fit(NamedTuple):
@@ -160,7 +160,8 @@ def _choose_size(
     size = _full_size(constraints, options, wanted, best_effort, reasons)
     left = Constraints(pod, options, resource, counts_usage=True) if constraints.has_quota else None
     if left and not left.allows(size) and (smaller := _closest_allowed(left, options, wanted, best_effort)):
-        size, reasons = smaller, [f"{YIELDS}{_describe(resource, smaller)}; raise the quota, or see {PREFIX}resources"]
+        cause = f"a ResourceQuota is nearly full, so {_describe(resource, smaller)}"
+        size, reasons = smaller, [f"{YIELDS}: {cause}; raise the quota, or see {PREFIX}resources"]
     warnings += reasons
     return size
 

@@ -21,6 +21,7 @@ import click
 
 from node.model import queries, quota, requests, routes
 from node.model.answers_cluster import Contents
+from sidecar.wire import _sentences
 from statefulset import output, signals
 from statefulset.cli import arguments, backup_file, options, parsing, spellings
 from statefulset.cli.backup_file import Backup, disk_errors, new_file, with_progress
@@ -343,8 +344,8 @@ def _verify_offline(opened: Backup, key: bytes) -> Contents:
     if process.returncode == 0:
         return decode(json.loads(process.stdout), Contents, "safe-node")
     # The process reports an error as "safe-node: MESSAGE", optionally followed by a line "hint: HINT".
-    message, _, hint = process.stderr.strip().partition("\nhint: ")
-    message = message.rpartition("safe-node: ")[2] or "it could not be verified"
+    message, _, hint = process.stderr.strip().partition(f"\n{_sentences.HINT}")
+    message = message.rpartition(_sentences.NODE_ERROR)[2] or "it could not be verified"
     raise ClientError(message, code="invalid", exit_code=REFUSED, hint=hint)
 
 

@@ -19,6 +19,7 @@ import datetime
 from collections.abc import Mapping
 from typing import Final
 
+from sidecar.wire import _sentences
 from statefulset.controller.replacement import rules, zones
 from statefulset.controller.replacement.facts import Absence, Document, Facts, Member, absence, terminating, uid
 from statefulset.controller.replacement.record import Outage, Record, Replacement
@@ -37,8 +38,6 @@ _RETIRED_SHARE: Final = 1 / 3
 """The share of the wait that a Kubernetes node gets if it is on its way out. An upgrade's next drain is held meanwhile,
 and EKS gives up on one after 15 minutes, which is the whole default wait.
 """
-CORDONED: Final = "has been cordoned"
-"""The words in a member's note by which `safe doctor` recognizes that it waits for a drained Kubernetes node."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -205,7 +204,8 @@ def _consider(facts: Facts, member: Member, outage: Outage | None, after: float 
     if outage is None:
         state = "cordoned" if absent.drained else "not ready"
         return _Step(f"{member.name} is not replaced: {machine} is {state}, but the member is still connected")
-    state = CORDONED if absent.drained else f"has been {'gone' if _is_node_deleted(facts, absent) else 'down'}"
+    lost = "has been gone" if _is_node_deleted(facts, absent) else "has been down"
+    state = _sentences.CORDONED if absent.drained else lost
     down = f"{machine} {state} since {_format_time(outage.since)}"
     prefix = f"{member.name} is not replaced yet ({down}): "
     if after is None:
@@ -385,3 +385,7 @@ def _keep_clear(facts: Facts, current: Replacement) -> frozenset[str]:
     if is_placed or any(rules.needs_machine(facts, other) for other in others):
         return frozenset()
     return frozenset(other.name for other in others if other.machine)
+
+
+# Released names. raftsafe itself no longer uses them.
+CORDONED: Final = _sentences.CORDONED

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from sidecar.settings import mounts
+from sidecar.wire import _sentences
 from statefulset.client.errors import USAGE
 from statefulset.dev.check.context import Context, StepError, StepResult
 from statefulset.dev.check.refusals import values_in
@@ -121,7 +122,7 @@ def _verify_disk_is_refused(context: Context) -> None:
         for path in sorted(target.rglob("*"), reverse=True):
             path.rmdir() if path.is_dir() and not path.is_symlink() else path.unlink()
         target.rmdir()
-    if done.code != USAGE or "not in memory" not in done.err or written:
+    if done.code != USAGE or _sentences.NOT_IN_MEMORY not in done.err or written:
         seen = f"exit code {done.code}: {done.err.strip()}" + (f"; wrote {len(written)} files" if written else "")
         raise StepError(f"a sidecar to refuse {target}, which is not a tmpfs, with code {USAGE}", seen)
 

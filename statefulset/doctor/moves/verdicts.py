@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from sidecar.wire import _sentences
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, few
 from statefulset.doctor.moves import renderings
@@ -65,7 +66,7 @@ def _denial(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Finding]
 
 
 def _remedy(scene: Scene, denial: str) -> str:
-    if "raftsafe: " in denial:
+    if _sentences.DENIAL in denial:
         return "correct the pod template"
     if "failed calling webhook" in denial:
         return "run `safe doctor`, and check again"
@@ -90,7 +91,7 @@ def _warnings(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Findin
 
 def _is_predicted(workload: Workload, warning: str) -> bool:
     """Return whether the prediction has this warning of the webhook, which shortens each and counts the last ones."""
-    if warning.endswith("more warnings, which are shown when these are resolved"):
+    if warning.endswith(_sentences.MORE_WARNINGS):
         return bool(workload.warnings)
     return any(_one_line(each[:MAX_WARNING_CHARS]) == _one_line(warning) for each in workload.warnings)
 

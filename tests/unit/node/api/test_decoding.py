@@ -192,6 +192,7 @@ def test_the_wrong_secret_of_an_apply_is_named_by_its_number(wrong: dict, code: 
     secrets[69] |= wrong
     error = refusal(decoding.body, requests.Apply, json.dumps({"secrets": secrets}).encode())
     assert (error.code, error.message) == (code, f"secret number 70: {message}") and error.hint
+    assert error.subcode == ("unknown_key" if CANARY in wrong else "")
     assert CANARY not in everything_of(error)
 
 

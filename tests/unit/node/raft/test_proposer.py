@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from node.errors import Retry
+from node.errors import UNKNOWN_OUTCOME, Retry
 from node.raft.transport import PeerTransport
 from statefulset.client.retries import UNKNOWN_OUTCOME_MESSAGES
 
@@ -39,6 +39,7 @@ async def refusal(request: Any) -> tuple[str, bool]:
     with pytest.raises(Retry) as caught:
         await request
     unsure = any(words in caught.value.message for words in UNKNOWN_OUTCOME_MESSAGES)
+    assert unsure == (caught.value.subcode == UNKNOWN_OUTCOME)
     assert not (unsure and "nothing was changed" in caught.value.hint)
     return caught.value.code, unsure
 

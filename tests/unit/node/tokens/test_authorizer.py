@@ -203,6 +203,19 @@ async def test_no_user_is_admitted_without_a_review(authorizer, api):
     assert caught.value.code == "unavailable" and "token" not in caught.value.message.split(": ")[1]
 
 
+async def test_the_subcode_of_a_failed_review_reaches_callers_during_the_backoff_too(authorizer, api):
+    async def rejected(user, asked):
+        api.accessed.append(asked)
+        raise ApiUnavailable("any words", subcode="node_token_rejected")
+
+    api.access = rejected
+    for user in (ALICE, SA):
+        with pytest.raises(Retry) as caught:
+            await authorizer.may(user, GET)
+        assert caught.value.subcode == "node_token_rejected"
+    assert len(api.accessed) == 1
+
+
 async def test_uninitialized_identity_provider_causes_a_retry(authorizer, issuer, clock):
     """An API server that has just started; over HTTPS, since the answer is a 201 like any other."""
     real = KubeApi(issuer.url, issuer.ca_file, issuer.token_file)

@@ -83,6 +83,7 @@ async def test_a_rejected_token_and_a_missing_role_get_different_hints(kube, ser
         error = await away(other)
         assert f"it returned {status}" in error.reason
         assert ("own token" in error.reason, "system:auth-delegator" in error.reason) == (status == 401, status == 403)
+        assert error.subcode == ("node_token_rejected" if status == 401 else "")
         await other.close()
 
 

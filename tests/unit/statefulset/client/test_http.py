@@ -9,7 +9,19 @@ from typing import Any
 import pytest
 
 from node.api import problems
-from node.errors import LEVEL_TOO_LOW, UNKNOWN_KEY, UNKNOWN_QUERY, Rejected, SafeError, level_too_low
+from node.api.context import deadline_error
+from node.errors import (
+    LEVEL_TOO_LOW,
+    NODE_TOKEN_REJECTED,
+    UNKNOWN_KEY,
+    UNKNOWN_OUTCOME,
+    UNKNOWN_QUERY,
+    UNKNOWN_ROUTE,
+    Rejected,
+    Retry,
+    SafeError,
+    level_too_low,
+)
 from node.model.requests import NUMBERED
 from sidecar.wire import reasons
 from statefulset.client.connection import Connection
@@ -17,7 +29,7 @@ from statefulset.client.errors import REFUSED, UNAVAILABLE, USAGE, ClientError
 from statefulset.client.failures import failure_of, unavailable
 from statefulset.client.http import Answer, answer_of
 from statefulset.client.links import tls
-from statefulset.client.retries import UNKNOWN_OUTCOME_MESSAGES, Failure, Stop
+from statefulset.client.retries import UNKNOWN_OUTCOME_MESSAGES, Failure, Retries, Stop
 from statefulset.transport.http import ProtocolError
 from statefulset.transport.stream import NoRouteError
 
@@ -146,10 +158,29 @@ def test_a_subcode_does_not_depend_on_the_message_and_leaves_the_code():
         ("the store cannot keep the field .env before it has level 2", LEVEL_TOO_LOW),
         ("the query has a key that does not exist, or one twice", UNKNOWN_QUERY),
         ("the body has a key that does not exist", UNKNOWN_KEY),
+        ("secret number 2: expected an object with known keys", UNKNOWN_KEY),
+        ("there is no such route", UNKNOWN_ROUTE),
+        ("the leader has changed; the cluster did not answer in time", UNKNOWN_OUTCOME),
+        ("the request did not complete within its deadline; a change may still take effect", UNKNOWN_OUTCOME),
+        ("the API server cannot check permissions: it returned 401", NODE_TOKEN_REJECTED),
+        ("the API server cannot check permissions: it returned 403", ""),
     ],
 )
 def test_the_messages_of_released_nodes_get_their_subcode(message: str, subcode: str):
     assert received(Rejected(message)).subcode == subcode
+
+
+@pytest.mark.parametrize(
+    "error", [Retry("the leader has changed").unsure(), deadline_error()], ids=["unsure", "deadline"]
+)
+def test_an_unknown_outcome_is_recognized_by_old_and_new_clients(error: Retry):
+    assert any(words in error.message for words in UNKNOWN_OUTCOME_MESSAGES)
+    error.message = "any words"
+    answer = problems.to_response(error, "r1")
+    retries = Retries((A,), 0, 0.0, 1.0, patient=True)
+    retries.next(0.0)
+    retries.record(read(answer.status, answer.body))
+    assert retries.next(2.0).unsure
 
 
 def test_the_words_that_released_programs_match_on_are_unchanged():

@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 
 from node.tokens.kube_api import _describe_error_status
+from statefulset.client.retries import Failure
 from statefulset.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
 from statefulset.controller.replacement.facts import Member
-from statefulset.doctor.facts import Facts, Node, Unknown
+from statefulset.doctor import gather
+from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.findings import examine
 
 from .healthy import facts, installed, levels, node, said
@@ -79,10 +81,13 @@ def test_claims_of_former_and_stopped_members_are_left_to_other_checks() -> None
     assert levels(with_deleted_claims(0, 1, nodes=[node("safe-2", connected=[])]), "restart") == []
 
 
-def test_a_rejected_token_of_a_node_is_named_before_the_quorum() -> None:
+def test_a_rejected_token_of_a_node_is_named_before_the_quorum(monkeypatch) -> None:
+    monkeypatch.setattr(gather, "_probe_server", lambda *_, **__: (None, None, 0.0))
+
     def refusing(status: int) -> Facts:
-        failure = f"the API server cannot check permissions: {_describe_error_status(status, {})[0]}"
-        return facts(nodes=[Node(f"safe-{i}", None, failure) for i in range(3)])
+        subcode = _describe_error_status(status, {})[2]
+        failures = [Failure("answered", f"pod safe-{i}", "any words", subcode=subcode) for i in range(3)]
+        return facts(nodes=[gather._node_facts(each, None, each.server) for each in failures])
 
     first = examine(refusing(401))[0]
     assert (first.check, first.level) == ("rights", "FAIL") and "issuer" in first.what
