@@ -53,11 +53,22 @@ def _history_keeps_the_last_different_value(found: InStore) -> bool:
     )
 
 
+def _tight_quota_keeps_the_previous_version(found: InStore) -> bool:
+    old, new = found.old.versions, found.new.versions
+    is_repeat = found.new.value == found.before.value
+    return found.is_only_in_history and is_repeat and len(old) == 2 and new == [old[0], old[0] - 1]
+
+
 ALLOWED: Final = (
     Allowed(
         "ad9cab23",
         _rollback_keeps_a_repeated_value,
         "Without --to, a rollback of 0.7.0 skipped versions with the current value, and so delivered a retired one.",
+    ),
+    Allowed(
+        "ad9cab23",
+        _tight_quota_keeps_the_previous_version,
+        "With room for one older version, 0.7.0 kept the last different value, and a rollback then delivered that.",
     ),
     Allowed(
         "3639166c",

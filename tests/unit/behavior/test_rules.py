@@ -56,6 +56,12 @@ HISTORY = InStore(
     old=outcome("right", [4, 3, 2]),
     new=outcome("right", [4, 3, 1], repeated=[3]),
 )
+QUOTA = InStore(
+    (Command("put demo/db"),),
+    before=outcome("right", [2, 1]),
+    old=outcome("right", [3, 1]),
+    new=outcome("right", [3, 2], repeated=[2]),
+)
 RELEASES = ("3639166c", "ad9cab23", "0123abcd")
 
 
@@ -64,10 +70,13 @@ def releases_that_allow(difference):
 
 
 def test_an_entry_applies_only_to_its_release():
-    assert list(map(releases_that_allow, (ROLLBACK, CANARY, HISTORY))) == [["ad9cab23"], ["3639166c"], ["3639166c"]]
+    assert releases_that_allow(ROLLBACK) == releases_that_allow(QUOTA) == ["ad9cab23"]
+    assert releases_that_allow(CANARY) == releases_that_allow(HISTORY) == ["3639166c"]
 
 
-@pytest.mark.parametrize("difference", [ROLLBACK, CANARY, HISTORY], ids=["rollback", "canary", "history"])
+@pytest.mark.parametrize(
+    "difference", [ROLLBACK, CANARY, HISTORY, QUOTA], ids=["rollback", "canary", "history", "quota"]
+)
 @pytest.mark.parametrize("change", [{"code": 1}, {"files": {}}, {"value": {"value": "other"}}], ids=str)
 def test_no_entry_allows_a_refusal_or_another_value(difference, change):
     assert not releases_that_allow(dataclasses.replace(difference, new=dataclasses.replace(difference.new, **change)))
@@ -80,8 +89,9 @@ def test_no_entry_allows_a_refusal_or_another_value(difference, change):
         dataclasses.replace(ROLLBACK, before=outcome("right", [3, 2, 1])),
         dataclasses.replace(CANARY, before=outcome("other", [1])),
         dataclasses.replace(HISTORY, new=outcome("right", [4, 3], repeated=[3])),
+        dataclasses.replace(QUOTA, before=outcome("other", [2, 1])),
     ],
-    ids=["a named version", "no repeat", "a new value without its canary", "a shorter history"],
+    ids=["a named version", "no repeat", "a new value without its canary", "a shorter history", "a new value"],
 )
 def test_no_entry_allows_a_similar_difference(difference):
     assert not releases_that_allow(difference)
