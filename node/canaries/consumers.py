@@ -23,7 +23,7 @@ from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
 from node.model import cut_off, kube_paths, pods
-from node.model._pod import milliseconds
+from node.model._timestamps import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod

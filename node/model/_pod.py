@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from datetime import datetime
 from typing import Annotated, Any, Final
 
 from msgspec import Meta, field
 
 from node.model._lenient import Part, convert
+from node.model._timestamps import milliseconds
 from node.model._workload import Metadata
 
 LOST_WITH_NODE: Final = ("Unknown", "ContainerStatusUnknown")
@@ -27,16 +27,6 @@ has a container of its own with that name, a number is appended."""
 
 _Count = Annotated[int, Meta(ge=0, lt=1 << 31)]
 _Seconds = Annotated[float, Meta(ge=-(2.0**63), le=2.0**63)]
-
-
-def milliseconds(timestamp: str | None) -> int:
-    """Convert a Kubernetes timestamp to Unix milliseconds. Return 0 if it is missing, and for a year that only
-    Kubernetes accepts, such as 0000 in an Event that a team has written.
-    """
-    try:
-        return round(datetime.fromisoformat(timestamp).timestamp() * 1000) if timestamp else 0
-    except ValueError:
-        return 0
 
 
 class Variable(Part, frozen=True):

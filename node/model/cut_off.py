@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.model._pod import decode
-
 ACCOUNT_RECREATED: Final = "account_recreated"
 ACCOUNT_DELETED: Final = "account_deleted"
 SIDECAR_DOWN: Final = "sidecar_down"
@@ -42,4 +40,6 @@ def cause(pod_created_ms: int, account_created_ms: int | None, sidecar_down: boo
 
 def is_sidecar_down(pod: Mapping[str, Any]) -> bool:
     """Return whether the status of a Pod object shows that a long-running sidecar is not ready."""
+    from node.model._pod import decode  # here, so that `safe` starts without it
+
     return decode(pod).is_sidecar_down

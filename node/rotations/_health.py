@@ -6,7 +6,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated, milliseconds
+from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
+from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
 from node.rotations import _probes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from node.model import _pod
+from node.model import _pod, _timestamps
 from node.rotations import _health
 
 Object = Mapping[str, Any]
@@ -14,7 +14,7 @@ LOST_WITH_NODE: Final = _pod.LOST_WITH_NODE
 ENDED_BY_KUBERNETES: Final = _pod.ENDED_BY_KUBERNETES
 CRASH_LOOP_MS: Final = _health.CRASH_LOOP_MS
 CRASH_JITTER_MS: Final = _health.CRASH_JITTER_MS
-milliseconds = _pod.milliseconds
+milliseconds = _timestamps.milliseconds
 
 
 class PodStatus(NamedTuple):

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from node.model._pod import decode
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import node_statuses
 from statefulset.kube import pod_status
@@ -102,7 +103,7 @@ def _confirmed_outage(installed: Installed, machine: str, pods: Sequence[Any]) -
         since = pod_status.not_ready_since(node)
         return None if since is None else ("is NotReady", since)
     # A pod is abandoned if the node controller, and not its kubelet, has marked it not ready.
-    conditions = [pod_status.condition(pod, "Ready") for pod in pods if pod_status.abandoned(pod)]
+    conditions = [pod_status.condition(pod, "Ready") for pod in pods if decode(pod).status.is_abandoned]
     if conditions or machine in installed.census.not_ready_nodes:
         return "is NotReady", min(
             (pod_status.ms(condition.get("lastTransitionTime")) for condition in conditions), default=0

@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from node.model import _pod, pods, weight
-from node.model._pod import ContainerStatus, Pod, milliseconds
+from node.model._pod import ContainerStatus, Pod
+from node.model._timestamps import milliseconds
 from node.model._workload import workload_of
 from statefulset.kube.pod_status import Document
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.model._pod import decode, milliseconds
+from node.model._timestamps import milliseconds
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""
@@ -34,11 +34,6 @@ def condition(document: Document, kind: str) -> Document:
 def machine(pod: Document) -> str:
     """Return the name of the pod's Kubernetes node, or "" until it is scheduled."""
     return str((pod.get("spec") or {}).get("nodeName") or "")
-
-
-def abandoned(pod: Document) -> bool:
-    """Return whether the pod's status shows that its Kubernetes node is NotReady."""
-    return decode(pod).status.is_abandoned
 
 
 def not_ready_since(node: Document) -> int | None:
@@ -149,3 +144,13 @@ def problem(pod: Document) -> str:
             if entry["type"] == "PodScheduled" and entry["status"] == "False" and entry.get("message")
         ]
     return "; ".join(line[:MAX_PROBLEM_LENGTH] for line in dict.fromkeys(problems)) or str(status.get("reason") or "")
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def abandoned(pod: Document) -> bool:
+    """Return whether the pod's status shows that its Kubernetes node is NotReady."""
+    from node.model._pod import decode  # here, so that `safe` starts without it
+
+    return decode(pod).status.is_abandoned

@@ -39,6 +39,7 @@ def test_get_through_a_kubeconfig_imports_nothing_that_only_other_commands_or_mi
     libraries = {"asyncio", "cryptography", "difflib", "email", "kubernetes", "logging", "subprocess", "yaml"}
     assert not libraries & modules
     assert "wsproto" not in modules, "it is imported while the API server answers"
+    assert "node.model._pod" not in modules
 
 
 def test_version_and_help_import_no_command():
