@@ -211,6 +211,11 @@ def test_cron_jobs_and_service_accounts_without_pods_are_named(safe, kubernetes)
     assert idle.startswith("warning: ServiceAccount payments/migrate will not try")
 
 
+def test_job_whose_name_ends_in_a_unix_time_is_no_cron_job(safe, kubernetes):
+    kubernetes.add("migrate-1800000000", kind="Job")
+    assert any(line.startswith("warning: Job payments/migrate-1800000000 ") for line in put(safe))
+
+
 def test_workloads_that_are_scaled_to_zero_are_named_under_a_wildcard_grant(safe, kubernetes):
     kubernetes.add(verify=True)
     kubernetes.add_workload("statefulsets", "web", replicas=1)

@@ -271,6 +271,13 @@ def test_old_pod_needs_the_secret_until_it_is_replaced():
     assert problems(WEB, live=pod_of_web(PLAIN_POD)) == ""
 
 
+def test_run_of_a_cron_job_needs_the_secret_although_its_template_is_replaced():
+    owner = "ownerReferences: [{kind: Job, name: nightly-29000000, controller: true}]"
+    run = manifest("Pod", f"run, {owner}", f"spec: {PLAIN_POD}")
+    assert "Pod shop/run still needs" in problems(WEB + NIGHTLY.replace("name: db", "name: other"), live=run)
+    assert problems(WEB, live=NIGHTLY + run).count("still needs") == 1
+
+
 def test_outdated_entrypoint_is_named_until_it_is_corrected():
     pod = pod_of_web("{containers: [{name: app, image: 'web:1'}]}", "{raftsafe.io/entrypoint: /serve}")
     live = live_objects(ENTRYPOINT + pod)
