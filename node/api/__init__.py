@@ -1,1 +1,12 @@
-"""The admin API: the HTTPS server, authentication and authorization, limits, and a handler for each route."""
+"""The admin API: the HTTPS server, authentication and authorization, limits, and a handler for each route.
+
+server.py     listens; middleware.py applies limits.py, auth.py and audit.py to every request
+handlers.py   connects each route to its handler; decoding.py validates, and problems.py reports errors
+admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
+secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
+values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
+workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces
+cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
+backup.py     streams backups; restore.py restores one
+pacing.py     shares the node among namespaces, with window.py
+"""

@@ -3,4 +3,12 @@
 Every store node repeatedly reports the health of its pods (report.py), outside the Raft log. The leader collects the
 reports and decides (trial.py, progress.py). Only its decisions are commands in the log, so a new leader or a restarted
 store continues from the last one.
+
+    driver.py     runs on every node: sends the reports, and on the leader commits each step
+    report.py     builds one node's report; holders.py finds the pods that have the version on trial
+    observer.py   lists pods and workloads in Kubernetes; health.py judges the pods by their status
+    trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
+    startup.py    decides the last stage, for pods that read at startup, with first_pods.py and updates.py
+    cut_off.py    holds a canary for a pod without a connection; podless.py finds workloads whose pod is to come
+    consumers.py  tells users how the workloads of a secret are configured
 """

@@ -1,3 +1,11 @@
-"""Delivers secrets to sidecars. policy.py decides who may have which secret, hub.py turns changes into frames, and
-server.py is the listener around them. pyproject.toml lists the modules in their layers.
+"""Delivers secrets to sidecars. pyproject.toml lists the modules in their layers.
+
+server.py     accepts streams; greeter.py authenticates them, and connection.py reads and writes one
+hub.py        decides what to send, without I/O; hub_runner.py runs it on the event loop
+offers.py     offers one secret to one stream; subscriber_sync.py brings a whole stream up to date
+policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
+first_set.py  keeps a new pod from starting with an outdated secret
+ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets
+receipts.py   defines what pods report; rollout.py computes each pod's standing from that
+members.py    exchanges announcements with the other nodes, for balance.py and orphans.py
 """

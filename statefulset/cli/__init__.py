@@ -1,1 +1,10 @@
-"""The `safe` command: a client of the admin API. commands/ has a file for each family of commands."""
+"""The `safe` command: a client of the admin API. commands/ has a file for each family of commands.
+
+group.py        lists the commands; run.py turns a result or an error into an exit code
+parsing.py      keeps arguments out of errors; habits.py and spellings.py accept other spellings
+options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
+input/          reads values and files; printing.py prints tables and errors
+batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
+effects.py      reports what a write did; canary_notes.py and write_warnings.py say what it will do
+audit_chain.py  verifies audit logs, with audit_verifier.py; backup_file.py reads and writes backups
+"""

@@ -156,6 +156,19 @@ def test_comments_name_files_that_exist() -> None:
     assert [(path, source) for path, source in sorted(named) if not (ROOT / source).is_file()] == []
 
 
+def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
+    folders = [
+        path.parent for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).glob("*/**/__init__.py")
+    ]
+    large = [folder for folder in folders if len(list(folder.glob("*.py"))) >= 20]
+    assert ROOT / "node/raft" in large
+    for folder in large:
+        rows = re.findall(r"^ *\w+(?:\.py|/)  .*", (folder / "__init__.py").read_text("utf-8"), re.MULTILINE)
+        named = re.findall(r"(?<![\w/])\w+\.py", "\n".join(rows))
+        assert rows, folder
+        assert [name for name in named if not (folder / name).is_file()] == [], folder
+
+
 def test_the_page_about_testing_has_every_environment() -> None:
     text = (ROOT / "docs" / "internals" / "testing.md").read_text("utf-8")
     assert [name for name in sorted(environments()) if f"`{name}`" not in text] == []
