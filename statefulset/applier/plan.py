@@ -33,7 +33,9 @@ class Survey:
         A name with the prefix does not show that by itself, because somebody else may have chosen it.
         """
         successors = self.active - {original}
-        return self.has_marker or bool(successors and (successors & wanted or original not in self.active))
+        has_wanted_successor = not successors.isdisjoint(wanted)
+        has_replaced_original = bool(successors) and original not in self.active
+        return self.has_marker or has_wanted_successor or has_replaced_original
 
 
 class History:
