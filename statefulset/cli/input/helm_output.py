@@ -53,7 +53,10 @@ def from_text(text: str, file: str) -> Release | None:
 
 
 def from_document(value: Any, file: str) -> Release | None:
-    """Return the release if this is Helm's output with `-o json` or `-o yaml`. Raises ClientError."""
+    """Return the release if this is Helm's output with `-o json` or `-o yaml`. Raises ClientError.
+
+    A finding's line number then counts within the hooks and manifests, and not within the file.
+    """
     if not isinstance(value, dict) or "kind" in value or not {"name", "info", "namespace"} <= value.keys():
         return None
     hooks = (f"---\n# Source: {dig(hook, 'path')}\n{dig(hook, 'manifest')}\n" for hook in dig_list(value, "hooks"))
