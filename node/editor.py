@@ -133,15 +133,15 @@ class Editor:
             return undo
         return replace(undo, if_index=record.index, fallback=self._fallback(record))
 
-    def reissue(self, record: Record, rotation: Rotation | None, fields: Fields) -> commands.Batch:
+    def reissue(self, record: Record, rotation: Rotation | None, fields: Fields, refit: bool = False) -> commands.Batch:
         """Return the command that gives the applier and applications `fields`, as a new released version.
 
-        The versions that wait are outside their validity window. They are written again behind it, with only the logins
-        that are still in use.
+        The versions that wait cannot be released as they are. They are written again behind it, with only the logins
+        that are still in use. With `refit`, so is the released version.
         """
         released, settled = record.released(), record.settled()
         first = Edited(fields, released.attributes, rotation)
-        if record.kept_trial is not None:
+        if refit or record.kept_trial is not None:
             first = self._with_logins_in_use(record, first, released, {})
         puts = [replace(self._put(first, canary=False), released=True)]
 

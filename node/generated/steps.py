@@ -100,6 +100,20 @@ def reissue_step(
     return Step(editor.reissue(record, released.rotation, editor.decrypt(released)), {"step": "reissue"})
 
 
+def make_room(
+    encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record
+) -> Step:
+    """Build the step that gives all pods the released login, with a cleanup of the others. Raises as `next_step` does.
+
+    No pod uses a staged login, so that is dropped at once (node/rotations/_crowded.py).
+    """
+    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    rotation = released.rotation
+    if rotation is not None and rotation.step == NEXT:
+        rotation = replace(rotation.unblocked(), step=CLEANUP, since_ms=commands.time_ms(origin))
+    return Step(editor.reissue(record, rotation, editor.decrypt(released), refit=True), {"step": "reissue"})
+
+
 def _retired(version: Record, stored: Fields, t: int) -> fields.Content:
     """Return the version without the login whose overlap ends first."""
     rotation, names = version.rotation, version.attributes.patterns

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import logging
 from collections import Counter
@@ -30,10 +31,10 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, due_step, next_step, note_step, reissue_step, replace_again
+from node.generated.steps import Step, due_step, make_room, next_step, note_step, reissue_step, replace_again
 from node.model.levels import Level
 from node.raft.node import RaftNode
-from node.rotations import applier, turns
+from node.rotations import _crowded, applier, turns
 from node.rotations.census import Census, Pod
 from node.rotations.former_values import FormerValues
 from node.rotations.late_pods import LatePods
@@ -77,20 +78,23 @@ def _report_key(record: Record) -> str:
     return record.name if record.applying is None else f"{record.name} applier"
 
 
-def _repair(record: Record, wall_ms: int) -> Callable[..., Step] | None:
+def _repair(record: Record, wall_ms: int, *, is_crowded: bool) -> Callable[..., Step] | None:
     """Return what builds the step that the wait for an applier needs, if the version that waits cannot be released."""
     if applier.must_reissue(record, wall_ms):
         return reissue_step
+    if is_crowded and _crowded.needs_cleanup(record):
+        return make_room
     return replace_again if applier.must_replace_again(record, wall_ms) else None
 
 
-def _due_ms(record: Record, version: Record | None, wall_ms: int) -> int | None:
+def _due_ms(record: Record, version: Record | None, wall_ms: int, *, is_crowded: bool) -> int | None:
     """Return when the leader must next write the secret. `version` is the one whose rotation runs, if any."""
-    if _repair(record, wall_ms) is not None:
+    if _repair(record, wall_ms, is_crowded=is_crowded) is not None:
         return min(record.updated_ms, wall_ms)
     if version is None or version.rotation is None:
         return None
-    may_write = version is record or (version.rotation.step and applier.retires_meanwhile(record, wall_ms))
+    retires = is_crowded or applier.retires_meanwhile(record, wall_ms)
+    may_write = version is record or (version.rotation.step and retires)
     return version.rotation.timed_ms(record.name, version.attributes) if may_write else None
 
 
@@ -195,7 +199,8 @@ class RotationDriver:
         self._cooldown_until = {
             namespace: until for namespace, until in self._cooldown_until.items() if until > self._clock.now()
         }
-        repairs = {record.name: _repair(record, self._clock.wall_ms()) for record in due}
+        wall_ms = self._clock.wall_ms()
+        repairs = {record.name: _repair(record, wall_ms, is_crowded=self._is_crowded(record)) for record in due}
         ready = (
             record for record in due if self._cooldown_until.get(namespace_of(record.name), 0) <= self._clock.now()
         )
@@ -213,7 +218,7 @@ class RotationDriver:
         time.
 
         A canary and a deletion pause a rotation. The wait for an applier pauses its writes, but the version that
-        applications have is still tracked, and loses an old login while the newest is not valid.
+        applications have is still tracked, and loses an old login while the newest is not valid, or is crowded.
         """
         waiting, due, wall_ms, now = [], [], self._clock.wall_ms(), self._clock.now()
         self._retry_at = {name: retry_at for name, retry_at in self._retry_at.items() if retry_at > now}
@@ -223,13 +228,22 @@ class RotationDriver:
             version = record if record.applying is None else applier.served(record, wall_ms)
             if record.deleted or record.trying is not None:
                 version = None
+            is_crowded = self._is_crowded(record)
+            if is_crowded and not _crowded.needs_cleanup(record):
+                version = record.released().without_wait()  # even behind a canary, which no pod has yet
             if version is not None and version.rotation is not None and version.rotation.waits_for_pods:
                 waiting.append(version)
             if is_leader and record.name not in self._retry_at:
-                due_ms = _due_ms(record, version, wall_ms)
+                due_ms = _due_ms(record, version, wall_ms, is_crowded=is_crowded)
                 if due_ms is not None and due_ms <= wall_ms:
                     due.append((due_ms, record))
         return waiting, due
+
+    def _is_crowded(self, record: Record) -> bool:
+        return _crowded.is_refused(record, self._clock.wall_ms(), functools.partial(self._decrypt, record.name))
+
+    def _decrypt(self, name: str, content: Version) -> dict[str, bytes]:
+        return self._decryptor.open_value(name, content.generation, content.write_id, content.sealed)
 
     def _rotating(self) -> list[Record]:
         """Return the secrets with generated fields in the newest version, or in one that applications keep."""
@@ -353,10 +367,7 @@ class RotationDriver:
 
     def _is_accepted(self, record: Record, version: int) -> bool:
         """Whether applications still wait for a version whose values the applier accepts already."""
-
-        def decrypt(content: Version) -> dict[str, bytes]:
-            return self._decryptor.open_value(record.name, content.generation, content.write_id, content.sealed)
-
+        decrypt = functools.partial(self._decrypt, record.name)
         assert record.applying is not None
         try:
             return record.applying.released != version and applier.is_accepted(record, version, decrypt)

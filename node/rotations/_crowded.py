@@ -1,0 +1,37 @@
+"""Makes room for a new login in a system that holds only two, as MySQL does for one user. Pure.
+
+A version is *crowded* if its slots have three different logins. The applier of such a system keeps the two that it
+has, and fails its check, because it cannot know which of them pods still use. The store knows. So while a crowded
+version is refused, the leader goes on ending the older login as if nothing waited: pods leave a cancelled canary, the
+overlap runs, and the version that waits is written again without that login.
+"""
+
+from __future__ import annotations
+
+from node.crypto.primitives import NotAuthentic
+from node.rotations.applier import Decrypt
+from node.store import overlap
+from node.store.records import Record
+from node.store.rotation import NEXT
+
+
+def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
+    """Return whether the applier fails with a crowded version that keeps the login of the released one."""
+    if record.applying is None or record.applying.cause != "unhealthy" or record.kept is None or record.kept.withdrawn:
+        return False
+    released, offered = record.released(), record.for_applier(wall_ms)
+    if offered.version <= released.version or not (released.is_valid(wall_ms) and offered.is_valid(wall_ms)):
+        return False
+    try:
+        in_use, fields = decrypt(released.content()), decrypt(offered.content())
+    except NotAuthentic:
+        return False
+    is_crowded = len(overlap.logins_of(fields, offered.attributes.patterns)) == len(overlap.SLOTS)
+    has_overlap = bool(released.attributes.overlap and offered.attributes.overlap)
+    return has_overlap and is_crowded and not overlap.drops_login(released, in_use, offered.attributes, fields)
+
+
+def needs_cleanup(record: Record) -> bool:
+    """Return whether the second login is a cancelled canary's or a staged one, which no running overlap ends."""
+    rotation = record.released().rotation
+    return record.kept_trial is not None or (rotation is not None and rotation.step == NEXT)
