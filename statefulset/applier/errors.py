@@ -19,6 +19,7 @@ class Code(StrEnum):
     RIGHTS = "rights"
     TAKEOVER = "takeover"
     CONFLICT = "conflict"
+    WAITING = "waiting"
     SERVER = "server"
 
 
@@ -76,6 +77,19 @@ def certificate_of_another_host() -> NotAppliedError:
 
 def read_only() -> NotAppliedError:
     return NotAppliedError(Code.SERVER, "the server is read-only", "connect the applier to the primary server")
+
+
+def closed_original() -> NotAppliedError:
+    hint = "to let the application in again, lift that on the original user"
+    return NotAppliedError(Code.ACCESS, "the original user is locked or has expired, so no login works", hint)
+
+
+def replica_uses_login() -> NotAppliedError:
+    return NotAppliedError(
+        Code.TAKEOVER,
+        "a replica or its monitor uses the application's login, which a rotation would end, so nothing was changed",
+        "give it a login of its own; if it is a pod that gets the secret, stop it until the applier is ready",
+    )
 
 
 def network_failure(error: BaseException | None) -> NotAppliedError | None:

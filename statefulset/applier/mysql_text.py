@@ -26,7 +26,7 @@ def sha2_verifier(password: bytes, salt: str) -> str:
     return f"$A${_ROUNDS // 1000:03X}${salt}{sha256_crypt(password, salt.encode())}"
 
 
-def sha256_crypt(password: bytes, salt: bytes) -> str:
+def sha256_crypt(password: bytes, salt: bytes, rounds: int = _ROUNDS) -> str:
     """Return the digest of SHA-crypt. libc and the libraries cut the salt at 16 bytes, and MySQL uses 20."""
 
     def sha(data: bytes) -> bytes:
@@ -40,7 +40,7 @@ def sha256_crypt(password: bytes, salt: bytes) -> str:
     digest = sha(password + salt + repeat(alternate, len(password)) + by_bits)
     key = repeat(sha(password * len(password)), len(password))
     salted = repeat(sha(salt * (16 + digest[0])), len(salt))
-    for number in range(_ROUNDS):
+    for number in range(rounds):
         first, last = (key, digest) if number % 2 else (digest, key)
         digest = sha(first + (salted if number % 3 else b"") + (key if number % 7 else b"") + last)
     groups = ((int.from_bytes(bytes(digest[at] for at in group)), len(group) + 1) for group in _BYTE_ORDER)

@@ -1,7 +1,8 @@
 """Decides which logins to retire, and whether that is safe. Pure.
 
-A *key* identifies a login on a server: it is the user name, or on Redis the hash of the password. The *marker* is a
-disabled user whose name is the prefix alone. It records on the server that a takeover was proven.
+A *key* identifies a login on a server: it is the user name, or a hash of the password if the user stays. The *marker*
+records on the server that a takeover was proven. It is a disabled user whose name is the prefix alone, or an attribute
+of the MySQL user that stays.
 """
 
 from __future__ import annotations
@@ -26,16 +27,29 @@ class Survey:
     has_marker: bool
     serials: Mapping[str, int] = field(default_factory=dict)
     """Numbers that rise in the order of creation, if the server has such."""
+    keeps_user: bool = False
+    """All logins are passwords of one user."""
+    deferred: frozenset[str] = frozenset()
+    """Those of the secret's logins for which the server has no room."""
+    lock: NotAppliedError | None = None
+    """Set if an administrator has closed the original user. Logins are then changed, but cannot be tried."""
+    warnings: tuple[str, ...] = ()
+    """What an administrator should know, although the logins work."""
+    forgets: bool = False
+    """A restart of the server loses the changes."""
 
     def is_taken_over(self, wanted: Set[str], original: str) -> bool:
-        """Return whether an applier has made a successor here. The examples of 0.6.0 left no marker.
+        """Return whether an applier has made a successor here.
 
-        A name with the prefix does not show that by itself, because somebody else may have chosen it.
+        The examples of 0.6.0 left no marker. A name with the prefix does not replace it by itself, because somebody
+        else may have chosen that name. And nothing but the marker tells a new password from the original one.
         """
+        if self.has_marker or self.keeps_user:
+            return self.has_marker
         successors = self.active - {original}
-        has_wanted_successor = not successors.isdisjoint(wanted)
+        has_successor_from_secret = bool(successors & wanted)
         has_replaced_original = bool(successors) and original not in self.active
-        return self.has_marker or has_wanted_successor or has_replaced_original
+        return has_successor_from_secret or has_replaced_original
 
 
 class History:
@@ -53,10 +67,23 @@ class History:
         self._repaired_at: dict[str, float] = {}
         """When each login that had returned was retired again."""
         self._contested: set[str] = set()
+        self._warnings: Set[str] = frozenset()
+        self.forgets = False
+        """As in the last survey."""
+
+    def was_reset(self, survey: Survey) -> bool:
+        """Return whether a server without the marker is one that this process has taken over, in an earlier state."""
+        return bool(self._applied) and survey.active <= self._known
+
+    def new_warnings(self, warnings: Set[str]) -> list[str]:
+        """Return those that the last check did not have."""
+        new, self._warnings = warnings - self._warnings, warnings
+        return sorted(new)
 
     def admit(self, wanted: Set[str], survey: Survey, original: str) -> None:
         """Note what exists. Raises NotAppliedError for a login that another applier seems to have created."""
         self._known |= {*wanted, original}
+        self.forgets = survey.forgets
         self._repaired_at = {key: at for key, at in self._repaired_at.items() if key not in wanted}  # by a rollback
         # A new process cannot know what it has missed. After `rotate --now`, no other login may stay.
         if self._applied & wanted:

@@ -3,214 +3,331 @@
 from __future__ import annotations
 
 import contextlib
-import re
+import dataclasses
 import secrets
 from collections.abc import Iterator, Set
-from typing import Any, Final
+from typing import Final
 
 import psycopg
-from psycopg.sql import SQL, Composable, Identifier, Literal
+from psycopg.sql import SQL, Identifier
 
-from statefulset.applier import postgresql_errors
+from statefulset.applier import _postgresql_objects as objects
+from statefulset.applier import _postgresql_roles as roles
+from statefulset.applier import errors, postgresql_errors
+from statefulset.applier._postgresql_connection import Connection, as_applier, connect
+from statefulset.applier._postgresql_roles import Limits, Record, Role
 from statefulset.applier.errors import Code, NotAppliedError
 from statefulset.applier.plan import Survey
 from statefulset.applier.secret import Login, Secret
 from statefulset.applier.settings import Settings
 
 _MAX_NAME_BYTES: Final = 63
-_LIMITS: Final = {"connect_timeout": 3, "keepalives_idle": 5, "keepalives_interval": 1, "tcp_user_timeout": 10_000}
-# The application owns the database, and can give it settings. Its functions must not run with the applier's privileges.
-_SESSION: Final = """
-SET search_path = pg_catalog, pg_temp; SET ROLE NONE; SET statement_timeout = '5s';
-SET standard_conforming_strings = on; SET default_transaction_read_only = off
-"""
-_ROLES: Final = """
-SELECT rolname, rolcanlogin, rolsuper, oid::bigint FROM pg_roles WHERE starts_with(rolname, %s) OR rolname IN (%s, %s)
-"""
-_ROLE_SETTINGS: Final = """
-SELECT datname, unnest(setconfig) FROM pg_db_role_setting
-JOIN pg_roles ON pg_roles.oid = setrole LEFT JOIN pg_database ON pg_database.oid = setdatabase WHERE rolname = %s
-"""
-_NEEDS_INHERIT: Final = """
-SELECT 1 FROM pg_database WHERE datallowconn
-AND has_database_privilege(%s, oid, 'CONNECT') AND NOT has_database_privilege('public', oid, 'CONNECT')
-"""
-_QUOTED_LISTS: Final = ("search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries")
-"""The settings of a role whose items the server quotes. As one literal, such a list would become one item."""
 _ADMINISTRATOR: Final = 'see "The application is the administrator" in docs/reference/appliers.md'
+_NEEDS_ITS_IDENTITY: Final = """
+SELECT 1 FROM pg_roles r WHERE rolname = %s AND (rolsuper OR rolcreatedb OR rolcreaterole OR rolbypassrls
+OR EXISTS (SELECT FROM pg_namespace WHERE nspname = rolname) OR EXISTS (SELECT FROM pg_policy)
+OR EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = r.oid))
+"""
+"""Finds a role that has more than a member inherits."""
 
 
 @contextlib.contextmanager
 def session(host: str, secret: Secret, settings: Settings) -> Iterator[_PostgreSQL]:
-    with _connect(host, secret.own, settings, "the applier") as db:
+    with as_applier(host, secret, settings) as db:
         yield _PostgreSQL(db, host, secret, settings)
-
-
-def _connect(host: str, login: Login, settings: Settings, who: str) -> psycopg.Connection[Any]:
-    """libpq reads its other variables, such as PGDATABASE and PGSSLMODE, by itself."""
-    options: dict[str, Any] = {"client_encoding": "UTF8", "fallback_application_name": "safe-applier", **_LIMITS}
-    if settings.tls_mode:
-        options["sslmode"] = settings.tls_mode
-    if settings.tls_mode.startswith("verify"):
-        options["sslrootcert"] = settings.tls_ca_file or "system"
-    password = login.password.decode(errors="replace")
-    try:
-        return psycopg.connect(host=host, user=login.user, password=password, autocommit=True, **options)
-    except psycopg.Error as error:
-        raise postgresql_errors.of_login(error, who) from None
-
-
-def _setting_value(name: str, value: str) -> Composable:
-    if name.lower() not in _QUOTED_LISTS:
-        return Literal(value)
-    items = re.findall(r'"((?:[^"]|"")*)"|([^,\s]+)', value) or [("", "")]
-    # `SET FROM CURRENT` can store a name without quotes, and the server then reads it in lower case.
-    fold = str.lower if name.lower() == "search_path" else str
-    return SQL(", ").join(Literal(fold(plain) or quoted.replace('""', '"')) for quoted, plain in items)
 
 
 class _PostgreSQL:
     """See reconcile.Server."""
 
-    def __init__(self, db: psycopg.Connection[Any], host: str, secret: Secret, settings: Settings) -> None:
+    def __init__(self, db: Connection, host: str, secret: Secret, settings: Settings) -> None:
         self._db, self._host, self._secret, self._settings = db, host, secret, settings
         self._owner = settings.owner or secret.original
-        self._applier = Identifier(secret.own.user).as_string()
-        self._can_log_in: dict[str, bool] = {}
-        """The managed roles."""
-        self._superusers: set[str] = set()
-
-    @contextlib.contextmanager
-    def _attempt(self, action: str, needs: str = "") -> Iterator[None]:
-        try:
-            yield
-        except psycopg.Error as error:
-            needs = needs or f"GRANT that role TO {self._applier} WITH ADMIN OPTION"
-            raise postgresql_errors.of_statement(error, action, needs) from None
-
-    def _finds(self, query: str, *parameters: str) -> bool:
-        return self._db.execute(query, parameters).fetchone() is not None
+        self._manages_original = bool(secret.original) and not settings.keep_original
+        self._roles: dict[str, Role] = {}
+        """Those with the prefix, the original, the owner and the applier's own."""
 
     def key(self, login: Login) -> str:
         return login.user
+
+    # -- reading -------------------------------------------------------------------------------------------------------
+
+    def _read(self) -> None:
+        names = {"prefix": self._secret.prefix, "original": self._secret.original, "owner": self._owner}
+        with self._db.attempt("read the roles", "let it read pg_roles"):
+            self._roles = {row[0]: Role(*row) for row in self._db.driver.execute(roles.QUERY, names)}
+        if not {self._secret.original, self._owner} - {""} <= self._roles.keys():
+            hint = "check ORIGINAL_USER and OWNER, or else the user name in the secret and its pattern"
+            raise NotAppliedError(Code.TAKEOVER, "the original user or the owner is not a role", hint)
+
+    @property
+    def _applier(self) -> Role:
+        return next(role for role in self._roles.values() if role.is_applier)
+
+    @property
+    def _original(self) -> Role:
+        return self._roles[self._secret.original]
+
+    @property
+    def _successors(self) -> list[Role]:
+        others = self._secret.original, self._secret.prefix, self._owner, self._applier.name
+        return [role for role in self._roles.values() if role.name not in others]
+
+    @property
+    def _stored_record(self) -> Record | None:
+        marker = self._roles.get(self._secret.prefix)
+        return Record.from_comment(marker.comment) if marker else None
+
+    @property
+    def _record(self) -> Record:
+        return self._stored_record or Record(follows_lock=self._manages_original and self._original.can_log_in)
+
+    @property
+    def _limits(self) -> Limits:
+        return roles.limits_of_logins(self._original, self._record) if self._manages_original else Limits()
+
+    def _has_passed(self, valid_until: str) -> bool:
+        with self._db.attempt("read the time"):
+            return self._db.finds("SELECT 1 WHERE %s::timestamptz < now()", valid_until)
 
     def survey(self) -> Survey:
         prefix, original = self._secret.prefix, self._secret.original
         if any(len(name.encode()) > _MAX_NAME_BYTES for name in (prefix, *map(self.key, self._secret.logins))):
             hint = "shorten the pattern, or set ORIGINAL_USER and a shorter USER_PREFIX"
             raise NotAppliedError(Code.SECRET, f"a user name is longer than {_MAX_NAME_BYTES} bytes", hint)
-        with self._attempt("read the roles", "let it read pg_roles"):
-            self._db.execute(_SESSION)
-            rows = self._db.execute(_ROLES, [prefix, original, self._owner]).fetchall()
-            if not {original, self._owner} - {""} <= {name for name, *_ in rows}:
-                hint = "check ORIGINAL_USER and OWNER, or else the user name in the secret and its pattern"
-                raise NotAppliedError(Code.TAKEOVER, "the original user or the owner is not a role", hint)
-            self._superusers = {name for name, _, is_superuser, _ in rows if is_superuser}
-            managed = [
-                row for row in rows if row[0] == original or (row[0].startswith(prefix) and row[0] != self._owner)
-            ]
-            self._can_log_in = {name: can_log_in for name, can_log_in, *_ in managed}
-            if original in self._superusers and self._is_superuser():
-                # A retired superuser keeps LOGIN.
-                query = "SELECT 1 FROM pg_authid WHERE rolname = %s AND rolcanlogin AND rolpassword IS NOT NULL"
-                self._can_log_in[original] = self._finds(query, original)
-        active = frozenset(name for name, can_log_in in self._can_log_in.items() if can_log_in)
+        self._read()
+        managed = [*self._successors, *(self._roles[name] for name in (original, prefix) if name in self._roles)]
+        active = frozenset(role.name for role in managed if self._is_active(role))
+        limits = self._limits
+        is_closed = not (limits.can_log_in and limits.connection_limit) or self._has_passed(limits.valid_until)
         return Survey(
             active=active,
-            disabled=frozenset(self._can_log_in.keys() - active - {prefix}),
-            has_marker=prefix in self._can_log_in,
-            serials={name: oid for name, _, _, oid in managed},
+            disabled=frozenset({role.name for role in managed} - active - {prefix}),
+            has_marker=prefix in self._roles,
+            serials={role.name: role.oid for role in managed},
+            lock=errors.closed_original() if is_closed and self._stored_record else None,
+            warnings=tuple(self._warnings()),
         )
 
-    def _is_superuser(self) -> bool:
-        return self._finds("SELECT 1 FROM pg_roles WHERE rolname = current_user AND rolsuper")
+    def _is_active(self, role: Role) -> bool:
+        if role.name != self._secret.original:
+            return role.can_log_in
+        return not self._record.is_retired and (role.can_log_in or self._record.follows_lock)
+
+    def _warnings(self) -> Iterator[str]:
+        if roles.forgets_role(self._db.driver.info.server_version):
+            yield "before PostgreSQL 16.6 and 17.2, a login does not always act as the original role; update the server"
+        if self._manages_original and self._original.replicates and not self._may_give_replication:
+            yield f"logins lack the original role's REPLICATION; ALTER ROLE {self._db.applier} REPLICATION"
+
+    @property
+    def _may_give_replication(self) -> bool:
+        return self._applier.replicates or self._applier.is_superuser
 
     def log_in(self, login: Login) -> None:
         who = "the original user" if login.user == self._secret.original else "a generated user"
-        with _connect(self._host, login, self._settings, who) as db:
+        with (
+            contextlib.suppress(postgresql_errors.RoleIsFullError),
+            connect(self._host, login, self._settings, who) as db,
+        ):
             if not db.pgconn.used_password:
                 hint = "use scram-sha-256 in pg_hba.conf for this pod's address"
                 raise NotAppliedError(Code.ACCESS, f"the server admits {who} without checking the password", hint)
 
     def is_complete(self, login: Login) -> bool:
-        return self._can_log_in.get(login.user, False)
+        role = self._roles.get(login.user)
+        if role is not None and role.name != self._secret.original and not self._limits.can_log_in:
+            return True  # it is enabled when the original is unlocked
+        return role is not None and self._is_active(role)
+
+    # -- the takeover --------------------------------------------------------------------------------------------------
 
     def prove_rights(self) -> None:
-        with self._attempt("read its own rights", "let it read pg_roles"):
-            self._check_rights()
+        self._check_rights()
+        with self._db.attempt("read what depends on the original role"):
+            self._check_dependents()
         # Only a real login shows that pg_hba.conf admits a new role.
         trial = Login(self._secret.prefix, secrets.token_urlsafe(24).encode())
-        self.enable(trial)
+        with self._db.attempt("record the takeover"), self._db.driver.transaction():
+            self.enable(trial)
+            self._store(self._record)
         try:
             self.log_in(trial)
         except NotAppliedError:
-            with self._attempt("drop its trial role"):
-                self._db.execute(SQL("DROP ROLE {}").format(Identifier(trial.user)))
+            with self._db.attempt("drop its trial role"):
+                self._db.run("DROP ROLE {}", Identifier(trial.user))
             raise
         self.retire(trial.user)
 
     def _check_rights(self) -> None:
-        if self._is_superuser():
+        if self._applier.is_superuser:
             return
-        if not self._finds("SELECT 1 FROM pg_roles WHERE rolname = current_user AND rolcreaterole"):
-            raise NotAppliedError(
-                Code.RIGHTS, "the applier may not create roles", f"ALTER ROLE {self._applier} CREATEROLE"
-            )
-        roles = {self._owner: "the role that owns the tables"}
-        if self._secret.original and not self._settings.keep_original:
-            roles[self._secret.original] = "the original role"
-        for role, what in roles.items():
-            if role in self._superusers:
-                hint = f"ALTER ROLE {self._applier} SUPERUSER, or {_ADMINISTRATOR}"
+        with self._db.attempt("read its own rights", "let it read pg_roles"):
+            may_create = self._db.finds("SELECT 1 FROM pg_roles WHERE rolname = current_user AND rolcreaterole")
+        if not may_create:
+            hint = f"ALTER ROLE {self._db.applier} CREATEROLE"
+            raise NotAppliedError(Code.RIGHTS, "the applier may not create roles", hint)
+        needed = {self._owner: "the role that owns the tables"}
+        if self._manages_original:
+            needed[self._secret.original] = "the original role"
+        for name, what in needed.items():
+            if self._roles[name].is_superuser:
+                hint = f"ALTER ROLE {self._db.applier} SUPERUSER, or {_ADMINISTRATOR}"
                 raise NotAppliedError(Code.RIGHTS, f"{what} is a superuser, and the applier is not", hint)
-            if not self._finds("SELECT 1 WHERE pg_has_role(%s, 'MEMBER WITH ADMIN OPTION')", role):
-                hint = f"GRANT it TO {self._applier} WITH ADMIN OPTION; if the server refuses that, {_ADMINISTRATOR}"
+            if not self._roles[name].is_alterable:
+                hint = f"GRANT it TO {self._db.applier} WITH ADMIN OPTION; if the server refuses that, {_ADMINISTRATOR}"
                 raise NotAppliedError(Code.RIGHTS, f"the applier has no ADMIN option on {what}", hint)
 
-    def enable(self, login: Login) -> None:
-        role = Identifier(login.user)
-        needs = f"it needs CREATEROLE, and the ADMIN option on the owner and on each login: {_ADMINISTRATOR}"
-        with self._attempt("create or enable a login", needs), self._db.transaction():
-            # Only a verifier is sent, so the password cannot reach the server's log.
-            verifier = self._db.pgconn.encrypt_password(login.password, login.user.encode(), b"scram-sha-256").decode()
-            if login.user not in self._can_log_in:
-                inherit = SQL("INHERIT" if self._finds(_NEEDS_INHERIT, self._owner) else "NOINHERIT")
-                self._db.execute(SQL("CREATE ROLE {} {} IN ROLE {}").format(role, inherit, Identifier(self._owner)))
-            self._db.execute(SQL("ALTER ROLE {} LOGIN PASSWORD {}").format(role, verifier))
-            if login.user != self._secret.original:
-                self._configure(role)
+    def _check_dependents(self) -> None:
+        replicas = "SELECT 1 FROM pg_stat_replication WHERE usename = %s"
+        if self._manages_original and self._db.finds(replicas, self._secret.original):
+            raise errors.replica_uses_login()
+        version = self._db.driver.info.server_version
+        if roles.ignores_role_at_login(version) and self._db.finds(_NEEDS_ITS_IDENTITY, self._owner):
+            cause = (
+                "PostgreSQL 16.5 and 17.1 cannot make a login act as the original role, whose attributes, schema, "
+                "default privileges or row policies need that, so nothing was changed"
+            )
+            raise NotAppliedError(Code.SERVER, cause, "update the server to a later minor release")
 
-    def _configure(self, role: Identifier) -> None:
-        """Make a role act as the owner, with the original's settings. None is ever set in the applier's session."""
-        self._db.execute(SQL("ALTER ROLE {} SET role = {}").format(role, self._owner))
-        for database, setting in self._db.execute(_ROLE_SETTINGS, [self._secret.original]).fetchall():
-            name, _, value = setting.partition("=")
-            if name.lower() in self._settings.skip_settings:
-                continue
-            scope = SQL("IN DATABASE {}").format(Identifier(database)) if database else SQL("")
-            parts = role, scope, Identifier(*name.split(".")), _setting_value(name, value)
-            needs = f"GRANT SET ON PARAMETER {name} TO {self._applier}, or do without it: SKIP_SETTINGS={name}"
-            with self._attempt(f"copy the original role's setting {name}", needs):
-                self._db.execute(SQL("ALTER ROLE {} {} SET {} = {}").format(*parts))
+    def _store(self, record: Record) -> None:
+        self._db.run("COMMENT ON ROLE {} IS {}", Identifier(self._secret.prefix), record.as_comment())
+        self._read()
+
+    # -- logins --------------------------------------------------------------------------------------------------------
+
+    def enable(self, login: Login) -> None:
+        db, role = self._db, Identifier(login.user)
+        needs = f"it needs CREATEROLE, and the ADMIN option on the owner and on each login: {_ADMINISTRATOR}"
+        with db.attempt("create or enable a login", needs), db.driver.transaction():
+            # Only a verifier is sent, so the password cannot reach the server's log.
+            verifier = db.driver.pgconn.encrypt_password(login.password, login.user.encode(), b"scram-sha-256").decode()
+            if login.user not in self._roles:
+                db.run("CREATE ROLE {} INHERIT IN ROLE {}", role, Identifier(self._owner))
+            db.run("ALTER ROLE {} PASSWORD {}", role, verifier)
+            self._set_limits(login.user)
+            if login.user != self._secret.original:
+                self._read()
+                self._follow(self._roles[login.user])
+            elif self._stored_record:
+                self._store(dataclasses.replace(self._record, is_retired=False))
+        self._read()
+
+    def _set_limits(self, name: str) -> None:
+        limits, role = self._limits, Identifier(name)
+        login = SQL("LOGIN" if limits.can_log_in else "NOLOGIN")
+        self._db.run("ALTER ROLE {} {} VALID UNTIL {}", role, login, limits.valid_until)
+        if name != self._secret.original:
+            self._db.run("ALTER ROLE {} CONNECTION LIMIT {}", role, limits.connection_limit)
 
     def retire(self, key: str) -> None:
-        """An original superuser keeps its logins that need no password, such as the one on the server's socket."""
-        stays = key == self._secret.original and key in self._superusers
-        options = SQL("PASSWORD NULL" if stays else "NOLOGIN PASSWORD NULL")
-        with self._attempt("retire a role that has left the secret"):
-            self._db.execute(SQL("ALTER ROLE {} {}").format(Identifier(key), options))
+        with self._db.attempt("retire a role that has left the secret"), self._db.driver.transaction():
+            if key == self._secret.original:
+                self._retire_original(self._limits.valid_until)
+            else:
+                self._db.run("ALTER ROLE {} NOLOGIN PASSWORD NULL", Identifier(key))
+        self._read()
+
+    def _retire_original(self, valid_until: str) -> None:
+        self._db.run("ALTER ROLE {} PASSWORD NULL VALID UNTIL {}", Identifier(self._secret.original), roles.RETIRED)
+        self._store(dataclasses.replace(self._record, is_retired=True, valid_until=valid_until))
 
     def tidy(self, unwanted: Set[str]) -> None:
         """Drop the retired roles that nothing uses. Asking first keeps a failing DROP out of every check."""
         # The connections of a dropped role keep working, and can no longer be found by its name.
-        droppable = """
-        SELECT 1 FROM pg_roles r WHERE rolname = %s AND pg_has_role(oid, 'MEMBER WITH ADMIN OPTION')
-        AND pg_has_role(oid, %s::name, 'MEMBER')
-        AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE usesysid = r.oid)
+        is_unused = """
+        SELECT 1 FROM pg_roles r WHERE rolname = %s AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE usesysid = r.oid)
         AND NOT EXISTS (SELECT FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = r.oid)
         """
         refusals = psycopg.errors.DependentObjectsStillExist, psycopg.errors.InsufficientPrivilege
-        for user in sorted(unwanted - {self._secret.original, self._secret.prefix}):
-            with self._attempt("drop a retired role"), contextlib.suppress(*refusals):
-                if self._finds(droppable, user, self._owner):
-                    self._db.execute(SQL("DROP ROLE {}").format(Identifier(user)))
+        for role in self._successors:
+            with self._db.attempt("drop a retired role"), contextlib.suppress(*refusals):
+                if (
+                    role.name in unwanted
+                    and role.is_alterable
+                    and role.is_member
+                    and self._db.finds(is_unused, role.name)
+                ):
+                    self._db.run("DROP ROLE {}", Identifier(role.name))
+
+    # -- following the original ----------------------------------------------------------------------------------------
+
+    def follow_original(self) -> Iterator[str]:
+        """A setting may need a right that the applier lacks, so settings are last."""
+        ours = [role.name for role in self._successors if role.is_alterable and role.is_member]
+        with self._db.attempt("bring a login up to date"):
+            if self._manages_original:
+                yield from self._follow_record()
+            for role in map(self._roles.__getitem__, ours):
+                if self._inherit(role):
+                    yield "let a login inherit the privileges of its owner"
+                if self._manages_original and role.can_log_in and Limits.of(role) != self._limits:
+                    self._set_limits(role.name)
+                    yield "gave a login the lock, the expiry and the connection limit of the original role"
+                yield from self._hand_over(role.name)
+            self._read()
+            for role in map(self._roles.__getitem__, ours):
+                if role.can_log_in and self._follow(role):
+                    yield "gave a login the settings of the original role"
+
+    def _follow_record(self) -> Iterator[str]:
+        if self._stored_record is None:
+            yield from self._upgrade()
+        elif self._record.is_retired and self._original.valid_until != roles.RETIRED:
+            self.retire(self._secret.original)
+            yield "moved the new expiry of the original role to its logins"
+
+    def _upgrade(self) -> Iterator[str]:
+        """Record an earlier release's takeover. It has retired the original with NOLOGIN, which stopped its jobs."""
+        original, record = self._original, self._record
+        has_left = original.is_alterable and original.name not in map(self.key, self._secret.logins)
+        revives = has_left and not original.can_log_in
+        with self._db.driver.transaction():
+            if self._secret.prefix not in self._roles:
+                self._db.run("CREATE ROLE {}", Identifier(self._secret.prefix))
+            self._store(record)
+            # An expiry that has passed has had no effect on the logins so far, and must not lock them out now.
+            valid_until = roles.NEVER if self._has_passed(original.valid_until) else original.valid_until
+            if revives:
+                self._db.run("ALTER ROLE {} LOGIN", Identifier(original.name))
+            if has_left:
+                self._retire_original(valid_until)
+        if revives:
+            yield "gave LOGIN back to the original role, without a password, so that its jobs run"
+
+    def _inherit(self, role: Role) -> bool:
+        """0.7.0 created logins with NOINHERIT. Return whether this is one."""
+        if not role.inherits:
+            self._db.run("ALTER ROLE {} INHERIT", Identifier(role.name))
+            self._db.run("GRANT {} TO {} WITH INHERIT TRUE", Identifier(self._owner), Identifier(role.name))
+        return not role.inherits
+
+    def _follow(self, role: Role) -> bool:
+        """Make a role act as the owner, with the original's settings and REPLICATION. Return whether it did not."""
+        replicates = self._manages_original and (self._original.replicates or self._original.is_superuser)
+        differs = self._manages_original and self._may_give_replication and role.replicates != replicates
+        if differs:
+            self._db.run(f"ALTER ROLE {{}} {'REPLICATION' if replicates else 'NOREPLICATION'}", Identifier(role.name))
+        copied = objects.settings_of(self._db, self._secret.original)
+        wanted = {("", "role"): (self._owner,)} | {
+            key: value for key, value in copied.items() if key[1].lower() not in self._settings.skip_settings
+        }
+        # Without an original, there is nothing to follow. And a skipped setting may be given to a login by hand.
+        own = objects.settings_of(self._db, role.name)
+        kept = {
+            key: value
+            for key, value in own.items()
+            if not self._secret.original or key[1].lower() in self._settings.skip_settings
+        }
+        return objects.give_settings(self._db, role.name, kept | wanted) or differs
+
+    def _hand_over(self, login: str) -> Iterator[str]:
+        """A failure holds up no rotation, because it can last, as in a database that is closed to the applier."""
+        for database in objects.databases_with_objects_of(self._db, login):
+            try:
+                with self._db.in_database(database) as db:
+                    objects.hand_over(db, login, self._owner)
+            except NotAppliedError as error:
+                yield f"warning: a login owns objects that the next one cannot use: {error}"
+            else:
+                yield "gave the owner what a login had created"

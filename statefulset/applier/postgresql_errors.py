@@ -25,11 +25,17 @@ _NETWORK: Final[dict[str, Callable[[], NotAppliedError]]] = {
 }
 
 
+class RoleIsFullError(NotAppliedError):
+    """The server has accepted the password, and the role has as many connections as it may have."""
+
+
 def of_login(error: psycopg.Error, who: str) -> NotAppliedError:
     """libpq has no codes for a failed login, so this reads the message, in English."""
     message = str(error)
     if "password authentication failed" in message:
         return WrongPasswordError(who)
+    if "too many connections for role" in message:
+        return RoleIsFullError(Code.ACCESS, f"{who} has reached its connection limit", "raise it")
     if re.search(r'database ".*" does not exist', message):
         return NotAppliedError(Code.DATABASE, "the database in PGDATABASE does not exist", "correct its name")
     if "permission denied for database" in message:

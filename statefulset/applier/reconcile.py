@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Set
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from statefulset.applier.errors import Code, NotAppliedError, WrongPasswordError
 from statefulset.applier.plan import History, Survey, contest
@@ -38,33 +38,69 @@ class Server(Protocol):
         """Finish the changes. `unwanted` are the logins that are now retired. If all is done, write nothing."""
 
 
+@runtime_checkable
+class _CopiesOriginal(Protocol):
+    """A server on which each login is a copy of the original user."""
+
+    def follow_original(self) -> Iterator[str]:
+        """Bring the copies up to date, and yield a line for the log after each change."""
+
+
 def reconcile(server: Server, secret: Secret, settings: Settings, history: History) -> Iterator[str]:
     """Yield a line for the log after each change. If nothing is wrong, the server gets no write."""
     survey = server.survey()
-    wanted = {server.key(login): login for login in secret.logins}
+    logins = {server.key(login): login for login in secret.logins}
+    wanted = {key: login for key, login in logins.items() if key not in survey.deferred}
     kept = {secret.original} if settings.keep_original else set()
     unwanted = survey.active - wanted.keys() - kept
-    # On Redis, nothing but the marker tells a successor from the original password.
-    if not (survey.has_marker if settings.is_redis else survey.is_taken_over(wanted.keys(), secret.original)):
-        _check_takeover(server, secret, settings, survey, unwanted)
+    yield from (f"warning: {warning}" for warning in history.new_warnings(frozenset(survey.warnings)))
+    if not survey.is_taken_over(wanted.keys(), secret.original):
+        if not history.was_reset(survey):
+            _check_takeover(server, secret, survey, unwanted)
         server.prove_rights()
         yield "ready to rotate: the applier's rights are proven"
-    history.admit(wanted.keys(), survey, secret.original)
+    history.admit(logins.keys(), survey, secret.original)
     is_repair = history.is_repair(wanted.keys())
-    for key, login in wanted.items():
-        if key in kept:
-            if login == secret.logins[0]:
-                server.log_in(login)
-        elif not (server.is_complete(login) and _has_password(server, login)):
-            server.enable(login)
-            server.log_in(login)
-            yield "repaired: the server had lost a login" if is_repair else "enabled a login"
+    unfollowed = None
+    try:
+        yield from server.follow_original() if isinstance(server, _CopiesOriginal) else ()
+    except NotAppliedError as error:  # this keeps no old login valid
+        unfollowed = error
+    for _ in _enable(server, [login for key, login in wanted.items() if key not in kept], may_try=not survey.lock):
+        yield "repaired: the server had lost a login" if is_repair else "enabled a login"
+    if server.key(secret.logins[0]) in kept:
+        server.log_in(secret.logins[0])
     contested = history.contested(unwanted, time.monotonic())
     yield from _retire(server, unwanted - contested, history, is_repair=is_repair)
     server.tidy((unwanted | survey.disabled) - wanted.keys() - kept - contested)
     if contested:
         raise contest()
     history.record_applied(frozenset(wanted))
+    if failure := unfollowed or survey.lock or (_no_room() if survey.deferred else None):
+        raise failure
+
+
+def _no_room() -> NotAppliedError:
+    return NotAppliedError(
+        Code.WAITING,
+        "the user has room for two passwords, and pods may still use both",
+        "the store goes on when the older one's overlap has ended, so do not force it; `safe rotate --now` ends both",
+    )
+
+
+def _enable(server: Server, logins: list[Login], *, may_try: bool) -> Iterator[Login]:
+    """Yield each login that had to be enabled. Missing ones come first, because that renews an expired user."""
+    missing = [login for login in logins if not server.is_complete(login)]
+    for login in missing:
+        server.enable(login)
+        yield login
+    for login in logins if may_try else ():
+        if login in missing:
+            server.log_in(login)
+        elif not _has_password(server, login):
+            server.enable(login)
+            yield login
+            server.log_in(login)
 
 
 def _has_password(server: Server, login: Login) -> bool:
@@ -92,9 +128,9 @@ def _retire(server: Server, keys: Set[str], history: History, *, is_repair: bool
         raise failures[0]
 
 
-def _check_takeover(server: Server, secret: Secret, settings: Settings, survey: Survey, unwanted: Set[str]) -> None:
+def _check_takeover(server: Server, secret: Secret, survey: Survey, unwanted: Set[str]) -> None:
     """Raise unless the secret is what the application logs in with, so that a rotation gives it a successor."""
-    if unwanted and secret.original not in unwanted and not settings.is_redis:
+    if unwanted and secret.original not in unwanted and not survey.keeps_user:
         cause = "a user that no applier has created has a name with the prefix, and nothing was changed"
         raise NotAppliedError(Code.TAKEOVER, cause, "rename or drop it, or choose another USER_PREFIX")
     if unwanted:
@@ -102,18 +138,18 @@ def _check_takeover(server: Server, secret: Secret, settings: Settings, survey: 
             Code.TAKEOVER,
             "the server accepts an original login that the secret's generated fields do not hold, so the application "
             "would get no successor, and nothing was changed",
-            "generate the fields that the application reads, with the existing login as their values; if nothing uses "
-            "that login, remove its password and disable it yourself (on Redis, only remove the password)",
+            "generate the fields that the application reads, with the existing login as their values; if the server "
+            'was reset or restored, see "A server that was reset" in docs/reference/appliers.md',
         )
     # A Redis user without any password is a new one.
     originals = [login for login in secret.logins if login.user == secret.original]
-    if not originals or (settings.is_redis and not survey.active):
+    if not originals or (survey.keeps_user and not survey.active):
         return
     works = (login for login in originals if server.key(login) in survey.active and _has_password(server, login))
     if (original := next(works, None)) is None:
         cause = "the server refuses the original login as the secret holds it, and nothing was changed"
         raise NotAppliedError(Code.TAKEOVER, cause, "write the password that the application uses to the secret")
-    if copies := secret.copies_of(original, user_changes=not settings.is_redis):
+    if copies := secret.copies_of(original, user_changes=not survey.keeps_user):
         raise NotAppliedError(
             Code.TAKEOVER,
             f"{', '.join(copies)} would keep the original login after a rotation, so nothing was changed",

@@ -19,14 +19,17 @@ from statefulset.applier.settings import Settings
 
 _ANY_PASSWORD: Final = "nopass"  # noqa: S105
 """The flag of a user that needs no password. It is also the key of that login."""
+_APPLIER: Final = "the applier"
 _RULES: Final = "+acl|getuser +acl|setuser +acl|save +config|rewrite"
+_EMPTY_PASSWORD: Final = hashlib.sha256(b"").hexdigest()
+_NEEDS_ACL_FILE: Final = "start it with a writable aclfile that has its users"
 _unsaved: set[str] = set()
 """The hosts with a change that a restart of the server would lose."""
 
 
 @contextlib.contextmanager
 def session(host: str, secret: Secret, settings: Settings) -> Iterator[_Redis]:
-    with _connect(host, secret.own, settings, "the applier") as client:
+    with _connect(host, secret.own, settings, _APPLIER) as client:
         yield _Redis(client, host, secret, settings)
 
 
@@ -42,6 +45,9 @@ def _connect(host: str, login: Login, settings: Settings, who: str) -> Any:
             url, username=login.user, password=login.password, protocol=2, single_connection_client=True, **options
         )
     except redis.AuthenticationError:
+        if who == _APPLIER:
+            hint = "check that this user exists with the password in its secret, and that the host is not a Sentinel"
+            raise NotAppliedError(Code.PASSWORD, f"the server refuses the password of {who}", hint) from None
         raise WrongPasswordError(who) from None
     except (redis.RedisError, OSError) as error:
         raise _other_failure(error, f"{who} cannot log in") from None
@@ -57,12 +63,34 @@ def _other_failure(error: Exception, cause: str) -> NotAppliedError:
     return NotAppliedError(Code.SERVER, f"{cause} ({type(error).__name__})", "see the server's log")
 
 
+def _pairs(reply: list[Any] | None) -> dict[bytes, Any]:
+    return dict(zip(reply[::2], reply[1::2], strict=True)) if reply else {}
+
+
+def _is_loaded_from_file(module: list[Any]) -> bool:
+    """CONFIG REWRITE adds such a module to the file, and a server that also gets it as an argument then cannot start.
+
+    A built-in module has no path, or in Valkey its name. Redis 6 reports no path, and adds no module to the file.
+    """
+    described = _pairs(module)
+    return described.get(b"path", b"") not in (b"", described[b"name"])
+
+
+def _is_replica_or_sentinel(client: dict[str, str]) -> bool:
+    flags = client.get("flags", "")
+    is_replica = "S" in flags and "O" not in flags  # a client that runs MONITOR has both
+    return is_replica or client.get("name", "").startswith("sentinel-")
+
+
 class _Redis:
     """See reconcile.Server."""
 
     def __init__(self, client: Any, host: str, secret: Secret, settings: Settings) -> None:
         self._client, self._host, self._secret, self._settings = client, host, secret, settings
         self._hashes: frozenset[str] = frozenset()
+        self._has_modules = False
+        self._forgets = False
+        """0.7.0 has taken over a server with modules and no ACL file. Its rotations go on, and are not saved."""
 
     def _run(self, command: str, *arguments: str) -> Any:
         """Return the reply as the server sends it, which the driver does if the command's words are separate."""
@@ -77,22 +105,43 @@ class _Redis:
             hint = "the applier needs Redis 6 or later with ACL commands; ElastiCache manages users only in its own API"
             raise NotAppliedError(Code.SERVER, f"the server does not offer {command}", hint) from None
 
-    def _describe(self, user: str) -> dict[bytes, Any] | None:
+    def _ask(self, command: str, *arguments: str) -> Any:
+        """Return the reply to a command that a rotation does not depend on, or None if the server does not run it."""
         try:
-            reply = self._run("ACL GETUSER", user)
-        except NotAppliedError as error:
-            if error.code != Code.RIGHTS:
-                raise
-            # The user of an applier that was set up for the example of 0.6.0 lacks only this command.
-            self._run("ACL SETUSER", self._secret.own.user, "+acl|getuser")
-            _unsaved.add(self._host)
-            reply = self._run("ACL GETUSER", user)
-        return dict(zip(reply[::2], reply[1::2], strict=True)) if reply else None
+            return self._client.execute_command(*command.split(), *arguments)
+        except redis.ResponseError:
+            return None
+        except (redis.RedisError, OSError) as error:
+            raise _other_failure(error, f"{command} has failed") from None
+
+    def _allow_itself(self, command: str, *arguments: str) -> None:
+        """Add a command that the guides of earlier releases did not give the applier. It need not be saved."""
+        try:
+            self._client.execute_command(*command.split(), *arguments)
+        except redis.exceptions.NoPermissionError:
+            self._ask("ACL SETUSER", self._secret.own.user, "+" + command.lower().replace(" ", "|"))
+        except (redis.RedisError, OSError):
+            pass  # the next command reports this
+
+    def _allow_itself_to_see_replicas(self) -> None:
+        self._allow_itself("CONFIG GET", "masteruser")
+        self._allow_itself("CLIENT LIST", "TYPE", "replica")
+        self._allow_itself("ROLE")
+
+    def _describe(self, user: str) -> dict[bytes, Any] | None:
+        return _pairs(self._run("ACL GETUSER", user)) or None
 
     def key(self, login: Login) -> str:
         return hashlib.sha256(login.password).hexdigest()
 
     def survey(self) -> Survey:
+        greeting = _pairs(self._ask("HELLO", "2"))
+        if greeting.get(b"mode") == b"sentinel":
+            hint = "list the primary server and each replica in REDIS_HOSTS instead"
+            raise NotAppliedError(Code.SETTINGS, "this is a Sentinel, which has users of its own and no data", hint)
+        self._has_modules = any(map(_is_loaded_from_file, greeting.get(b"modules", ())))
+        self._allow_itself("ACL GETUSER", self._secret.own.user)
+        self._close_empty_password()
         user = self._describe(self._secret.original)
         if user is None or b"off" in user[b"flags"]:
             hint = "check REDIS_USER or the user name in the secret, or create that user with its permissions"
@@ -101,8 +150,48 @@ class _Redis:
         needs_none = _ANY_PASSWORD.encode() in user[b"flags"]
         active = frozenset([_ANY_PASSWORD]) if needs_none else self._hashes
         has_marker = self._describe(self._secret.prefix) is not None
-        # No applier sets that flag, so it counts as older than any password.
-        return Survey(active, frozenset(), has_marker, serials={_ANY_PASSWORD: -1})
+        if has_marker:
+            self._allow_itself_to_see_replicas()
+            self._forgets = self._has_modules and self._ask("CONFIG GET", "aclfile") == [b"aclfile", b""]
+        # No applier sets that flag, so it counts as older than any password. So does what a restart brings back.
+        older = {_ANY_PASSWORD, *(self._hashes if self._forgets else ())}
+        return Survey(
+            active,
+            frozenset(),
+            has_marker,
+            serials=dict.fromkeys(older, -1),
+            forgets=self._forgets,
+            keeps_user=True,
+            warnings=tuple(self._warnings()) if has_marker else (),
+        )
+
+    def _close_empty_password(self) -> None:
+        """The guide of 0.7.0 gave the applier's user an empty password if `safe get` failed, and a repeat kept that."""
+        own = self._secret.own
+        if own.password and _EMPTY_PASSWORD.encode() in (self._describe(own.user) or {}).get(b"passwords", ()):
+            self._run("ACL SETUSER", own.user, f"!{_EMPTY_PASSWORD}")
+            with contextlib.suppress(NotAppliedError):
+                self._save()
+
+    def _warnings(self) -> Iterator[str]:
+        if self._forgets:
+            yield f"the server has modules, so a restart loses new passwords until the next check; {_NEEDS_ACL_FILE}"
+        if self._replication_hash() or self._serves_as_user("TYPE", "replica"):
+            yield "a replica has the application's user, and fails when it reconnects with a retired password"
+
+    def _replication_hash(self) -> str:
+        """Return the hash of the password with which this server would replicate as the application's user, or ""."""
+        settings = _pairs(self._ask("CONFIG GET", "master*"))
+        password, user = settings.get(b"masterauth"), settings.get(b"masteruser") or b"default"
+        return hashlib.sha256(password).hexdigest() if password and user == self._secret.original.encode() else ""
+
+    def _serves_as_user(self, *selection: str) -> bool:
+        """Return whether a replica or a Sentinel is connected as the application's user."""
+        lines = (self._ask("CLIENT LIST", *selection) or b"").decode(errors="replace").splitlines()
+        clients = (dict(word.partition("=")[::2] for word in line.split()) for line in lines)
+        return any(
+            client.get("user") == self._secret.original and _is_replica_or_sentinel(client) for client in clients
+        )
 
     def log_in(self, login: Login) -> None:
         _connect(self._host, login, self._settings, "the application's user").close()
@@ -111,6 +200,11 @@ class _Redis:
         return self.key(login) in self._hashes
 
     def prove_rights(self) -> None:
+        if self._has_modules:
+            self._save()  # to refuse before any change
+        self._allow_itself_to_see_replicas()
+        if self._replication_hash() in self._hashes or (self._hashes and self._serves_as_user()):
+            raise errors.replica_uses_login()
         self._change(self._secret.prefix, "off")
 
     def enable(self, login: Login) -> None:
@@ -130,15 +224,30 @@ class _Redis:
         if self._host in _unsaved:
             self._save()
             _unsaved.discard(self._host)
+        self._check_replication()
+
+    def _check_replication(self) -> None:
+        """An earlier release has taken such servers over, and an administrator can add one."""
+        if self._replication_hash() in ("", *map(self.key, self._secret.logins)):
+            return
+        role, *details = self._ask("ROLE") or [None]
+        if role == b"slave" and details[2] not in (b"connected", b"sync"):
+            cause = "this replica has no link, and replicates as the application's user with a password that is retired"
+            raise NotAppliedError(Code.ACCESS, cause, "give it a user of its own, in masteruser and masterauth")
 
     def _save(self) -> None:
         """Write the users to the server's ACL file, or to its configuration file if it has none."""
+        if self._forgets:
+            return
         try:
             try:
                 self._client.execute_command("ACL SAVE")
             except redis.ResponseError as error:
                 if "not configured to use an ACL file" not in str(error):
                     raise
+                if self._has_modules:
+                    cause = "the server has modules, and CONFIG REWRITE could leave it unable to start"
+                    raise NotAppliedError(Code.SERVER, f"{cause}, so nothing was changed", _NEEDS_ACL_FILE) from None
                 self._client.execute_command("CONFIG REWRITE")
         except redis.ResponseError:
             raise NotAppliedError(

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
-from urllib.parse import unquote_to_bytes
+from typing import Final, assert_never
 
+from statefulset.applier import _copies
+from statefulset.applier._kinds import UserName
 from statefulset.applier.errors import Code, NotAppliedError
 from statefulset.applier.settings import Settings
 
@@ -31,26 +32,25 @@ class Secret:
     logins: tuple[Login, ...]
     """One to three different logins. The current one is first."""
     original: str
-    """The user that existed before the applier, or "" if there is none. On Redis, it is the only user."""
+    """The user that existed before the applier, or "" if there is none. If `keeps_user`, it is the only one."""
     prefix: str
     """The start of the user names that the applier creates."""
     fixed_fields: Mapping[str, bytes]
     """The fields that a rotation does not change."""
     own: Login
     """The applier's own login."""
+    keeps_user: bool = False
+    """A rotation changes only the password."""
 
     def copies_of(self, login: Login, *, user_changes: bool) -> list[str]:
         """Return the fields that would keep this login after a rotation, such as a connection URL."""
-        # In a URL, or as in "password=...", where it may be quoted.
-        text = re.escape(login.password)
-        embedded = re.compile(rb":%b@|(?i:password|pwd) *= *['\"]?%b(?![^\s'\";&,])" % (text, text))
 
         def is_copy(name: str, value: bytes) -> bool:
             if _PASSWORD_NAME.search(name) and value == login.password:
                 return True
             if user_changes and _is_user_field(name) and value == login.user.encode():
                 return True
-            return bool(embedded.search(value) or embedded.search(unquote_to_bytes(value)))
+            return _copies.contains(value, login.user.encode(), login.password)
 
         return sorted(name for name, value in self.fixed_fields.items() if is_copy(name, value))
 
@@ -78,26 +78,32 @@ def interpret(fields: Mapping[str, bytes], own: Login, settings: Settings) -> Se
     generated = sorted(name for name in fields if all(name + slot in fields for slot in _SLOTS))
     rotating = {name + slot for name in generated for slot in _SLOTS}
     fixed = {name: value for name, value in fields.items() if name not in rotating}
+    if not generated:
+        raise _refused(
+            "this version has no field with an overlap, as after a rollback to the imported version or a put without "
+            "--overlap, so applying it would lock running pods out",
+            "undo that with `safe rollback`, or keep its values and repeat `safe patch` with --generate and --overlap",
+        )
     password_field = _choose(generated, "password", settings.password_field, filter(_PASSWORD_NAME.search, generated))
     passwords = [fields[password_field + slot] for slot in _SLOTS]
     if not all(passwords):
         raise _refused("a password is empty", "write another one")
-    if settings.is_redis:
-        original = settings.redis_user or _redis_user(fixed, generated, settings)
-        users, prefix = [original] * len(_SLOTS), original + INFIX
+    if settings.kind.value.has_text_passwords:
+        for password in passwords:
+            _line(password, "a password")
+    if kept_user := _kept_user(fixed, generated, settings):
+        original, users, prefix = kept_user, [kept_user] * len(_SLOTS), kept_user + INFIX
     else:
         user_field = _choose(generated, "user", settings.user_field, filter(_is_user_field, generated))
         users = [_line(fields[user_field + slot], "a user name") for slot in _SLOTS]
         original, prefix = _names(users, settings)
-        for password in passwords:
-            _line(password, "a password")
     logins = tuple(dict.fromkeys(map(Login, users, passwords)))
-    if not settings.is_redis and len(logins) != len(set(users)):
+    if not kept_user and len(logins) != len(set(users)):
         raise _refused("a new password needs a new user name", "generate both fields, or change both")
     if own.user == original or own.user.startswith(prefix):
         cause = "the applier's own user is one that it would retire"
         raise NotAppliedError(Code.SETTINGS, cause, "give it a login of its own, and name that in APPLIER_USER")
-    return Secret(logins, original, prefix, fixed, own)
+    return Secret(logins, original, prefix, fixed, own, keeps_user=bool(kept_user))
 
 
 def _refused(cause: str, hint: str) -> NotAppliedError:
@@ -127,6 +133,37 @@ def _line(value: bytes, what: str) -> str:
     if not text or not text.isprintable():
         raise _refused(f"{what} is not one line of text", "write it again, without a line break at its end")
     return text
+
+
+def _kept_user(fixed: Mapping[str, bytes], generated: list[str], settings: Settings) -> str:
+    """Return the user whose password alone rotates, or "" if each login has a user of its own."""
+    match user_name := settings.kind.value.user_name:
+        case UserName.CHANGES:
+            return ""
+        case UserName.CHANGES_IF_GENERATED:
+            is_generated = (
+                settings.user_field in generated if settings.user_field else any(map(_is_user_field, generated))
+            )
+            return "" if is_generated else _fixed_user(fixed, settings)
+        case UserName.STAYS:
+            return settings.redis_user or _redis_user(fixed, generated, settings)
+        case _:
+            assert_never(user_name)
+
+
+def _fixed_user(fixed: Mapping[str, bytes], settings: Settings) -> str:
+    if settings.keep_original:
+        hint = "generate the user name too, or remove that variable"
+        raise NotAppliedError(Code.SETTINGS, "KEEP_ORIGINAL is set, and the secret generates no other user", hint)
+    chosen = settings.user_field or ("user" if "user" in fixed else "")
+    names = [name for name in fixed if (name == chosen if chosen else _is_user_field(name))]
+    users = {_line(fixed[name], "a user name") for name in names}
+    if settings.original_user and users and settings.original_user not in users:
+        raise _refused("the user name in the secret is not ORIGINAL_USER", "correct one of them, or set USER_FIELD")
+    if not settings.original_user and len(users) != 1:
+        cause = f"cannot tell the user from the fields ({', '.join(sorted(fixed)) or 'only generated ones'})"
+        raise _refused(cause, "name its field in USER_FIELD, or the user in ORIGINAL_USER")
+    return settings.original_user or users.pop()
 
 
 def _redis_user(fixed: Mapping[str, bytes], generated: list[str], settings: Settings) -> str:

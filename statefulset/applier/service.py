@@ -10,8 +10,9 @@ from contextlib import AbstractContextManager
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
+from statefulset.applier._kinds import Kind
 from statefulset.applier.errors import Code, NotAppliedError
 from statefulset.applier.plan import History
 from statefulset.applier.reconcile import Server, reconcile
@@ -20,6 +21,7 @@ from statefulset.applier.settings import Settings
 
 _RECHECK_SECONDS: Final = 60
 """The applier has no timer: only the sidecar knows whether the files are current, and can report a failure."""
+_RECHECK_FORGETFUL_SECONDS: Final = 5
 
 _Session = Callable[[str, Secret, Settings], AbstractContextManager[Server]]
 
@@ -38,17 +40,21 @@ def describe_unexpected(error: BaseException) -> str:
 
 def _session_for(settings: Settings) -> _Session:
     """Import only the driver that is needed."""
-    if settings.is_redis:
-        from statefulset.applier import redis
+    match kind := settings.kind:
+        case Kind.POSTGRESQL:
+            from statefulset.applier import postgresql
 
-        return redis.session
-    if settings.host_variable == "MYSQL_HOST":
-        from statefulset.applier import mysql
+            return postgresql.session
+        case Kind.MYSQL:
+            from statefulset.applier import mysql
 
-        return mysql.session
-    from statefulset.applier import postgresql
+            return mysql.session
+        case Kind.REDIS:
+            from statefulset.applier import redis
 
-    return postgresql.session
+            return redis.session
+        case _:
+            assert_never(kind)
 
 
 class _Applier:
@@ -56,6 +62,11 @@ class _Applier:
         self._settings, self._session = settings, _session_for(settings)
         self._histories = {host: History() for host in settings.hosts}
         self._last_status: HTTPStatus | None = None
+
+    @property
+    def recheck_seconds(self) -> int:
+        forgets = any(history.forgets for history in self._histories.values())
+        return _RECHECK_FORGETFUL_SECONDS if forgets else _RECHECK_SECONDS
 
     def apply(self) -> HTTPStatus:
         """Change all servers at once, so that one that is down keeps no replaced password valid on the others."""
@@ -103,7 +114,7 @@ def serve(settings: Settings) -> None:
 
         def do_POST(self) -> None:
             self.send_response(applier.apply())
-            self.send_header("Raftsafe-Recheck", str(_RECHECK_SECONDS))
+            self.send_header("Raftsafe-Recheck", str(applier.recheck_seconds))
             self.end_headers()
 
         def log_message(self, format: str, *args: Any) -> None:

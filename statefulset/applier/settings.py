@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from statefulset.applier._kinds import BY_HOST_VARIABLE, Kind, UserName
 from statefulset.applier.errors import Code, NotAppliedError
 
-_HOST_VARIABLES: Final = ("PGHOST", "MYSQL_HOST", "REDIS_HOSTS")
 _TLS_MODES: Final = ("verify-full", "verify-ca", "require")
 
 
@@ -39,28 +39,34 @@ class Settings:
     tls_ca_file: str
 
     @property
+    def kind(self) -> Kind:
+        return BY_HOST_VARIABLE[self.host_variable]
+
+    # Only programs that were written against 0.7.0 use this.
+    @property
     def is_redis(self) -> bool:
-        return self.host_variable == "REDIS_HOSTS"
+        return self.kind is Kind.REDIS
 
 
 def from_environment(environment: Mapping[str, str]) -> Settings:
     """Raises NotAppliedError."""
     env = {name: value for name, value in environment.items() if value}
-    chosen = [name for name in _HOST_VARIABLES if env.get(name, "").strip(", ")]
+    chosen = [name for name in BY_HOST_VARIABLE if env.get(name, "").strip(", ")]
     if len(chosen) != 1:
-        raise _invalid("the database is not clear", f"set exactly one of {', '.join(_HOST_VARIABLES)}")
+        raise _invalid("the database is not clear", f"set exactly one of {', '.join(BY_HOST_VARIABLE)}")
     (variable,) = chosen
-    is_postgresql = variable == "PGHOST"
+    kind = BY_HOST_VARIABLE[variable]
+    is_postgresql, user_stays = kind is Kind.POSTGRESQL, kind.value.user_name is UserName.STAYS
     if is_postgresql and "PGDATABASE" not in env:
         raise _invalid("PGDATABASE is not set", "set it to the application's database")
     owner = env.get("OWNER", "") if is_postgresql else ""
-    if "USER_PREFIX" in env and not (owner or "ORIGINAL_USER" in env or variable == "REDIS_HOSTS"):
+    if "USER_PREFIX" in env and not (owner or "ORIGINAL_USER" in env or user_stays):
         raise _invalid("USER_PREFIX is set without ORIGINAL_USER", "set that to the application's existing login")
     folder = Path(env.get("SECRETS_DIR", "/run/secrets/raftsafe"))
     return Settings(
         host_variable=variable,
         # libpq reads a list in PGHOST by itself.
-        hosts=_split(env[variable], ",") if variable == "REDIS_HOSTS" else (env[variable],),
+        hosts=(env[variable],) if kind.value.replicates_users else _split(env[variable], ","),
         mysql_port=_port(env, "MYSQL_TCP_PORT", 3306),
         listen_port=_port(env, "LISTEN_PORT", 8080),
         secret=folder / env.get("SECRET", "db"),
@@ -71,7 +77,7 @@ def from_environment(environment: Mapping[str, str]) -> Settings:
         original_user=env.get("ORIGINAL_USER", ""),
         user_prefix=env.get("USER_PREFIX", ""),
         owner=owner,
-        keep_original=_keep_original(env, variable),
+        keep_original=_keep_original(env, user_stays=user_stays),
         grants=_split(env.get("GRANTS", ""), ";"),
         skip_settings=_split(env.get("SKIP_SETTINGS", "").lower(), ","),
         redis_user=env.get("REDIS_USER", ""),
@@ -95,11 +101,11 @@ def _port(env: Mapping[str, str], name: str, default: int) -> int:
     return int(text)
 
 
-def _keep_original(env: Mapping[str, str], host_variable: str) -> bool:
+def _keep_original(env: Mapping[str, str], *, user_stays: bool) -> bool:
     text = env.get("KEEP_ORIGINAL", "false").lower()
     if text not in ("true", "false"):
         raise _invalid("KEEP_ORIGINAL is not valid", 'set it to "true" or "false"')
-    if text == "true" and host_variable == "REDIS_HOSTS":
+    if text == "true" and user_stays:
         raise _invalid("KEEP_ORIGINAL does not apply to Redis", "give the application a user of its own")
     return text == "true"
 

@@ -33,7 +33,7 @@ SUITES: Final = (
     ),
     Suite("applications", installers=(LAB, INTEGRATIONS)),
     *(Suite(name, installers=(LAB,)) for name in ("charts", "twins", "healing", "machines", "combined", "release")),
-    Suite("integrations", installers=(LAB, INTEGRATIONS)),
+    Suite("integrations", installers=(LAB, INTEGRATIONS, "tests/process/integrations/install-older-databases")),
     Suite("years", installers=(LAB, "tests/process/years/install")),
     Suite("slow", "--hypothesis-seed {seed}", (LAB, KMS, INTEGRATIONS, "tests/process/cluster/install-nginx")),
     Suite("unit", "-m 'not slow' --hypothesis-seed {seed}", (LAB, INTEGRATIONS)),

@@ -17,16 +17,23 @@ def code(heading: str, language: str = "sh") -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
 
 
+def step_3_of(server: str) -> str:
+    """Return what follows `safe put` in step 3."""
+    mariadb, mysql = code("### MySQL")
+    postgresql = code("## 3.")[0].partition("\n")[2]
+    return {"PostgreSQL": postgresql, "MySQL": mysql, "MariaDB": mariadb, "Redis": code("### Redis")[0]}[server]
+
+
 def commands(script: str) -> list[str]:
     """Split a script into commands. A pipeline is one, and `a && b` are two."""
-    unquoted = re.sub(r"""'[^']*'|"[^"]*"|\\\n""", " ", script)
+    unquoted = re.sub(r"""'[^']*'|"[^"]*"|\\\n|(?<=\|)\n|set -o pipefail;""", " ", script)
     return [each for each in re.split(r"\n|&&|\|\||;", unquoted) if each.strip()]
 
 
 def test_the_takeover_takes_ten_commands_and_one_manifest():
     assert re.findall(r"^## \d+\.", GUIDE, re.MULTILINE) == STEPS
     typed = [command for step in STEPS for block in code(step) for command in commands(block)]
-    assert len(typed) <= 10 and all(re.match(r" *(safe|kubectl) ", command) for command in typed)
+    assert len(typed) <= 10 and all(re.match(r" *(\w+=\$\()?(safe|kubectl|printf) ", command) for command in typed)
     assert [name for command in typed for name in re.findall(r"(?:-f|--from-file|<) +(\w\S*)", command)] == [
         "applier.yaml"
     ]
@@ -34,9 +41,12 @@ def test_the_takeover_takes_ten_commands_and_one_manifest():
     assert "docs/examples" not in GUIDE and "checkout" not in GUIDE
 
 
-def test_another_server_replaces_one_command_with_one():
-    for server in ("MySQL", "Redis"):
-        assert [len(commands(block)) for block in code(f"### {server}")] == [1]
+def test_another_server_needs_no_more_commands():
+    assert {len(commands(step_3_of(server))) for server in ("PostgreSQL", "MySQL", "MariaDB", "Redis")} == {2}
+
+
+def test_the_differences_come_before_the_first_step():
+    assert "appliers.md#differences-from-the-original-login" in GUIDE.partition("\n## 1.")[0]
 
 
 def test_the_appliers_step_names_all_that_other_names_require():

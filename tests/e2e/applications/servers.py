@@ -35,6 +35,7 @@ class Server(NamedTuple):
     client_image: str = IMAGE
     """An image with Python and `driver`."""
     host_paths: tuple[str, ...] = ()
+    keeps_user: bool = False
 
 
 POSTGRESQL: Final = Server(
@@ -73,15 +74,16 @@ REDIS: Final = Server(
     failures=("INFO stats", "acl_access_denied_auth:"),
     visits="LRANGE visits 0 -1",
     user="default",
+    keeps_user=True,
 )
 
 
-def _mysql(name: str, initialize: str, serve: str, client: str) -> Server:
+def _mysql(title: str, initialize: str, serve: str, client: str) -> Server:
     """No image has these servers, so their pods mount the host's programs and libraries. `{}` stands for options."""
     options = "--no-defaults --datadir=/data/db --skip-name-resolve --user=root --innodb-use-native-aio=0"
     return Server(
-        name=name,
-        title="MySQL",
+        name=title.lower(),
+        title=title,
         driver="pymysql",
         port=3306,
         script=f"""
@@ -101,7 +103,8 @@ def _mysql(name: str, initialize: str, serve: str, client: str) -> Server:
         failures=None,  # Aborted_connects also counts a pod that is stopped during its handshake
         owners="SELECT SUBSTRING_INDEX(definer, '@', 1) FROM information_schema.views WHERE table_schema = 'shop'",
         client_image=APPLIER_IMAGE,
-        host_paths=("/usr", str(CACHE / name)),
+        host_paths=("/usr", str(CACHE / title.lower())),
+        keeps_user=title == "MySQL",
     )
 
 
@@ -112,10 +115,10 @@ SERVERS: Final = (
     POSTGRESQL,
     REDIS,
     _mysql(
-        "mysql", f"{_MYSQLD} --initialize-insecure", f"{_MYSQLD} --log-error-verbosity=3", f"{CACHE}/mysql/bin/mysql"
+        "MySQL", f"{_MYSQLD} --initialize-insecure", f"{_MYSQLD} --log-error-verbosity=3", f"{CACHE}/mysql/bin/mysql"
     ),
     _mysql(
-        "mariadb",
+        "MariaDB",
         f"{_MARIADB}/bin/mariadb-install-db {_MARIADB_OPTIONS} --skip-test-db",
         f"{_MARIADB}/sbin/mariadbd {_MARIADB_OPTIONS}",
         f"{_MARIADB}/bin/mariadb",

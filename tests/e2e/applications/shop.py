@@ -16,6 +16,7 @@ from urllib.parse import quote
 import yaml
 
 from ...lab.host import ROOT, LabError, run, until
+from ...unit.test_database_guide import step_3_of
 from ..healing.store import Store
 from . import servers
 from .load import say
@@ -172,13 +173,13 @@ class Shop(abc.ABC):
     def give_applier_a_login(self) -> None:
         script = blocks("## 3.")[0]
         if self.server is not servers.POSTGRESQL:
-            variant = blocks(f"### {self.server.title}")[0].rpartition(" -- ")[0]
+            variant = step_3_of(self.server.title).rpartition(" -- ")[0]
             script = f"{script.splitlines()[0]}\n{variant} -- {self.server.admin}\n"
         self.type(script)
 
     def schedule_command(self) -> str:
         lines = blocks("## 4.")[0].replace("--overlap 1h", "--overlap 10s").splitlines(keepends=True)
-        if self.server is servers.REDIS:
+        if self.server.keeps_user:
             del lines[1]
         return "".join(lines)
 
@@ -187,7 +188,7 @@ class Shop(abc.ABC):
         account, deployment = yaml.safe_load_all(blocks("## 5.")[0])
         (container,) = deployment["spec"]["template"]["spec"]["containers"]
         if self.server is not servers.POSTGRESQL:
-            section = GUIDE.split(f"\n### {self.server.title}")[1]
+            section = re.split(f"\n### .*{self.server.title}", GUIDE)[1]
             container["env"] = [yaml.safe_load(re.findall(r"`(\{name: .*?\})`", section)[0])]
         container["env"] += [{"name": name, "value": value} for name, value in more.items()]
         return [account, deployment]

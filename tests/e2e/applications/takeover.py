@@ -37,8 +37,7 @@ class Takeover(Shop):
         at_start = self.failed_logins()
         self._start_and_move()
         self.give_applier_a_login()
-        said = self.type(f"{self.schedule_command().rstrip()} --remove url")
-        require("a rotation of" not in said, f"a login is reported to be at risk: {said}")
+        self._set_schedule()
         self.start_appliers(self.applier())
         for _ in range(ROTATIONS):
             self._rotate()
@@ -75,6 +74,15 @@ class Takeover(Shop):
         self.apply(web, worker, report)
         self.wait_for_rollouts()
         self.wait("doctor names only the database", lambda: self._needing_the_secret() == {"database"})
+
+    def _set_schedule(self) -> None:
+        """On a busy host, the command can say that its lookup has timed out. A user then repeats it."""
+        said = self.type(f"{self.schedule_command().rstrip()} --remove url")
+        for _ in range(3):
+            if "it is unknown whether a workload still uses" in said:
+                said = self.type(self.schedule_command())
+        require("a rotation of" not in said, f"a login is reported to be at risk: {said}")
+        require(f"is still used by StatefulSet {self.namespace}/database" in said, f"step 4 names no workload: {said}")
 
     def _needing_the_secret(self) -> set[str]:
         report = json.dumps(self.store.ask("doctor", "-n", self.namespace))

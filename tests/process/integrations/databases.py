@@ -7,7 +7,6 @@ import contextlib
 import functools
 import platform
 import shlex
-import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -18,11 +17,12 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from ...fakes.reserved_port import reserved_port
-from .applier_process import listens
-from .programs import CACHE, HOST, PATH, need, serving, shell, until
+from .applier_process import Login, listens
+from .programs import CACHE, HOST, need, serving, shell, until
 from .test_appliers import UNPRIVILEGED, connect
 
 ORIGINAL_PASSWORD = "set by/hand@100%é"
+REFUSED = "the login is refused"
 
 
 class Database(abc.ABC):
@@ -31,6 +31,9 @@ class Database(abc.ABC):
     title: str
     """Its name in the guide."""
     port_variable = ""
+    keeps_user = False
+    """The guide rotates only the password."""
+    programs: Path
     client: str
     """The command line of an administrator's client, once the server runs."""
 
@@ -70,15 +73,17 @@ class PostgreSQL(Database):
     """Only the owner may connect, and it finds its table through a search_path. `postgres` is the only superuser."""
 
     example, title, port_variable = "postgresql", "PostgreSQL", "PGPORT"
+    programs = CACHE / "databases/bin"
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        need("postgres")
+        need(server := str(self.programs / "postgres"))
         socket = f"@raftsafe-test-{self.port}"
         self.client = f"psql -qAt -v ON_ERROR_STOP=1 -h {socket} -p {self.port} -U postgres"
-        self.run(" ".join([*UNPRIVILEGED, "initdb --no-sync -E UTF8 -U postgres --auth-host scram-sha-256 data"]))
+        initdb = shlex.join([*UNPRIVILEGED, str(self.programs / "initdb")])
+        self.run(f"{initdb} --no-sync -E UTF8 -U postgres --auth-host scram-sha-256 data")
         options = ["-FD", "data", "-k", socket, "-h", HOST, "-p", str(self.port), *self.options]
-        with serving(self.folder, [*UNPRIVILEGED, shutil.which("postgres", path=PATH), *options], self._responds):
+        with serving(self.folder, [*UNPRIVILEGED, server, *options], self._responds):
             role, verb = f'"{self.user}"', "ALTER" if self.user == "postgres" else "CREATE"
             self.admin(f"{verb} ROLE {role} LOGIN PASSWORD '{ORIGINAL_PASSWORD}'; CREATE DATABASE shop OWNER {role}")
             self.client += " -d shop"
@@ -88,6 +93,19 @@ class PostgreSQL(Database):
             yield
             self.run(" ".join([*UNPRIVILEGED, "pg_ctl stop --no-wait -m immediate -D data"]))
             until(lambda: not (self.folder / "data/postmaster.pid").exists(), lambda: "PostgreSQL does not stop")
+
+    def execute(self, login: Login | None, *statements: str, name: str = "shop") -> object:
+        """Return the last rows, or the error's code. Without a login, run them as the superuser."""
+        host, (user, password) = (HOST, login) if login else (f"@raftsafe-test-{self.port}", ("postgres", ""))
+        try:
+            options = {"host": host, "port": self.port, "user": user, "password": password, "dbname": name}
+            with psycopg.connect(autocommit=True, **options) as db:
+                last = [db.execute(statement) for statement in statements][-1]
+                return last.fetchall() if last.description else []
+        except psycopg.Error as error:
+            if login is None:
+                raise
+            return error.sqlstate or REFUSED
 
     def visit(self, user: str, password: str) -> bool:
         try:
@@ -104,16 +122,25 @@ class PostgreSQL(Database):
         return log.read_text().count("FATAL:")
 
 
+class PostgreSQL160(PostgreSQL):
+    programs = CACHE / "older/16.0/bin"
+
+
+class PostgreSQL165(PostgreSQL):
+    programs = CACHE / "older/16.5/bin"
+
+
 class MySQL(Database):
     """The application writes through a view that runs as the original user."""
 
     example, title, port_variable = "mysql", "MySQL", "MYSQL_TCP_PORT"
+    keeps_user, programs = True, CACHE / "mysql/bin"
     REFUSALS = (1045, 3118, 4151)
     """A wrong password, and a locked account in MySQL and in MariaDB."""
 
     def _initialize(self, options: list[str]) -> tuple[list[str], Path]:
         """Create the data directory, and return the server's command and the client."""
-        server = [str(CACHE / "mysql/bin/mysqld"), *options, "--mysqlx=off"]
+        server = [str(self.programs / "mysqld"), *options, "--mysqlx=off"]
         need(server[0])
         self.run(shlex.join([*server, "--initialize-insecure"]))
         return server, CACHE / "mysql/bin/mysql"
@@ -134,6 +161,32 @@ class MySQL(Database):
                 CREATE DEFINER = `{self.user}`@`%` VIEW shop.visits AS SELECT id FROM shop.log""")
             yield
 
+    def connect(self, login: Login | None, **options: object) -> pymysql.Connection:
+        """Without a login, connect as the administrator. A test's many connections need no TLS."""
+        if login is None:
+            options |= {"unix_socket": str(self.folder / "data/socket"), "user": "admin"}
+        else:
+            options |= {"host": HOST, "port": self.port, "user": login[0], "password": login[1].encode()}
+        return pymysql.connect(autocommit=True, **{"ssl_disabled": True, **options})
+
+    def execute(self, login: Login | None, *statements: str, name: str = "shop", **options: object) -> object:
+        """Return the last rows, or the error's code."""
+        try:
+            db = self.connect(login, database=name, **options)
+        except pymysql.Error:
+            if login is None:
+                raise
+            return REFUSED
+        try:
+            with db, db.cursor() as cursor:
+                for statement in statements:
+                    cursor.execute(statement)
+                return list(cursor.fetchall())
+        except pymysql.Error as error:
+            if login is None:
+                raise
+            return error.args[0]
+
     def visit(self, user: str, password: str) -> bool:
         try:
             with pymysql.connect(host=HOST, port=self.port, user=user, password=password.encode()) as db:
@@ -148,7 +201,13 @@ class MySQL(Database):
         return int(self.admin("SHOW GLOBAL STATUS LIKE 'Aborted_connects'").split()[1])
 
 
+class MySQL80(MySQL):
+    programs = CACHE / "older/8.0.21/bin"
+
+
 class MariaDB(MySQL):
+    title, keeps_user = "MariaDB", False
+
     def _initialize(self, options: list[str]) -> tuple[list[str], Path]:
         need("mariadbd")
         base = CACHE / "mariadb/usr"
@@ -161,7 +220,7 @@ class MariaDB(MySQL):
 class Redis(Database):
     """`default` has its password from the command line, and any other user from an ACL file. It can be run again."""
 
-    example, title = "redis", "Redis"
+    example, title, keeps_user = "redis", "Redis", True
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:

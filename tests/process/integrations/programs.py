@@ -31,7 +31,8 @@ def missing(*names: str) -> list[str]:
 
 def need(*names: str) -> None:
     if lacking := missing(*names):
-        pytest.skip(f"{', '.join(lacking)} not found: run tests/process/integrations/install")
+        installer = "install-older-databases" if lacking[0].startswith(str(CACHE / "older")) else "install"
+        pytest.skip(f"{', '.join(lacking)} not found: run tests/process/integrations/{installer}")
 
 
 until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.2)

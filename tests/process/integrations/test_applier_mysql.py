@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
+
 import pymysql
 import pytest
 
@@ -18,7 +21,7 @@ def database(request, tmp_path_factory):
 
 @pytest.fixture
 def app(database):
-    return new_tenant(database)
+    return new_tenant(database, keeps_user=False)
 
 
 def privileges(database, login):
@@ -53,10 +56,9 @@ def test_users_of_the_example_of_0_6_0_are_managed_with_its_variables(app, datab
     old, new = ("shop_login_a", "a"), ("shop_login_b", "b")
     variables = {"ORIGINAL_USER": app.user, "USER_PREFIX": "shop_login_", "USER_FIELD": "x", "PASSWORD_FIELD": "y"}
     with app.applier(GRANTS="INSERT ON shop.*; SELECT ON shop.log", **variables) as applier:
-        before = app.writes()
         applier.write(old, keys=("x", "y"))
         applier.passes()
-        assert app.writes() == before
+        assert database.visit(*old)
         applier.write(new, keys=("x", "y"))
         applier.passes()
     assert database.visit(*new) and not database.visit(*old)
@@ -65,7 +67,7 @@ def test_users_of_the_example_of_0_6_0_are_managed_with_its_variables(app, datab
 
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_application_that_logs_in_as_a_managed_servers_administrator(is_kept, database):
-    app = MySQLTenant(database)
+    app = MySQLTenant(database, keeps_user=False)
     database.admin(f"""CREATE USER `{app.user}` IDENTIFIED BY '{ORIGINAL_PASSWORD}';
         GRANT {MANAGED_MYSQL} ON *.* TO `{app.user}` WITH GRANT OPTION""")
     app.master(f"""CREATE USER {app.own_user} IDENTIFIED BY '{OWN_PASSWORD}'; GRANT CREATE USER ON *.* TO {app.own_user};
@@ -78,8 +80,9 @@ def test_application_that_logs_in_as_a_managed_servers_administrator(is_kept, da
     assert app.accepted() == ({app.first, app.original} if is_kept else {app.first})
 
 
-def test_root_is_retired_for_all_of_its_hosts(database):
+def test_root_keeps_its_account_for_the_socket(database):
     app = new_tenant(database, "root")
+    database.admin("GRANT ALL ON *.* TO root")
     with app.applier(GRANTS="ALL ON shop.*") as applier:
         app.write(applier, app.original)
         if not isinstance(database, MariaDB):
@@ -87,7 +90,7 @@ def test_root_is_retired_for_all_of_its_hosts(database):
             database.admin(applier.said.rpartition("; ")[2])
         app.rotate(applier, app.original, app.first)
     assert app.accepted() == {app.first}
-    assert database.run(database.client.replace("-u admin", "-u root"), check=False).returncode != 0
+    database.run(database.client.replace("-u admin", "-u root"))
 
 
 def test_read_only_server_is_named(app, database):
@@ -98,3 +101,44 @@ def test_read_only_server_is_named(app, database):
             applier.refuses("server: the server is read-only")
     finally:
         database.admin("SET GLOBAL read_only = OFF")
+
+
+KILLED_AFTER_SOME_CHANGES = """
+import os, re
+from statefulset.applier import __main__, _mysql_connection as module
+
+def run(self, statement, *more, run=module.Connection.run):
+    global changes
+    rows = run(self, statement, *more)
+    changes -= not re.match("SELECT|SHOW|SET SESSION", statement)
+    return rows if changes else os._exit(0)
+
+changes, module.Connection.run = int(os.environ["CHANGES"]), run
+__main__.main()
+"""
+
+
+@pytest.mark.nightly
+def test_kill_after_any_statement_ends_no_login_in_use_and_opens_no_other_host(database):
+    app = new_tenant(database)
+    database.admin(f"""CREATE USER `{app.user}`@'127.0.0.2' IDENTIFIED BY '{ORIGINAL_PASSWORD}';
+        CREATE USER `{app.user}`@'127.0.0.3' IDENTIFIED BY 'for maintenance'""")
+    a, b, c = app.original, app.first, app.second
+
+    def admitted(login):
+        hosts = (f"127.0.0.{number}" for number in (1, 2, 3))
+        return [
+            database.execute(login, "DO 1", name=None, bind_address=host, ssl_disabled=False) == [] for host in hosts
+        ]
+
+    for logins, in_use in (([a], a), ([a, a, b], a), ([b, a, a], a), ([a], a), ([a, c, c], a), ([c], c), ([b], None)):
+        for changes in itertools.count(1):
+            with app.applier(program=("-c", KILLED_AFTER_SOME_CHANGES), CHANGES=changes) as applier:
+                app.write(applier, *logins)
+                with contextlib.suppress(ConnectionError):
+                    applier.passes()
+                    break
+            assert in_use is None or admitted(in_use) == [True, True, False]
+            assert not any(admitted(login)[2] for login in logins)
+        assert app.accepted() == set(logins) and all(admitted(login) == [True, True, False] for login in logins)
+    assert admitted((app.user, "for maintenance")) == [False, False, True]

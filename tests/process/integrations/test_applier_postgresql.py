@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import psycopg
 import pytest
 
 from .databases import ORIGINAL_PASSWORD, PostgreSQL
-from .programs import ROOT, blocks, until
+from .programs import HOST, ROOT, blocks, until
 from .tenants import OWN_PASSWORD, PostgreSQLTenant, new_tenant, shared_server
 from .test_appliers import accepts, connect
 
@@ -29,26 +30,6 @@ def take_over(app, client):
         SCRIPT=ROOT / "docs/examples/postgresql/take-over.sql",
     )
     app.database.admin(f"ALTER ROLE {app.own_user} PASSWORD '{OWN_PASSWORD}'")
-
-
-def test_settings_of_the_original_are_copied_for_each_database(app, database):
-    app.master(f"""CREATE DATABASE reports;
-        ALTER ROLE "{app.user}" SET statement_timeout = 1234;
-        ALTER ROLE "{app.user}" SET application_name = 'it''s; a \\ %s';
-        ALTER ROLE "{app.user}" SET temp_tablespaces = '';
-        ALTER ROLE "{app.user}" IN DATABASE reports SET search_path = "$user", "A, ""b", c;
-        ALTER ROLE "{app.user}" IN DATABASE reports SET datestyle = 'ISO, DMY'""")
-    names = "statement_timeout", "application_name", "search_path", "datestyle"
-    query = f"SELECT current_user, {', '.join(f'current_setting({name!r})' for name in names)}"
-
-    def settings(login, name):
-        with connect(database.port, *login, name) as db:
-            return db.execute(query).fetchone()
-
-    expected = [settings(app.original, name) for name in ("shop", "reports")]
-    with app.applier() as applier:
-        app.rotate(applier, app.original, app.first)
-    assert [settings(app.first, name) for name in ("shop", "reports")] == expected
 
 
 @pytest.mark.parametrize("cure", ["grant", "skip"])
@@ -166,11 +147,39 @@ def test_snapshot_with_a_login_from_before_the_pod_started_is_repaired(app, data
     assert app.accepted() == {app.second} and not accepts(database.port, app.first[0], "old")
 
 
-def test_retired_role_that_owns_something_causes_no_statement(app, database):
+def test_retired_role_that_has_a_privilege_causes_no_statement(app, database):
     with app.applier() as applier:
         app.rotate(applier, app.original, app.first)
-        database.admin(f'CREATE SCHEMA kept AUTHORIZATION "{app.first[0]}"')
+        database.admin(f'GRANT USAGE ON SCHEMA sales TO "{app.first[0]}"')
         app.apply(applier, app.second)
         before = app.writes()
         applier.passes()
     assert app.writes() == before and app.accepted() == {app.second}
+
+
+def test_standby_with_the_applications_login_is_refused(app, database):
+    database.admin(f'ALTER ROLE "{app.user}" REPLICATION')
+    options = {"host": HOST, "port": database.port, "user": app.user, "password": ORIGINAL_PASSWORD}
+    with app.applier() as applier, psycopg.connect(replication="true", **options):
+        app.write(applier, app.original)
+        applier.refuses("takeover: a replica")
+
+
+def test_password_that_a_script_sets_again_does_not_open_the_retired_original(app, database):
+    with app.applier() as applier:
+        app.rotate(applier, app.original, app.first)
+    database.admin(f"""ALTER ROLE "{app.user}" LOGIN PASSWORD '{ORIGINAL_PASSWORD}'""")
+    assert app.accepted() == {app.first}
+
+
+def test_now_ends_the_leaked_logins_while_the_original_is_locked(app, database):
+    with app.applier() as applier:
+        app.apply(applier, app.original)
+        app.apply(applier, app.original, app.first, app.first)
+        database.admin(f'ALTER ROLE "{app.user}" NOLOGIN')
+        app.write(applier, app.second)
+        applier.refuses("access: the original user is locked")
+        database.admin(f'ALTER ROLE "{app.user}" LOGIN')
+        assert not app.accepted()
+        applier.passes()
+    assert app.accepted() == {app.second}

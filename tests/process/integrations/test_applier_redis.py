@@ -5,12 +5,21 @@ from __future__ import annotations
 import pytest
 
 from ...fakes.reserved_port import reserved_port
-from .applier_process import without_sidecar
+from .applier_process import listens, without_sidecar
 from .databases import ORIGINAL_PASSWORD, Redis
-from .programs import HOST, ROOT
+from .programs import HOST, ROOT, need, serving, shell, until
 
 OLD_RULES = "ACL SETUSER applier on >own +acl|setuser +acl|save +config|rewrite"
 """What the guide of 0.6.0 gave the applier."""
+EMPTY_MODULE = """
+int RedisModule_OnLoad(void **context) {
+    int (*find)(const char *, void *) = context[0];
+    void (*announce)(void *, const char *, int, int);
+    find("RedisModule_SetModuleAttribs", &announce);
+    announce(context, "empty", 1, 1);
+    return 0;
+}
+"""
 
 
 def apply(applier, *passwords):
@@ -85,3 +94,68 @@ def test_example_follows_the_contract(tmp_path):
             assert database.visit("app", "new") and not database.visit("app", ORIGINAL_PASSWORD)
             applier.passes()
             assert "acl|setuser" not in database.admin("INFO commandstats")
+
+
+def test_server_with_a_module_is_never_rewritten(tmp_path):
+    """The official image of Redis 8 passes its modules as arguments."""
+    need("cc")
+    (tmp_path / "empty.c").write_text(EMPTY_MODULE)
+    shell("cc -shared -fPIC empty.c -o empty.so", tmp_path)
+    database = Redis(tmp_path, "default", ["--loadmodule", str(tmp_path / "empty.so")])
+    file = tmp_path / "users"
+    file.write_text(
+        "user admin on >admin +@all\nuser applier on >own +acl|getuser +acl|setuser +acl|save +config|rewrite\n"
+    )
+    with without_sidecar("own", **database.variables) as applier:
+        with database.running():
+            before = file.read_text(), database.admin("ACL LIST")
+            assert apply(applier, ORIGINAL_PASSWORD) == 503 and "start it with a writable aclfile" in applier.said
+            assert (file.read_text(), database.admin("ACL LIST")) == before
+        file.write_text(taken_over := f"{file.read_text()}user default_login_ off\n")  # as 0.7.0 leaves it
+        with database.running():
+            assert apply(applier, "new") == 204 and "warning: the server has modules" in applier.said
+        assert file.read_text() == taken_over and applier.recheck == "5"
+        with database.running():
+            applier.passes()
+            assert database.visit("default", "new") and not database.visit("default", ORIGINAL_PASSWORD)
+    (tmp_path / "other").mkdir()
+    database = Redis(tmp_path / "other", "app", database.options)
+    with without_sidecar("own", **database.variables, REDIS_USER="app") as applier:
+        with database.running():
+            database.admin(OLD_RULES)
+            assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, "new")) == (204, 204), applier.log
+        with database.running():
+            assert database.visit("app", "new")
+
+
+def test_replica_with_the_applications_password_is_refused_or_reported(tmp_path):
+    (tmp_path / "replica").mkdir()
+    primary = Redis(tmp_path, "default", ["--repl-diskless-sync-delay", "0"])
+    link = ["--replicaof", HOST, str(primary.port), "--masterauth", ORIGINAL_PASSWORD]
+    replica = Redis(tmp_path / "replica", "default", link)
+    hosts = ",".join(f"{HOST}:{each.port}" for each in (primary, replica))
+    with primary.running(), replica.running(), without_sidecar("own", REDIS_HOSTS=hosts) as applier:
+        for each in (primary, replica):
+            each.admin(OLD_RULES)
+        until(lambda: "master_link_status:up" in replica.admin("INFO replication"))
+        assert apply(applier, ORIGINAL_PASSWORD) == 503 and applier.said.count("takeover: a replica") == 2
+        for each in (primary, replica):
+            each.admin("ACL SETUSER default_login_ off")  # as 0.7.0 leaves it
+        assert apply(applier, "new") == 204 and "warning: a replica has the application's user" in applier.said
+        primary.admin("CLIENT KILL TYPE replica")
+        until(lambda: applier.call() == 503)
+        assert "access: this replica has no link" in applier.said
+        replica.admin("CONFIG SET masteruser admin masterauth admin")
+        applier.passes()
+
+
+def test_sentinel_is_named_as_a_host_and_as_a_client(tmp_path):
+    database, port = Redis(tmp_path, "default"), reserved_port()
+    (tmp_path / "sentinel.conf").write_text(f"""bind {HOST}\nport {port}\nuser applier on >own +acl|getuser +acl|setuser
+        sentinel monitor shop {HOST} {database.port} 1\nsentinel auth-pass shop "{ORIGINAL_PASSWORD}"\n""")
+    with database.running(), serving(tmp_path, ["redis-sentinel", "sentinel.conf"], lambda: listens(port)):
+        database.admin(OLD_RULES)
+        until(lambda: "name=sentinel-" in database.admin("CLIENT LIST"))
+        with without_sidecar("own", REDIS_HOSTS=f"{HOST}:{port},{HOST}:{database.port}") as applier:
+            assert apply(applier, ORIGINAL_PASSWORD) == 503
+    assert "settings: this is a Sentinel" in applier.said and "takeover: a replica or its monitor" in applier.said

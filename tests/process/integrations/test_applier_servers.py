@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from urllib.parse import quote
 
 import pytest
@@ -11,7 +12,7 @@ import trustme
 from ...fakes.reserved_port import reserved_port
 from .applier_process import listens
 from .databases import ORIGINAL_PASSWORD, MariaDB, MySQL, PostgreSQL, Redis
-from .programs import HOST, until
+from .programs import HOST, ROOT, until
 from .tenants import OWN_PASSWORD, new_tenant, shared_server
 
 
@@ -79,10 +80,10 @@ def test_check_that_finds_nothing_wrong_writes_nothing_and_fails_no_login(app, d
 def test_nothing_changes_until_the_secret_holds_the_login_that_the_application_uses(app, database):
     before = app.writes()
     with app.applier() as applier:
-        invented = (app.first[0], ORIGINAL_PASSWORD) if not only(database, Redis) else app.first
+        invented = app.first if app.keeps_user else (app.first[0], ORIGINAL_PASSWORD)
         url = f"db://{app.user}:{quote(ORIGINAL_PASSWORD, safe='')}@database/shop"
         for login, fixed in ((invented, {"username": app.user}), (app.first, {"DATABASE_URL": url})):
-            app.write(applier, login, **({} if only(database, Redis) and "username" in fixed else fixed))
+            app.write(applier, login, **({} if app.keeps_user and "username" in fixed else fixed))
             applier.refuses("takeover: the server accepts an original login")
         app.write(applier, (app.user, "mistyped"))
         applier.refuses("takeover: the server")
@@ -96,7 +97,7 @@ def test_first_rotation_may_be_one_with_now_by_a_new_pod_and_a_rollback_undoes_i
     with app.applier() as applier:
         app.apply(applier, app.original)
     with app.applier() as applier:
-        for logins in ([app.first], [app.first, app.original, app.second], [app.second]):
+        for logins in ([app.first], [app.first, app.original, app.original], [app.second]):
             app.apply(applier, *logins)
             assert app.accepted() == set(logins)
 
@@ -109,6 +110,25 @@ def test_restored_snapshot_is_repaired(app):
         applier.passes()
         assert app.accepted() == {app.first}
         assert "repaired: the server had lost" in applier.said and "had regained" in applier.said
+
+
+def test_server_that_was_reset_to_before_the_takeover_is_repaired(app, database):
+    with app.applier() as applier, app.applier() as started_later:
+        app.rotate(applier, app.original, app.first)
+        app.reset()
+        assert app.accepted() == {app.original}
+        applier.passes()
+        assert app.accepted() == {app.first}
+        app.reset()
+        app.write(started_later, app.first)
+        started_later.refuses('if the server was reset or restored, see "A server that was reset"')
+        page = (ROOT / "docs/reference/appliers.md").read_text().partition("### A server that was reset")[2]
+        remedy = re.search(rf"\| {database.title} \| `(.*?)`", page)[1]
+        name = {"postgresql": '"{}"', "mysql": "`{}`", "redis": "{}"}[database.example].format(app.user)
+        password = app.first[1].replace("\\", "\\\\").replace("'", "''")
+        database.admin(remedy.replace("app", name) + (f" '{password}'" if remedy.endswith(" BY") else ""))
+        started_later.passes()
+        assert app.accepted() == {app.first}
 
 
 def test_applier_leaves_the_login_of_another_store_alone(app):
@@ -164,7 +184,7 @@ def test_log_names_the_cause(app, database):
         "address: nothing listens": address(database, HOST, reserved_port()),
         "tls: the server's certificate is not trusted": address(database, HOST, port) | {"TLS_CA_FILE": other_ca},
         "tls: the server's certificate is for another": address(database, "localhost", port) | {"TLS_CA_FILE": ca},
-        "takeover: the application's user" if only(database, Redis) else "secret: a user name is neither": {
+        "takeover: the application's user" if only(database, Redis) else "secret: ": {
             "ORIGINAL_USER": "mistyped",
             "REDIS_USER": "mistyped",
         },
@@ -216,7 +236,9 @@ def test_required_tls_with_a_private_ca(app, database):
 def test_missing_right_is_refused_before_anything_changes_with_the_statement_that_helps(app, database):
     revoke, words = {
         "postgresql": (f"ALTER ROLE {app.own_user} NOCREATEROLE", f'ALTER ROLE "{app.own_user}" CREATEROLE'),
-        "mysql": (
+        "mysql": (f"REVOKE CREATE USER ON *.* FROM {app.own_user}", f"GRANT CREATE USER ON *.* TO {app.own_user}")
+        if app.keeps_user
+        else (
             f"REVOKE GRANT OPTION ON shop.* FROM {app.own_user}",
             f"GRANT ALL PRIVILEGES ON `shop`.* TO {app.own_user} WITH GRANT OPTION",
         ),

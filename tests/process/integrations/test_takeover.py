@@ -18,7 +18,7 @@ import psycopg
 import pytest
 import yaml
 
-from ...unit.test_database_guide import GUIDE, code
+from ...unit.test_database_guide import GUIDE, code, step_3_of
 from . import applier_process
 from .databases import ORIGINAL_PASSWORD, MariaDB, MySQL, PostgreSQL, Redis
 from .programs import HOST, until
@@ -130,8 +130,8 @@ class Team:
         self.store.start_pod("web", SAFE_SECRETS=f"demo/{SECRET}", SAFE_NOTIFY=notify, SAFE_RENDER=render)
         (login,), (schedule,) = code("## 3."), code("## 4.")
         if not isinstance(self.database, PostgreSQL):
-            login = login.splitlines(keepends=True)[0] + code(f"### {self.database.title}")[0]
-        if isinstance(self.database, Redis):
+            login = login.splitlines(keepends=True)[0] + step_3_of(self.database.title)
+        if self.database.keeps_user:
             schedule = schedule.replace(schedule.splitlines(keepends=True)[1], "")
         return warnings + self.type(login + schedule)
 
@@ -142,7 +142,7 @@ class Team:
         template = deployment["spec"]["template"]
         variables = template["spec"]["containers"][0]["env"]
         if not isinstance(self.database, PostgreSQL):
-            variant = GUIDE.partition(f"### {self.database.title}")[2]
+            variant = re.split(f"### .*{self.database.title}", GUIDE)[1]
             variables = [yaml.safe_load(re.search(r"only variable is\s`(.*?)`", variant)[1])]
         address = HOST if self.database.port_variable else f"{HOST}:{self.database.port}"
         env = {each["name"]: each["value"].replace("database", address) for each in variables}
@@ -212,3 +212,26 @@ def test_the_guide_retires_the_original_password_without_a_failed_login(kind, us
             with psycopg.connect((store.workloads["web"].mount / "url").read_text()) as db:
                 db.execute("ALTER TABLE visits ADD note text; CREATE TABLE orders ()")
             assert database.admin("SELECT tableowner FROM pg_tables WHERE schemaname = 'sales'").split() == [user, user]
+
+
+@pytest.mark.parametrize("kind", [PostgreSQL, MariaDB, pytest.param(MySQL, marks=pytest.mark.nightly), Redis])
+def test_step_3_stops_if_safe_fails_and_puts_no_password_in_a_log(kind, tmp_path):
+    """Only MySQL gets the password itself, because a shell cannot compute its hash. It logs only the hash."""
+    options = {PostgreSQL: ["-c", "log_statement=all"], MariaDB: ["--log-bin=changes"]}.get(kind, [])
+    database, password = kind(tmp_path, "app", options), "OfTheApplier0123456789"
+    with database.running():
+        users = {"postgresql": "TABLE pg_authid", "mysql": "SELECT * FROM mysql.user", "redis": "ACL LIST"}
+        before = database.admin(users[database.example])
+
+        def type_step(safe):
+            script = f"set +eu +o pipefail\n{KUBECTL}safe() {{ {safe}; }}\n{step_3_of(database.title)}"
+            return database.run(script, check=False, CLIENT=database.client).returncode
+
+        assert type_step("return 3") != 0 and database.admin(users[database.example]) == before
+        assert type_step(f"printf {password}") == 0
+        with applier_process.without_sidecar(password, **database.variables, REDIS_USER="app") as applier:
+            fixed = {"keys": ("", "password"), "user": "app"} if database.keeps_user else {}
+            applier.write(("app", ORIGINAL_PASSWORD), **fixed)
+            applier.passes()
+        logs = [*tmp_path.rglob("*.log"), *tmp_path.glob("data/changes.0*"), *tmp_path.glob("data/binlog.0*")]
+        assert not any(password.encode() in log.read_bytes() for log in logs)

@@ -1,13 +1,23 @@
 """The variables, and what follows from them and from the fields of a secret."""
 
-import pytest
+import base64
+import json
+from urllib.parse import quote, quote_plus
+from xml.sax.saxutils import quoteattr
 
-from statefulset.applier import secret, settings
+import pytest
+import yaml
+from hypothesis import given
+from hypothesis import strategies as st
+
+from statefulset.applier import secret, service, settings
+from statefulset.applier._kinds import Kind
 from statefulset.applier.errors import NotAppliedError
 from statefulset.applier.secret import Login
 
 POSTGRESQL = {"PGHOST": "database", "PGDATABASE": "shop"}
 REDIS = {"REDIS_HOSTS": "a, b:1"}
+MYSQL = {"MYSQL_HOST": "database"}
 PASSWORD = "Pass word/1"
 
 
@@ -56,7 +66,7 @@ def test_redis_user(fixed, env, user):
 @pytest.mark.parametrize(
     ("fields", "words"),
     [
-        ({"user": b"app", "password": PASSWORD.encode()}, "generated with an overlap: none"),
+        ({"user": b"app", "password": PASSWORD.encode()}, "as after a rollback to the imported version"),
         (generated(a="app", b=PASSWORD), "PASSWORD_FIELD"),
         (generated(user="app", pass1=PASSWORD, pass2=PASSWORD), "PASSWORD_FIELD"),
         (generated(password=PASSWORD) | {"user": b"app"}, "USER_FIELD"),
@@ -81,6 +91,69 @@ def test_copies_of_a_login_are_found_but_not_a_database_with_its_name():
     found = interpret(generated(user="app", password=PASSWORD) | copies | others, **POSTGRESQL)
     assert found.copies_of(found.logins[0], user_changes=True) == sorted(copies)
     assert found.copies_of(found.logins[0], user_changes=False) == ["dsn", "url"]
+
+
+FORMATS = [
+    lambda password: f"db://app:{quote(password, safe='')}@database",
+    lambda password: f"jdbc:db://database?user=app&password={quote_plus(password)}",
+    lambda password: "database:5432:shop:app:" + password.replace("\\", "\\\\").replace(":", "\\:") + "\n",
+    lambda password: yaml.safe_dump({"production": {"password": password}}, width=1000, allow_unicode=True),
+    lambda password: json.dumps({"password": password}),
+    lambda password: '"app" "' + password.replace('"', '""') + '"',
+    lambda password: f"DB_PASS={password}\n",
+    lambda password: f"<db password={quoteattr(password)}/>",
+    lambda password: json.dumps({"auth": base64.b64encode(f"app:{password}".encode()).decode()}),
+]
+
+
+@given(st.text("aZ9 :@/%+&<>'\"\\$é", min_size=8, max_size=12) | st.sampled_from(["app", "x1", "postgres"]))
+def test_a_copy_of_the_password_is_found_in_any_format(password):
+    copies = {str(number): write(password).encode() for number, write in enumerate(FORMATS)}
+    found = interpret(generated(user="app", password=password) | copies, **POSTGRESQL)
+    assert found.copies_of(found.logins[0], user_changes=True) == sorted(copies)
+
+
+@pytest.mark.parametrize("name", ["app", "postgres"])
+def test_a_password_that_is_also_a_name_is_no_copy_there(name):
+    others = {"database": name, "url": f"postgresql://{name}:5432/{name}", "yaml": f"user: {name}\nhost: {name}\n"}
+    fields = generated(user=name, password=name) | {key: text.encode() for key, text in others.items()}
+    found = interpret(fields, **POSTGRESQL)
+    assert found.copies_of(found.logins[0], user_changes=True) == []
+
+
+@pytest.mark.parametrize(
+    ("fixed", "env"),
+    [
+        ({"DB_USERNAME": b"app"}, {}),
+        ({"user": b"app", "admin-user": b"root"}, {}),
+        ({"account": b"app"}, {"USER_FIELD": "account"}),
+        ({}, {"ORIGINAL_USER": "app"}),
+    ],
+)
+def test_mysql_keeps_a_user_that_is_not_generated(fixed, env):
+    found = interpret(generated(password=PASSWORD) | {"password.next": b"new"} | fixed, **MYSQL, **env)
+    assert found.keeps_user and [login.user for login in found.logins] == ["app", "app"]
+    assert not interpret(generated(user="app", password=PASSWORD), **MYSQL).keeps_user
+
+
+@pytest.mark.parametrize(
+    ("fixed", "env", "words"),
+    [
+        ({}, {}, "cannot tell the user"),
+        ({"db-user": b"app", "admin-user": b"root"}, {}, "cannot tell the user"),
+        ({"user": b"root"}, {"ORIGINAL_USER": "app"}, "is not ORIGINAL_USER"),
+        ({"user": b"app"}, {"KEEP_ORIGINAL": "true"}, "generates no other user"),
+        ({"user": b"applier"}, {}, "own user"),
+    ],
+)
+def test_mysql_user_that_cannot_stay_is_refused(fixed, env, words):
+    with pytest.raises(NotAppliedError, match=words):
+        interpret(generated(password=PASSWORD) | fixed, **MYSQL, **env)
+
+
+def test_each_kind_of_server_has_a_session_of_its_own():
+    variables = ({kind.value.host_variable: "database", "PGDATABASE": "shop"} for kind in Kind)
+    assert len({service._session_for(settings.from_environment(each)) for each in variables}) == len(Kind)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,208 @@
+"""`safe-applier` on MySQL with one user, whose two passwords must serve a version's three values."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from . import applier_process
+from .databases import ORIGINAL_PASSWORD, MySQL, MySQL80
+from .programs import HOST, until
+from .tenants import OWN_PASSWORD, new_tenant, shared_server
+from .test_appliers import Shop
+
+STRICT = "--password-history=5", "--password-reuse-interval=30", "--password-require-current=ON"
+
+
+@pytest.fixture(scope="module", params=[MySQL, pytest.param(MySQL80, marks=pytest.mark.nightly)])
+def database(request, tmp_path_factory):
+    with shared_server(request.param, tmp_path_factory.mktemp("server"), "--server-id=1", *STRICT) as server:
+        yield server
+
+
+@pytest.fixture
+def app(database):
+    return new_tenant(database)
+
+
+def test_a_third_password_waits_and_ends_neither_of_the_two(app, database):
+    a, b, c = app.original, app.first, app.second
+    with app.applier() as applier:
+        app.apply(applier, a)
+        app.apply(applier, a, b, b)
+        for logins in ((b, c, a), (a, b, c), (a, c, b)):  # a write, a rotation, and a canary that replaces another
+            app.write(applier, *logins)
+            applier.refuses("waiting: the user has room for two passwords")
+            assert app.accepted() == {a, b}
+        database.admin(f"ALTER USER `{app.user}` DISCARD OLD PASSWORD")
+        applier.refuses("waiting")
+        assert app.accepted() == {a, b}
+        for logins in ((b, c, c), (c, a, a), (c, c, b), (app.third,)):
+            app.apply(applier, *logins)
+            assert app.accepted() == set(logins)
+
+
+def test_new_applier_gives_a_restored_server_the_password_that_most_pods_have(app):
+    a, b, c = app.first, app.second, app.third
+    with app.applier() as applier:
+        app.apply(applier, app.original)
+    with app.applier() as applier:
+        for logins in ((b, c, a), (a, b, c)):
+            app.write(applier, *logins)
+            applier.refuses("waiting")
+            assert b in app.accepted() and app.original not in app.accepted()
+
+
+def test_appliers_that_add_the_same_password_at_once_keep_the_old_one(app, database):
+    with app.applier() as one, app.applier() as other, ThreadPoolExecutor() as pool:
+        for applier in (one, other):
+            app.apply(applier, app.original)
+            app.write(applier, app.original, app.original, app.first)
+        failed = database.failed_logins()
+        with database.connect(None) as backup:
+            backup.cursor().execute("FLUSH TABLES WITH READ LOCK")
+            calls = [pool.submit(applier.call) for applier in (one, other)]
+            waiting = "SELECT 1 FROM information_schema.processlist WHERE user = '{}' AND state RLIKE 'lock'"
+            until(lambda: len(database.execute(None, waiting.format(app.own_user))) == 2 or calls[0].done(), pause=0.02)
+        assert {call.result() for call in calls} <= {204, 503}
+        one.passes()
+        assert database.failed_logins() == failed  # each applier tries the old password too
+    assert app.accepted() == {app.original, app.first}
+
+
+@pytest.mark.parametrize("plugin", ["caching_sha2_password", "sha256_password"])
+def test_account_keeps_its_plugin_and_no_login_of_the_applier_counts_against_it(plugin, app, database):
+    database.admin(f"""DROP USER `{app.user}`; CREATE USER `{app.user}` IDENTIFIED WITH {plugin} BY '{ORIGINAL_PASSWORD}'
+        WITH MAX_CONNECTIONS_PER_HOUR 9 FAILED_LOGIN_ATTEMPTS 1 PASSWORD_LOCK_TIME 1 COMMENT 'billing';
+        GRANT ALL ON shop.* TO `{app.user}`""")
+    with app.applier() as applier:
+        app.write(applier, (app.user, "mistyped"))
+        applier.refuses("takeover")
+        app.rotate(applier, app.original, app.first)
+        for _ in range(9):
+            applier.passes()
+    assert database.visit(*app.first)
+    shown = database.admin(f"SHOW CREATE USER `{app.user}`")
+    assert plugin in shown and "billing" in shown and "FAILED_LOGIN_ATTEMPTS 1" in shown
+
+
+def test_user_whose_second_password_is_anothers_is_not_taken_over(app, database):
+    database.admin(f"ALTER USER `{app.user}` IDENTIFIED BY 'of the reports' RETAIN CURRENT PASSWORD")
+    with app.applier() as applier:
+        app.write(applier, app.original)
+        applier.refuses("takeover: the server accepts an original login")
+    assert database.visit(app.user, "of the reports")
+
+
+def test_now_ends_a_leaked_password_while_the_user_is_locked_and_a_rotation_renews_an_expired_one(app, database):
+    with app.applier() as applier:
+        app.apply(applier, app.original)
+        database.admin(f"ALTER USER `{app.user}` ACCOUNT LOCK")
+        app.write(applier, app.first)
+        applier.refuses("access: the original user is locked")
+        database.admin(f"ALTER USER `{app.user}` ACCOUNT UNLOCK")
+        assert app.accepted() == {app.first}
+        database.admin(f"ALTER USER `{app.user}` PASSWORD EXPIRE")
+        applier.refuses("its password has expired")
+        app.apply(applier, app.first, app.first, app.second)
+    assert app.accepted() == {app.first, app.second}
+
+
+def test_secret_can_begin_to_generate_user_names(app, database):
+    database.admin(
+        f"GRANT SELECT ON mysql.* TO {app.own_user}; GRANT ALL ON shop.* TO {app.own_user} WITH GRANT OPTION"
+    )
+    with app.applier() as applier:
+        app.apply(applier, app.original)
+        app.apply(applier, app.original, app.first, app.first)
+        old, app.keeps_user = app.first, False
+        app.rotate(applier, old, new := app.login("d"))
+    assert database.visit(*new) and not app.accepted()
+
+
+@pytest.mark.nightly
+def test_replica_follows_the_rotations_unless_it_has_the_applications_login(app, database, tmp_path):
+    replica = type(database)(tmp_path, "other", ["--server-id=2", *STRICT])
+
+    def control(statements):
+        if isinstance(replica, MySQL80):
+            statements = re.sub("(REPLICATION )?SOURCE", "MASTER", statements).replace("REPLICA", "SLAVE")
+        replica.admin(statements)
+
+    with replica.running(), app.applier() as applier:
+        database.admin(
+            f"CREATE USER replica IDENTIFIED BY 'r'; GRANT REPLICATION SLAVE ON *.* TO replica, `{app.user}`"
+        )
+        replica.admin(
+            f"CREATE USER `{app.user}` IDENTIFIED BY '{ORIGINAL_PASSWORD}'; GRANT ALL ON shop.* TO `{app.user}`"
+        )
+        file, position = database.admin("SHOW BINARY LOGS").splitlines()[-1].split()[:2]
+        source = f"SOURCE_HOST = '{HOST}', SOURCE_PORT = {database.port}, SOURCE_SSL = 1"
+        control(f"CHANGE REPLICATION SOURCE TO {source}, SOURCE_LOG_FILE = '{file}', SOURCE_LOG_POS = {position}")
+        control(f"START REPLICA USER = '{app.user}' PASSWORD = '{ORIGINAL_PASSWORD}'")
+        until(lambda: "Binlog Dump" in database.admin("SHOW PROCESSLIST"))
+        app.write(applier, app.original)
+        applier.refuses("takeover: a replica")
+        control("STOP REPLICA; START REPLICA USER = 'replica' PASSWORD = 'r'")
+        until(lambda: applier.call() == 204)
+        for logins in ([app.original, app.first, app.first], [app.first, app.second, app.second], [app.first]):
+            app.apply(applier, *logins)
+            everyone = app.original, app.first, app.second
+            until(lambda: {each for each in everyone if replica.visit(*each)} == set(logins))  # noqa: B023
+
+
+class Pod:
+    """Logs in again and again with the password in its files."""
+
+    def __init__(self, store, app):
+        self.store, self.app, self.logins, self.failures = store, app, 0, 0
+
+    @contextlib.contextmanager
+    def visiting(self):
+        done = threading.Event()
+
+        def visit():
+            while not done.wait(0.1):
+                password = self.store.held("db")["password"].decode()
+                self.logins += 1
+                self.failures += not self.app.database.visit(self.app.user, password)
+
+        with ThreadPoolExecutor() as pool:
+            visits = pool.submit(visit)
+            try:
+                yield
+            finally:
+                done.set()
+                visits.result()
+
+
+def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, tmp_path):
+    files = tmp_path / "files"
+    with Shop() as store, applier_process.running(files, APPLIER_USER=app.own_user, **database.variables) as applier:
+        fields = f"{{user: {app.user}, password: '{ORIGINAL_PASSWORD}'}}"
+        declared = f"""secrets:
+          demo/db: {{fields: {fields}, for: [demo/web, demo/applier]}}
+          demo/applier: {{value: {OWN_PASSWORD}, for: [demo/applier]}}"""
+        store.run("apply", "-f", "-", stdin=declared.encode())
+        store.run(
+            "patch", "demo/db", "--applier", "demo/applier", "--generate", "password=[a-z]{20}", "--overlap", "1h"
+        )
+        store.start_pod("web", SAFE_SECRETS="demo/db")
+        verify = f"{applier.verify} within=1 delay=0"
+        files.symlink_to(store.start_pod("applier", SAFE_SECRETS="demo/db,demo/applier", SAFE_VERIFY=verify))
+        store.run("rollout", "status", "demo/db", "--wait")
+        pod = Pod(store, app)
+        with pod.visiting():
+            store.run("patch", "demo/db", "--field", "password", stdin=b"second")
+            until(lambda: store.held("db")["password"] == b"second")
+            store.run("patch", "demo/db", "--field", "password", stdin=b"third")
+            until(lambda: "not applied: waiting" in applier.log)
+            assert database.visit(*app.original) and store.held("db")["password"] == b"second"
+            store.run("patch", "demo/db", "--overlap", "1s")
+            until(lambda: set(map(store.held("db").get, ("password", "password.previous"))) == {b"third"})
+            until(lambda: not database.visit(app.user, "second"))
+    assert pod.logins and not pod.failures and not database.visit(*app.original)
