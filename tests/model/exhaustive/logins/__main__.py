@@ -27,6 +27,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--depth", type=int, default=3, help="events in a sequence")
     parser.add_argument("--state", default="", help="start only from the states whose names contain this text")
+    parser.add_argument("--omit", metavar="TEXT", help="omit the states whose names contain this text")
     parser.add_argument(
         "--event",
         default="",
@@ -41,7 +42,7 @@ def main() -> int:
         violations, transcript = replay(*options.replay.split(" | "))
         print(transcript)
         return 1 if violations else 0
-    states = [state for state in STATES if options.state in state]
+    states = [state for state in STATES if options.state in state and not (options.omit and options.omit in state)]
     if not states or min(options.depth, options.jobs) < 1:
         parser.error(f"the depth and the jobs must be at least 1, and the states are: {'; '.join(STATES)}")
     gc.set_threshold(50_000)  # the saved states are long-lived

@@ -447,6 +447,11 @@ def replace_applier_in_minority(world):
     world.start_member(current)
 
 
+@event("the database holds two logins", SETUP)
+def limit_database(world):
+    world.outside.holds_two = True
+
+
 @event("the database lacks the staged login", SETUP)
 def forget_staged_login(world):
     """It was kept in step by hand, and nobody has added that one yet."""

@@ -125,10 +125,25 @@ def check_recovery(world: World, recovered: set[int]) -> None:
         return
     if APPLIER not in world.pods or not world.outside.applier_confirms:
         happen(world, events.replace_applier)
+    if _lacks_room(world) and not _makes_room(world):
+        return
     if is_waiting(world) and is_new():
         _check_corrections(world)
     if world.outside.job.files and not is_waiting(world) and not world.violations and is_new():
         _check_that_one_login_remains(world)
+
+
+def _lacks_room(world: World) -> bool:
+    return world.outside.holds_two and len(logins_in(world.pods[APPLIER].files)) > 2
+
+
+def _makes_room(world: World) -> bool:
+    """A third login gets its turn without a command, once pods have moved on and the overlap has passed."""
+    for _ in range(MAX_CHORES):
+        if _lacks_room(world):
+            happen(world, _next_chore(world, may_undo=False) or events.wait)
+    world.require(world.ledger.forced or not _lacks_room(world), "a third login waits forever")
+    return not _lacks_room(world)
 
 
 def _check_corrections(world: World) -> None:
@@ -154,11 +169,15 @@ def _correct(world: World, correction: Event) -> None:
         world.require(NAMES_A_POD.search(str(refusal)), "a correction is refused without naming a pod")
         with contextlib.suppress(NothingHappens):
             happen(world, events.rotate_now)
+    if _lacks_room(world) and not _makes_room(world):
+        return
     world.require(not is_waiting(world) or _starts_later(world), "a correction does not end the wait")
 
 
 def _check_that_one_login_remains(world: World) -> None:
     for _ in range(MAX_CHORES):
+        if _lacks_room(world) and not _makes_room(world):
+            return
         if (chore := _next_chore(world)) is None:
             break
         happen(world, chore)
@@ -169,11 +188,11 @@ def _check_that_one_login_remains(world: World) -> None:
     world.require(world.ledger.forced or len(world.outside.accepted) == 1, "an unused login outlasts its overlap")
 
 
-def _next_chore(world: World) -> Event | None:
+def _next_chore(world: World, *, may_undo: bool = True) -> Event | None:
     """Return what a rotation or a canary still needs before the overlap can begin."""
     if WEB in world.pods and not world.pods[WEB].is_online:
         return events.toggle_web
-    if world.member.record.trying:
+    if may_undo and world.member.record.trying:
         return EVENTS["rollout undo"]
     if WORKER in world.pods and world.pods[WORKER].started != {}:
         return events.restart_worker

@@ -22,7 +22,7 @@ class Shape:
         stored = self._stored(record)
         pods = tuple(map(self._pod, (*map(world.pods.get, sorted(world.pods)), outside.job)))
         contents = tuple(self._fields(versions.get(number, {})) for number in self._numbers)
-        database = self._among(outside.accepted), len(outside.accepted), outside.applier_confirms
+        database = self._among(outside.accepted), len(outside.accepted), outside.applier_confirms, outside.holds_two
         self.present = hash((stored, pods, contents, database, self._ledger(world.ledger)))
         history = tuple((self._fields(versions[old.version]), old.mark) for old in (record.history if record else ()))
         backup = outside.backup

@@ -17,6 +17,11 @@ from .world import World
 
 SEQUENCES = [
     "canary | put",
+    "two passwords, both in use | put",
+    "two passwords, both in use | rotate",
+    "two passwords, both in use | put --canary",
+    "two passwords and a canary | put --canary",
+    "two passwords, one staged | web goes offline or returns | the canary fails",
     "two logins in use | patch --canary | the canary fails",
     "canary | patch --canary | the canary passes",
     "no application runs | put a value that expires | patch --canary | patch --expires never",

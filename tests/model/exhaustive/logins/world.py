@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from node.canaries.progress import Admission
 from node.delivery.subscriber import Send
+from statefulset.applier._mysql_slots import two_of
 
 from ..world import APPLIER
 from . import terminal
@@ -43,6 +44,8 @@ class Outside:
     """The database."""
     applier_confirms: bool = True
     """Otherwise it changes the database and then reports a failure, as when one of two servers is down."""
+    holds_two: bool = False
+    """The database has room for two logins, as MySQL has for one user."""
     job: Pod = dataclasses.field(default_factory=lambda: Pod(JOB, 0))
     """A pod that started after the last event."""
     offered: Logins = frozenset()
@@ -205,11 +208,15 @@ class World:
             return True
         if any(map(is_refused, logins - accepted)):
             return False
+        has_room = not self.outside.holds_two or len(logins) <= 2
+        if not has_room:
+            slots = [login_of(applier.files, slot) for slot in (".previous", "", ".next")]
+            logins = frozenset(two_of(slots, accepted, ()))
         dead = ledger.retired | ledger.leaked | ledger.withdrawn
         self.require(not (logins - accepted) & dead, "the database accepts a retired, leaked or expired login again")
         self.outside.accepted = logins
-        ledger.forced &= not applier.version
-        return self.outside.applier_confirms
+        ledger.forced &= not (applier.version and has_room)
+        return has_room and self.outside.applier_confirms
 
     def _apply_by_hand(self) -> None:
         """Without an applier, the user keeps the database in step with what the store delivers."""
