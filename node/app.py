@@ -65,7 +65,6 @@ from node.tokens.verify import own_machine
 
 log = logging.getLogger("node")
 
-ROTATES = Level.KEY_ROTATION  # the name in earlier releases
 RENEW_INTERVAL_SECONDS = certs.LEAF_LIFETIME.total_seconds() / 3
 """A third of a certificate's lifetime, which tolerates two failed renewals, or clocks that are wrong by hours."""
 RENEW_CHECK_INTERVAL_SECONDS = 60.0
@@ -427,3 +426,7 @@ class App:
         self.keys.tls.renew()
         self._renewed_ms = self.clock.wall_ms()
         log.info("certificates renewed")
+
+
+# Released names, which raftsafe itself no longer uses.
+ROTATES = Level.KEY_ROTATION

@@ -113,6 +113,6 @@ def describe_unexpected(error: BaseException) -> str:
     return f"{type(error).__name__} at {where or 'an unknown location'}"
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NO_ANSWER: Final = _sentences.NO_ANSWER
 PAST_DEADLINE: Final = _sentences.PAST_DEADLINE

@@ -36,14 +36,6 @@ from node.store.rotation_transitions import attributes_after_rollback
 from node.store.rules import Action
 from sidecar.wire import _sentences
 
-# The names of earlier releases.
-get = secret_reads.get
-history = secret_reads.history
-list_page = secret_reads.list_page
-COUNT_DELIVERED_COST: Final = secret_reads.COUNT_DELIVERED_COST
-COMPARED_BYTES_PER_UNIT: Final = secret_reads.COMPARED_BYTES_PER_UNIT
-SCANNED_SECRETS_PER_UNIT: Final = secret_reads.SCANNED_SECRETS_PER_UNIT
-
 
 async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     """Create a secret, or replace all its fields with a new version. The value is encrypted before it is proposed."""
@@ -382,3 +374,12 @@ async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted
         grants=granted,
         applier=_applier_of(record) if body.remove else UNSET,
     )
+
+
+# Released names, which raftsafe itself no longer uses.
+get = secret_reads.get
+history = secret_reads.history
+list_page = secret_reads.list_page
+COUNT_DELIVERED_COST: Final = secret_reads.COUNT_DELIVERED_COST
+COMPARED_BYTES_PER_UNIT: Final = secret_reads.COMPARED_BYTES_PER_UNIT
+SCANNED_SECRETS_PER_UNIT: Final = secret_reads.SCANNED_SECRETS_PER_UNIT

@@ -33,7 +33,6 @@ from node.store.records import Record
 from node.store.rotation import NEXT
 from sidecar.wire import names
 
-STALLED_SECONDS: Final = updates.STALLED_SECONDS
 RECOVERY_SECONDS: Final = 60.0
 """How long the canary waits for an unhealthy workload, which may just be recovering from the last undone version."""
 _WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
@@ -378,3 +377,7 @@ def _not_restarted(canary: Canary, workload: str = "") -> Rollback:
         f"{subject} was restarted with the version within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes; check that "
         "safe-control is running, and the Events of the pods"
     )
+
+
+# Released names, which raftsafe itself no longer uses.
+STALLED_SECONDS: Final = updates.STALLED_SECONDS

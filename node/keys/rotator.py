@@ -45,7 +45,6 @@ from node.tokens.kube_api import ApiUnavailable
 
 log = logging.getLogger("node.keys")
 
-KEY_ROTATION_LEVEL: Final = Level.KEY_ROTATION  # the name in earlier releases
 MAX_CHANGE_ATTEMPTS: Final = 5
 """How often a change of the identity is attempted when it conflicts with other changes."""
 CHANGE_RETRY_SECONDS: Final = 0.2
@@ -390,3 +389,7 @@ def _raise_if_refused(result: Result) -> None:
     """Raise Rejected if the store refused the command."""
     if not result.ok:
         raise Rejected(result.message, code=result.code, hint=result.hint)
+
+
+# Released names, which raftsafe itself no longer uses.
+KEY_ROTATION_LEVEL: Final = Level.KEY_ROTATION

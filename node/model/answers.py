@@ -504,5 +504,5 @@ class Problem(Answer, frozen=True, kw_only=True):
     request_id: str = ""
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NOTIFY_DETAIL = _sentences.NOTIFY_DETAIL

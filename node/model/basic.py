@@ -57,9 +57,6 @@ Duration = Annotated[
     Meta(extra_json_schema={"x-documented": {"pattern": f"^{duration.POSITIVE}$", "maxLength": duration.MAX_LENGTH}}),
 ]
 """A duration as it is stored. Requests may use the documented forms, which node/model/durations.py converts."""
-ROTATIONS: Final = Level.SECRET_ROTATION  # the name in earlier releases
-CHANGE_RULES: Final = Level.CHANGE_RULES  # the name in earlier releases
-APPLICATIONS: Final = Level.APPLICATIONS  # the name in earlier releases
 KeyKind = Literal["root", "data", "sealing", "peer-ca", "server-ca"]
 Mark = Literal["", "untried", "undone", "superseded", "deleted"]
 """What happened to a version; node/store/records.py explains each."""
@@ -90,5 +87,8 @@ def since(level: int) -> Meta:
     return Meta(extra={"level": level})
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 WHY_NOT_KEPT: Final = _sentences.WHY_NOT_KEPT
+ROTATIONS: Final = Level.SECRET_ROTATION
+CHANGE_RULES: Final = Level.CHANGE_RULES
+APPLICATIONS: Final = Level.APPLICATIONS

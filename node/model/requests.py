@@ -383,5 +383,5 @@ class KmsChange(Request, frozen=True, kw_only=True):
     enabled: Annotated[bool, about(hint='send {"enabled": true} or {"enabled": false}')]
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NUMBERED: Final = _sentences.NUMBERED

@@ -173,5 +173,5 @@ def apply_committed(state: RaftState, machine: StateMachine, proposals: Proposal
     state.last_applied = index
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NO_ROOM_PREFIX: Final = _sentences.NO_ROOM_PREFIX

@@ -57,8 +57,6 @@ PASS_INTERVAL_SECONDS: Final = 0.25
 """The shortest time between two passes."""
 SLEEP_PER_WORK_SECOND: Final = 20.0
 """Seconds to sleep per second of work, so that writes and delivery have priority."""
-MAX_TRACKED_STEPS: Final = turns.MAX_TRACKED_STEPS
-TURN_MS: Final = turns.TURN_MS
 MAX_STEPS_PER_PASS: Final = 4
 """Limits the scheduled steps, so that rotations that an outage has delayed do not all start at once."""
 COOLDOWN_SECONDS: Final = 0.005
@@ -439,3 +437,8 @@ class RotationDriver:
         except NotAuthentic:
             return "its value cannot be decrypted"
         return None if result.ok or result.code in ("conflict", "deleted", "not_found") else result.message
+
+
+# Released names, which raftsafe itself no longer uses.
+MAX_TRACKED_STEPS: Final = turns.MAX_TRACKED_STEPS
+TURN_MS: Final = turns.TURN_MS

@@ -36,9 +36,6 @@ _MAX_WATCHES_IN_A_ROW: Final = 3
 _RELISTED_AFTER_FAILURE: Final = 200
 """After watches that proved nothing, this many more objects are listed before the next one."""
 
-# Names from 0.5.0.
-WATCH_SECONDS: Final = 1
-BOOKMARK_AFTER_SECONDS: Final = 30.0
 
 Item = TypeVar("Item")
 Object = Mapping[str, Any]
@@ -224,3 +221,8 @@ def _is_older(version: str, other: str) -> bool:
 
 def _key(listed: Object) -> tuple[str, str]:
     return listed["metadata"]["namespace"], listed["metadata"]["name"]
+
+
+# Released names, which raftsafe itself no longer uses.
+WATCH_SECONDS: Final = 1
+BOOKMARK_AFTER_SECONDS: Final = 30.0

@@ -33,15 +33,6 @@ RELEASES: Final[Mapping[int, str]] = {
 """The first release that reads each level."""
 NEWEST: Final = max(RELEASES)
 
-# The names of earlier releases. New code uses `Level`.
-MARKS: Final = Level.MARKS
-QUOTAS: Final = Level.QUOTAS
-KMS: Final = Level.KMS
-ROTATIONS: Final = Level.SECRET_ROTATION
-CHANGE_RULES: Final = Level.CHANGE_RULES
-APPLICATIONS: Final = Level.APPLICATIONS
-RESTORED_TIMES: Final = Level.RESTORED_TIMES
-
 
 def check(level: int, release: str) -> None:
     """Raise Fatal if this version cannot read `level`. The hint names `release`, the first release that can."""
@@ -50,3 +41,13 @@ def check(level: int, release: str) -> None:
             f"the store is at level {level}, and this version supports up to level {NEWEST}",
             hint=f"run raftsafe {release} or newer on this node; its volume is intact and was not modified",
         )
+
+
+# Released names, which raftsafe itself no longer uses.
+MARKS: Final = Level.MARKS
+QUOTAS: Final = Level.QUOTAS
+KMS: Final = Level.KMS
+ROTATIONS: Final = Level.SECRET_ROTATION
+CHANGE_RULES: Final = Level.CHANGE_RULES
+APPLICATIONS: Final = Level.APPLICATIONS
+RESTORED_TIMES: Final = Level.RESTORED_TIMES

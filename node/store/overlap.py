@@ -244,6 +244,7 @@ def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
     return Rejected(message, code="conflict", hint=hint)
 
 
+# Released names, which raftsafe itself no longer uses.
 def keep_values_in_use(
     fields: Fields, attributes: Attributes, replaced: Fields, settled: Fields, released: Fields
 ) -> dict[str, bytes] | None:

@@ -23,7 +23,6 @@ _T = TypeVar("_T")
 
 TOKEN_REVIEWS_PATH: Final = kube_paths.TOKEN_REVIEWS.everywhere()
 ACCESS_REVIEWS_PATH: Final = kube_paths.access_reviews("SubjectAccessReview").everywhere()
-SIGNING_REQUESTS_PATH: Final = kube_paths.SIGNING_REQUESTS.everywhere()
 
 REQUEST_PREFIX: Final = "raftsafe-csr."
 """The prefix of a token that a signing request vouches for. A client certificate never reaches a node, because TLS ends
@@ -241,3 +240,7 @@ def parse_access_review(body: bytes) -> bool:
     """Parse a SubjectAccessReview, and return whether it allows the access. Raises Malformed."""
     status = decode(body, _Review[_AccessStatus]).status
     return status.allowed and not status.denied
+
+
+# Released names, which raftsafe itself no longer uses.
+SIGNING_REQUESTS_PATH: Final = kube_paths.SIGNING_REQUESTS.everywhere()

@@ -40,8 +40,6 @@ SIGNER_REVIEW_SECONDS: Final = 5.0
 """How often one watched token of each signer is reviewed. No watch shows that a key or an issuer was withdrawn."""
 SIGNER_TRUST_SECONDS: Final = 12.0
 """For how long after the API server accepted a token, watches replace the reviews of its signer's other tokens."""
-WATCHED_CHECK_SECONDS: Final = 4.0
-"""Unused, and kept as a released name."""
 BURST_STREAMS_PER_SECOND: Final = 100
 """New streams above this rate are a burst, as after another node has failed. Reviews cannot keep up with it."""
 BURST_DELAY_SECONDS: Final = 10.0
@@ -425,3 +423,7 @@ class Revocations:
         else:
             pause = REFUSED_INTERVAL_SECONDS
         entry.next_review_at = self._clock.now() + pause
+
+
+# Released names, which raftsafe itself no longer uses.
+WATCHED_CHECK_SECONDS: Final = 4.0

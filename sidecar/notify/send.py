@@ -290,14 +290,6 @@ def _is_only_process(proc: str) -> bool:
 # -- an HTTP request, in a process of its own -------------------------------------------------------------------------
 
 
-def http_request(method: str, url: str, seconds: float) -> str:
-    """Send one request, and return "" for a 2xx response, or the error. `localhost` means 127.0.0.1, then ::1.
-
-    Raises ValueError for a URL that is not a loopback address.
-    """
-    return _request(method, url, seconds).error
-
-
 def _request(method: str, url: str, seconds: float) -> Outcome:
     import http.client
 
@@ -337,3 +329,12 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
+
+
+# Released names, which raftsafe itself no longer uses.
+def http_request(method: str, url: str, seconds: float) -> str:
+    """Send one request, and return "" for a 2xx response, or the error. `localhost` means 127.0.0.1, then ::1.
+
+    Raises ValueError for a URL that is not a loopback address.
+    """
+    return _request(method, url, seconds).error

@@ -210,5 +210,5 @@ def _parse_verify_option(word: str) -> tuple[str, float]:
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 RESTART_DUE: Final = _sentences.RESTART_DUE

@@ -325,5 +325,5 @@ def _replacement_rule(path: str, part: Volume | Variables) -> RenderRule:
     return RenderRule(path, REPLACED, secrets, mode=0o400, replaces=part)
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NOT_IN_PLACE: Final = _sentences.NOT_IN_PLACE

@@ -223,5 +223,5 @@ def is_absence(error: str) -> bool:
     return error.endswith(_sentences.NotifyWords.REFUSED) or error.startswith(_sentences.NotifyWords.NO_PROCESS)
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 NotifyWords = _sentences.NotifyWords

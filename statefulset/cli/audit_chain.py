@@ -126,14 +126,6 @@ def parse_link(number: int, line: str, keys: Sequence[bytes]) -> Link | None:
     return Link(number, sys.intern(chain), int(seq), prev, digest, key, text if keeps_text else "")
 
 
-def verify_lines(lines: Iterable[str], keys: Sequence[bytes] = (), *, rotated: bool = False) -> LogSummary:
-    """Parse and verify lines of text that are in order, and return the counts. Raises BrokenError."""
-    links = [parse_link(number, line, keys) for number, line in enumerate(lines, 1)]
-    summary = LogSummary(other=links.count(None))
-    verify_links(filter(None, links), summary, needs_key=bool(keys), rotated=rotated)
-    return summary
-
-
 def verify_links(links: Iterable[Link], summary: LogSummary, *, needs_key: bool, rotated: bool) -> None:
     """Verify the chains, and add their counts to `summary`. Raises BrokenError at the first break.
 
@@ -275,3 +267,12 @@ def _signing_key(text: str, mac: str, keys: Sequence[bytes]) -> bytes | None:
         if hmac.compare_digest(expected, mac):
             return key
     return None
+
+
+# Released names, which raftsafe itself no longer uses.
+def verify_lines(lines: Iterable[str], keys: Sequence[bytes] = (), *, rotated: bool = False) -> LogSummary:
+    """Parse and verify lines of text that are in order, and return the counts. Raises BrokenError."""
+    links = [parse_link(number, line, keys) for number, line in enumerate(lines, 1)]
+    summary = LogSummary(other=links.count(None))
+    verify_links(filter(None, links), summary, needs_key=bool(keys), rotated=rotated)
+    return summary

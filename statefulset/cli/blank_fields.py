@@ -21,26 +21,9 @@ from statefulset.client.errors import REFUSED, ClientError
 if TYPE_CHECKING:
     from statefulset.client.http import Client
 
-Write = TypeVar("Write", Put, Patch)
-
 
 class CannotCompareError(ClientError):
     """The user may not read enough of a secret to see whether a blank field would replace a value."""
-
-
-def send(client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write) -> Written:
-    """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
-
-    If the node rejects that key, the check runs here, and the request is sent again without it.
-    This is for programs that want the refusal: `safe put` and `safe patch` only warn (cli/emptied_fields.py).
-    """
-    try:
-        return client.send(route, name, body)
-    except ClientError as error:
-        if not (body.blank_fields and error.is_unknown_key):
-            raise
-    check(client, name, _blank_values(body))
-    return client.send(route, name, replace(body, blank_fields=()))
 
 
 def check_declared(client: Client, secrets: list[Declared], *, preview: bool, ask_store: bool) -> list[Declared]:
@@ -110,3 +93,22 @@ def _first_overwritten_field(client: Client, name: str, blank_values: Mapping[st
         if field.size != len(new) or client.get(routes.VALUE, name).data.fields.get(field.name) != new:
             return field.name
     return None
+
+
+# Released names, which raftsafe itself no longer uses.
+Write = TypeVar("Write", Put, Patch)
+
+
+def send(client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write) -> Written:
+    """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
+
+    If the node rejects that key, the check runs here, and the request is sent again without it.
+    This is for programs that want the refusal: `safe put` and `safe patch` only warn (cli/emptied_fields.py).
+    """
+    try:
+        return client.send(route, name, body)
+    except ClientError as error:
+        if not (body.blank_fields and error.is_unknown_key):
+            raise
+    check(client, name, _blank_values(body))
+    return client.send(route, name, replace(body, blank_fields=()))

@@ -30,15 +30,6 @@ from statefulset.kube.budget import why_left_out
 
 Document = Mapping[str, Any]
 
-# Names from 0.4.0.
-UPGRADE_STORE: Final = evidence.UPGRADE_STORE
-MAX_NAMES_SHOWN: Final = evidence.MAX_NAMES_SHOWN
-ADD_RESTART = ADD_RESTART_OR_UPGRADE = evidence.EXPLANATIONS[Gap.NO_RESTART]
-ADD_SIDECAR: Final = evidence.EXPLANATIONS[Gap.NO_SIDECAR]
-UPGRADE_SIDECAR: Final = evidence.EXPLANATIONS[Gap.OLD_SIDECAR]
-ADD_PERMISSION: Final = evidence.EXPLANATIONS[Gap.RESTARTS_OFF]
-ADD_PROBE: Final = evidence.EXPLANATIONS[Gap.NO_PROBE]
-
 
 class PodDetails(NamedTuple):
     """What the API server shows of a pod."""
@@ -152,3 +143,13 @@ def _find_risks(rollout: Rollout, cluster: ClusterView, restarted: set[str]) -> 
             workload = f"{kind} {pod.namespace}/{name}"
             if workload in restarted and (why := rolling_update.why_all_pods_stop(kind, details.document)):
                 yield workload, f"will be down until the undo if the value is wrong: {why}"
+
+
+# Released names, which raftsafe itself no longer uses.
+UPGRADE_STORE: Final = evidence.UPGRADE_STORE
+MAX_NAMES_SHOWN: Final = evidence.MAX_NAMES_SHOWN
+ADD_RESTART = ADD_RESTART_OR_UPGRADE = evidence.EXPLANATIONS[Gap.NO_RESTART]
+ADD_SIDECAR: Final = evidence.EXPLANATIONS[Gap.NO_SIDECAR]
+UPGRADE_SIDECAR: Final = evidence.EXPLANATIONS[Gap.OLD_SIDECAR]
+ADD_PERMISSION: Final = evidence.EXPLANATIONS[Gap.RESTARTS_OFF]
+ADD_PROBE: Final = evidence.EXPLANATIONS[Gap.NO_PROBE]

@@ -41,8 +41,6 @@ Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
 OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
 """Why an older store does not list pods. No wait would change that."""
-OUTSIDE_WINDOW: Final = f"the applier {APPLIER_OUTSIDE_WINDOW}"
-"""Unused, and kept as a released name."""
 
 
 def key(pod: Pod) -> Key:
@@ -369,3 +367,7 @@ def _absent_members_pods(answers: Sequence[NodeRollout], absent: Sequence[str]) 
     return {
         member.node: member for member in sorted(reports, key=lambda member: member.since_ms) if member.node in absent
     }
+
+
+# Released names, which raftsafe itself no longer uses.
+OUTSIDE_WINDOW: Final = f"the applier {APPLIER_OUTSIDE_WINDOW}"

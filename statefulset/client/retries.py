@@ -183,5 +183,5 @@ class Retries:
         return False
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 UNKNOWN_OUTCOME_MESSAGES: Final = (_sentences.PAST_DEADLINE, _sentences.NO_ANSWER)

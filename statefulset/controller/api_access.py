@@ -93,6 +93,6 @@ def _finds_working_replica(host: str, port: int) -> bool:
     return False
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 TOKEN_REJECTED: Final = _sentences.TOKEN_REJECTED
 SERVER_UNTRUSTED: Final = _sentences.SERVER_UNTRUSTED

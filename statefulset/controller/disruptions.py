@@ -27,7 +27,6 @@ log = logging.getLogger("safe-control")
 
 CATCH_UP_PAUSES_SECONDS: Final = (0.0, 0.1, 0.3, 0.6)
 """The pause before each check that the others have caught up. Followers learn of a commit with the next heartbeat."""
-DISCONNECT_SECONDS: Final = 4.0  # unused, but public in earlier releases
 LAG_MS: Final = 60_000
 """How long after a change of a pod's readiness Kubernetes has certainly acted on it."""
 
@@ -156,3 +155,7 @@ def _recent(state: _State, target: str, unavailable: dict[str, str]) -> list[str
     counted = state.long_unready()
     recent = {name: why for name, why in unavailable.items() if name not in counted}
     return [] if target in counted else quorum_proof.describe(recent)
+
+
+# Released names, which raftsafe itself no longer uses.
+DISCONNECT_SECONDS: Final = 4.0

@@ -38,7 +38,6 @@ GROUP: Final = "raftsafe.io"
 VERSION: Final = "v1alpha1"
 API_VERSION: Final = f"{GROUP}/{VERSION}"
 KIND: Final = "SafeSecret"
-PLURAL: Final = "safesecrets"
 FINALIZER: Final = "raftsafe.io/store"
 RETAIN: Final = "Retain"
 TRIED_GENERATION: Final = "triedGeneration"
@@ -427,3 +426,7 @@ def _with_ready_condition(
         "observedGeneration": resource["metadata"].get("generation", 0),
         "conditions": [condition, *others],
     }
+
+
+# Released names, which raftsafe itself no longer uses.
+PLURAL: Final = "safesecrets"

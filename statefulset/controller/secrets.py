@@ -52,7 +52,6 @@ from statefulset.kube.objects import write_event
 log = logging.getLogger("safe-control")
 
 SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
-MARKS_LEVEL: Final = Level.MARKS  # the name in earlier releases
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
 _WARNING_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPassword"}
@@ -286,5 +285,6 @@ class SecretReconciler:
         self._write_status(resource, status)
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 WARNING: Final = _sentences.WARNING
+MARKS_LEVEL: Final = Level.MARKS

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Sequence
 
 from node.model import kube_paths
+from node.model._pod import decode
 from statefulset.installation import NODE_SELECTOR, delivery_address
 from statefulset.kube import pod_status, pod_summary
 from statefulset.kube.api import Api, Document
@@ -32,6 +33,6 @@ def _why_no_member_serves(members: Sequence[Document]) -> str:
         return ""
     if not all(map(pod_status.placed, members)):
         return "its members cannot be scheduled, as after a preemption or an eviction"
-    if any(map(pod_status.abandoned, members)):
+    if any(decode(member).status.is_abandoned for member in members):
         return "a Kubernetes node is down, and no member is ready"
     return "no member is ready"

@@ -19,7 +19,6 @@ from statefulset.dev.ports import HOST, NodePorts, Ports
 from statefulset.installation import pod_names
 
 MODULES: Final = {"safe": "statefulset.cli", "safe-node": "node", "safe-sidecar": "sidecar"}
-ADMIN: Final = "system:serviceaccount:raftsafe:admin"
 
 CLUSTER: Final = "raftsafe-dev"
 TUNABLE: Final = (
@@ -120,3 +119,7 @@ def sidecar_env(
         "SAFE_POD": pod,
         "SAFE_SECRETS": ",".join(want),
     }
+
+
+# Released names, which raftsafe itself no longer uses.
+ADMIN: Final = "system:serviceaccount:raftsafe:admin"

@@ -77,14 +77,6 @@ ACCESS: Final = {
 """The verb, resource and subresource that each action on the store needs (see node/model/routes.py)."""
 
 
-def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: float) -> Facts:
-    """Query the store and the API server concurrently, and return the facts.
-
-    Raises ClientError for a usage error, or if neither a store node nor the API server responds.
-    """
-    return gather_from(find_target(env, uid, cluster), timeout)
-
-
 def gather_from(target: Target, timeout: float, namespace: str = "") -> Facts:
     """Like `gather`, for a target that is already found. A team gets what it may see in `namespace`."""
     cluster, found, user = target.cluster, target.store, target.user
@@ -428,6 +420,15 @@ def _user_permissions(api: Api, namespace: str = "") -> dict[str, bool] | Unknow
     except ForbiddenError as error:
         return Unknown(str(error))
     return allowed
+
+
+# Released names, which raftsafe itself no longer uses.
+def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: float) -> Facts:
+    """Query the store and the API server concurrently, and return the facts.
+
+    Raises ClientError for a usage error, or if neither a store node nor the API server responds.
+    """
+    return gather_from(find_target(env, uid, cluster), timeout)
 
 
 def gather_from_environment(cluster: ClusterOptions, timeout: float) -> Facts:

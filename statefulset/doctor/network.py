@@ -16,8 +16,6 @@ from statefulset.installation import DELIVERY_PORT, PEER_PORT
 
 NODE_POLICY: Final = "NetworkPolicy safe-node"
 """The policy that admits traffic to the store nodes. Without it, the installation's other policy denies all ingress."""
-REQUIRED_EGRESS: Final = (("TCP", DELIVERY_PORT), ("UDP", 53))
-"""The protocols and ports that a sidecar must reach: a store node, and DNS to resolve its name."""
 
 
 def network(facts: Facts) -> Iterator[Finding]:
@@ -70,3 +68,8 @@ def blocking_policy(policies: Sequence[Any], pod: Any, store_namespace: str) -> 
     """
     found = egress.obstacle(policies, pod, egress.Destination(store_namespace))
     return found.policy if found and found.is_certain else ""
+
+
+# Released names, which raftsafe itself no longer uses.
+REQUIRED_EGRESS: Final = (("TCP", DELIVERY_PORT), ("UDP", 53))
+"""The protocols and ports that a sidecar must reach: a store node, and DNS to resolve its name."""

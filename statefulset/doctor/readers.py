@@ -30,6 +30,7 @@ def readers(facts: Facts, installed: Installed) -> Iterator[Finding]:
         yield Finding("readers", "ok", "pods that replace Secrets get only the secrets that they ask for")
 
 
+# Released names, which raftsafe itself no longer uses.
 def only_in(namespace: str, facts: Facts) -> Facts:
     """Leave out the readers of other namespaces."""
     if isinstance(facts.installed, Unknown) or isinstance(facts.installed.readers, Unknown):

@@ -48,10 +48,6 @@ TOKEN_SECONDS: Final = 3600
 server, and expire sooner during its outages: a token may have only 20 % of its lifetime left when one begins. On
 Kubernetes 1.34, sidecars with revoked tokens of 600 s and 1,200 s reconnected 26 s and 58 s after the renewal was due.
 """
-# Released names. They describe the startup probe that the sidecars of 0.6.0 and earlier have.
-PROBE_WAIT_SECONDS: Final = 5
-STARTUP_TIMEOUT_SECONDS: Final = 3600
-PROBE_TIMEOUT_SECONDS: Final = 60
 _INIT_DEADLINE_SECONDS: Final = 365 * 86_400
 """The longest wait that every sidecar image accepts. An init container that gave up would fail its Job, or be restarted
 only after a back-off, whereas the kubelet waits for a Secret.
@@ -337,3 +333,10 @@ def set_metadata(pod: Pod, section: str, wanted: Mapping[str, str]) -> list[Oper
         for key, value in wanted.items()
         if present.get(key) != value
     ]
+
+
+# Released names, which raftsafe itself no longer uses.
+# These describe the startup probe that the sidecars of 0.6.0 and earlier have.
+PROBE_WAIT_SECONDS: Final = 5
+STARTUP_TIMEOUT_SECONDS: Final = 3600
+PROBE_TIMEOUT_SECONDS: Final = 60

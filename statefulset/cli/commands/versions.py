@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 MAX_NAMES_SHOWN = 5
 """The number of pods or reasons that are named for a version. --json has all of them."""
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
-CANARY_ONLY_MARKS: Final = way_back.CANARY_ONLY_MARKS
-"""Marks of versions that never passed their canary."""
 
 
 @parsing.command()
@@ -360,3 +358,8 @@ def _restores_same_value(secret_history: History, target: int) -> bool:
     if _has_running_canary(secret_history):
         return False
     return any(version.version == target and version.repeated for version in secret_history.versions)
+
+
+# Released names, which raftsafe itself no longer uses.
+CANARY_ONLY_MARKS: Final = way_back.CANARY_ONLY_MARKS
+"""Marks of versions that never passed their canary."""

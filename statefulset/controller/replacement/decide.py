@@ -387,5 +387,5 @@ def _keep_clear(facts: Facts, current: Replacement) -> frozenset[str]:
     return frozenset(other.name for other in others if other.machine)
 
 
-# Released names. raftsafe itself no longer uses them.
+# Released names, which raftsafe itself no longer uses.
 CORDONED: Final = _sentences.CORDONED

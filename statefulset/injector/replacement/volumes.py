@@ -49,11 +49,6 @@ def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, V
     return found
 
 
-def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
-    """Yield each mount of a volume, with its container."""
-    yield from mounts_by_volume(pod).get(volume, ())
-
-
 def mounts_by_volume(pod: Pod) -> dict[str, _Mounts]:
     """Return the mounts of each volume that has any, with their containers."""
     found: dict[str, _Mounts] = {}
@@ -225,3 +220,9 @@ def restore(name: str, volume: Volume) -> Document:
         for source in volume.sources
     ]
     return {"name": name, "projected": {"defaultMode": volume.sources[0].mode, "sources": projections}}
+
+
+# Released names, which raftsafe itself no longer uses.
+def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
+    """Yield each mount of a volume, with its container."""
+    yield from mounts_by_volume(pod).get(volume, ())
