@@ -74,6 +74,8 @@ class CanaryStory:
             lines += self._conclude(rollout, [stage for key, stage in self._stages.items() if key not in stages])
             lines += (line for stage in stages.values() for line in stage.lines)
             self._stages = stages
+        elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
+            lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
             news = [_Line(summary, summary)]
@@ -119,6 +121,12 @@ class CanaryStory:
         earlier = self._earlier.union(*(each.pods for key, each in self._stages.items() if key != canary.wave))
         wave = _wave(rollout, canary, earlier)
         return {canary.wave: wave} if wave.lines else {}
+
+
+def _is_choosing_first_pod(rollout: Rollout, canary: Canary) -> bool:
+    """Return whether the canary has yet to begin, as while the pods connect to a store node that has just started."""
+    has_begun = canary.pod or canary.is_replacing_pods or rollout.has_passed_a_stage
+    return not (has_begun or rollout.waiting or canaries.describe_later_start(canary))
 
 
 def _wave(rollout: Rollout, canary: Canary, earlier: set[str]) -> _Stage:

@@ -114,6 +114,7 @@ def test_restarted_pods_get_one_line_for_each_stage(wait):
         0,
         [
             "following the canary of shop/db version 2",
+            "waiting for a pod that can go first, which usually takes up to 20 s",
             "first pod: replacing shop/web-a with a pod that tries it",
             "first pod: shop/web-d is starting",
             "first pod: shop/web-d is Ready, and must stay healthy for about 90 s",
@@ -166,6 +167,15 @@ def test_nothing_is_said_to_pass_without_proof(wait, polls, outcome):
 def test_earlier_first_pod_is_not_taken_for_the_one_that_starts(wait):
     admitted = running([*KEPT, new("web-d")], "pending", first_pods=[{"workload": WEB}], since_ms=1)
     assert "is starting" not in "".join(wait([admitted], "--wait", "--timeout", "5")[1])
+
+
+@pytest.mark.parametrize(
+    "poll",
+    [running(KEPT, passed=True), running(KEPT, pod="shop/web-a"), running(KEPT, not_before_ms=2**42), FIRST_POD[1]],
+    ids=["one has passed", "one was chosen", "starts later", "one is replaced"],
+)
+def test_first_pod_is_awaited_only_while_it_is_being_chosen(wait, poll):
+    assert "can go first" not in "".join(wait([poll], "--wait", "--timeout", "5")[1])
 
 
 def test_only_a_long_wait_for_a_pod_is_explained(wait):
