@@ -45,8 +45,11 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     or a Kubernetes node are named, because they may still run.
     """
     with options.client(timeout) as client:
-        answer = client.get(routes.HISTORY, name, queries.HistoryQuery(consistency=options.consistency(local)))
+        query = queries.HistoryQuery(consistency=options.consistency(local))
+        answer = client.get(routes.HISTORY, name, query)
         usage = _find_holders(client, answer.data, as_json) if pods else None
+        if usage is not None and usage.newest > answer.data.versions[0].version:
+            answer = client.get(routes.HISTORY, name, query)  # a write or an undo came between, and its pods need a row
         # Mention NotReady Kubernetes nodes only if no pod on such a node is named already.
         not_ready_nodes = _not_ready_nodes(client) if usage is not None and not usage.stranded and not as_json else []
     versions = answer.data.versions

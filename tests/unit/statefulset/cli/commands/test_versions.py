@@ -11,8 +11,11 @@ import sys
 import time
 
 import pytest
+from click.testing import CliRunner
 
 from sidecar.wire.messages import Report
+from statefulset.cli.commands import versions
+from statefulset.client import rollouts
 
 pytestmark = pytest.mark.slow
 
@@ -219,6 +222,22 @@ def test_history_names_pods_with_an_older_version(safe, server):
     data = json.loads(safe("history", "a/b", "--pods", "--json").text)
     assert [one["pods"] for one in data["versions"]] == [["payments/api-0"], []]
     assert data["older"] == {"may_go": True, "since_ms": 1_700_000_000_000, "needed": [], "unknown": []}
+
+
+def test_history_lists_the_pods_of_a_version_that_is_written_meanwhile(safe, server, monkeypatch):
+    safe("put", "a/b", "--for", "payments/api", stdin=b"1")
+    ask = rollouts.ask
+
+    def ask_after_a_write(client, name):
+        monkeypatch.setattr(rollouts, "ask", ask)
+        safe("put", "a/b", stdin=b"2")
+        server.node.sidecars.add("api-0", {"a/b": 2}, index=9, report=Report(told=9))
+        return ask(client, name)
+
+    monkeypatch.setattr(rollouts, "ask", ask_after_a_write)
+    done = CliRunner().invoke(versions.history, ["a/b", "--pods"], env=safe.env, catch_exceptions=False)
+    newest = done.output.splitlines()[1]
+    assert newest.startswith("2 ") and newest.endswith("1: payments/api-0"), done.output
 
 
 def test_list_filters_by_workload(safe):
