@@ -21,7 +21,7 @@ from sidecar.wire import reasons
 from statefulset import installation, output
 from statefulset.cli import answers, canary_advice
 from statefulset.cli.canary_advice import Advice, ClusterView, PodDetails
-from statefulset.client import evidence, rollouts, whole_restarts
+from statefulset.client import canaries, evidence, rollouts, whole_restarts
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout
 from statefulset.client.together import BackgroundCall
@@ -78,13 +78,16 @@ def note_applied(client: Client, names: Sequence[str], consumers: Mapping[str, C
         output.note(f"{concerned}: {warning}" if len(names) > 1 else warning)
 
 
-def _describe_plan(advice: Advice, with_first_pod: int) -> str:
+def _describe_plan(advice: Advice, rollout: Rollout, with_first_pod: int) -> str:
     """Describe the steps of the canary; "" if no pod gets the value during it.
 
     `with_first_pod` is the number of workloads in which one pod goes first.
     """
     first = "one running pod gets it" if advice.restarts else "its only pod gets it"
     waves = {0: "", 1: first, 2: "one pod gets it first, then the other"}.get(advice.wave_pods, answers.CANARY_WAVES)
+    members = sum(map(canaries.is_in_wave, rollout.counted))
+    if rollout.canary is not None and members > 1:  # it has taken over the pods of a canary that was running
+        waves = f"{members} pods get it at once, because the canary is in wave {rollout.canary.wave}"
     restarts = {0: "", 1: RESTART_PLAN}.get(advice.restarted_workloads, f"{RESTART_PLAN} first, then the rest")
     if with_first_pod and advice.restarts:
         others = ", then one of each other workload" if with_first_pod > 1 else ""
@@ -115,7 +118,7 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
         cluster = cluster_request.result_by(deadline, cluster)
     listed = known or consumers.result_by(deadline, Consumers(error=why))
     advice = canary_advice.advise(rollout, cluster, listed)
-    return _Notes(_describe_plan(advice, len(whole_restarts.with_first_pod(listed))), advice.warnings)
+    return _Notes(_describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed))), advice.warnings)
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:

@@ -43,6 +43,23 @@ def test_json_counts_pods_outside_the_canary_as_current_but_is_not_complete(safe
     assert [pod["pod"] for pod in status["pods"] if pod["version"] == status["version"]] == ["api-0"]
 
 
+def test_put_that_takes_over_the_second_wave_does_not_promise_one_pod(safe, tried):
+    from node.store import commands
+    from node.store.canary import POD_NUMBERS
+    from node.store.command_bytes import encode
+
+    store, sidecars = tried.node.store, tried.node.sidecars
+    sidecars.all.clear()
+    for pod in ("api-0", "api-1"):
+        sidecars.add(pod, {"payments/db": 2}, verifies=True)
+    origin = {"rid": b"b" * 16, "t": 1, "actor": "node safe-0", "name": "payments/db"}
+    second = commands.Admit(**origin, index=store.get("payments/db").index, wave=2, bound=POD_NUMBERS)
+    tried.node.raft.index += 1
+    store.apply(tried.node.raft.index, encode(second, store.level))
+    said = safe("put", "payments/db", "--canary", stdin=b"three").error
+    assert "2 pods get it at once, because the canary is in wave 2" in said and "one pod gets it" not in said, said
+
+
 def test_rollout_status_shows_canary_pods_and_their_health(safe, tried):
     says(tried)
     result = safe("rollout", "status", "payments/db")
