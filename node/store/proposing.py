@@ -45,7 +45,7 @@ def promotion(record: Record, origin: c.Origin, if_version: int | None, level: i
     if if_version not in (None, version):
         raise Rejected(f"{name} has version {version}, not {if_version}", code="conflict", hint="check it again")
     if canary is None:
-        hint = f"`safe history {name}` shows whether the last one passed or was undone"
+        hint = f"`safe history {name}` shows whether the last one was undone"
         raise Rejected(f"{name} has no canary in progress", code="conflict", hint=hint)
     if not record.attributes.is_within_window(c.time_ms(origin)):
         message = f"version {version} of {name} is outside its validity window, so all pods would lose the secret"

@@ -149,4 +149,4 @@ def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> 
 
 def describe_untried(version: int) -> str:
     promoted = ", or it was promoted before one had" if version > 1 else ""
-    return f"version {version} goes to all pods without a canary, because no pod could test it first{promoted}"
+    return f"version {version} goes to all pods untested, because no pod could test it first{promoted}"

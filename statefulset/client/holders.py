@@ -258,7 +258,8 @@ def _record_notification_state(result: Holders, name: str, receipt: Sidecar | No
     if receipt is None or receipt.told is None:
         result.unknown.append(f"whether the application of {name} was notified: its sidecar does not report it")
     elif why := receipt.unwell or receipt.notify:  # a pod that waits for a restart is healthy, but has the old values
-        result.needed.append(f"the application of {name} does not use version {result.newest}: {why}")
+        state = "is unhealthy with" if receipt.unwell else "does not use"
+        result.needed.append(f"the application of {name} {state} version {result.newest}: {why}")
     elif receipt.told < receipt.index:
         pending = "its notification or health check is pending"
         result.needed.append(f"{name} has not confirmed version {result.newest} yet: {pending}")

@@ -34,7 +34,7 @@ def test_old_value_can_be_retired_when_all_pods_are_updated_and_notified():
     [
         ([pod(version=1)], [sidecar()], "a/p has version 1"),
         ([pod()], [sidecar(told=8)], "a/p has not confirmed version 2 yet: its notification or health check"),
-        ([pod()], [sidecar(unwell="the answer was 503")], "does not use version 2: the answer was 503"),
+        ([pod()], [sidecar(unwell="the answer was 503")], "is unhealthy with version 2: the answer was 503"),
         ([pod()], [sidecar(notify=RESTART_DUE)], f"does not use version 2: {RESTART_DUE}"),
     ],
 )

@@ -97,7 +97,7 @@ def test_a_version_that_no_pod_could_try_is_an_event_in_its_namespace(api, admit
     admit(4, untried=untried)
     events.reconcile()
     events.reconcile()
-    message = "shop/db: version 2 goes to all pods without a canary, because no pod could test it first"
+    message = "shop/db: version 2 goes to all pods untested, because no pod could test it first"
     message += ", or it was promoted before one had"
     assert said(api) == [("Warning", "CanaryUntried", message)] * untried and api.cluster.denied == []
 
