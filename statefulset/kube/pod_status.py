@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from node.model._timestamps import milliseconds
+from sidecar.wire._sentences import HINT, LAST_AUDIT_LINES, NODE_ERROR
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""
@@ -112,15 +113,13 @@ def _cause(log: Sequence[str]) -> str:
     error is the line before it. Audit lines go to another stream and can appear anywhere, so they are skipped. So is
     the remark at exit that the last audit lines could not be written.
     """
-    lines = [line for line in log if line.strip() and not _AUDIT.search(line) and "last audit lines" not in line]
+    lines = [line for line in log if line.strip() and not _AUDIT.search(line) and LAST_AUDIT_LINES not in line]
     error_index = max(
-        (index for index, line in enumerate(lines) if line.startswith("safe-node: ")), default=len(lines) - 1
+        (index for index, line in enumerate(lines) if line.startswith(NODE_ERROR)), default=len(lines) - 1
     )
-    if error_index > 0 and "hint: " in lines[error_index]:
+    if error_index > 0 and HINT in lines[error_index]:
         error_index -= 1
-    hint = "".join(
-        line[line.index("hint: ") :] for line in lines[error_index + 1 : error_index + 2] if "hint: " in line
-    )
+    hint = "".join(line[line.index(HINT) :] for line in lines[error_index + 1 : error_index + 2] if HINT in line)
     return " ".join([*lines[error_index : error_index + 1], hint]).strip()
 
 
