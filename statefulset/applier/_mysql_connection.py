@@ -87,7 +87,8 @@ class Connection:
             return _other_failure(error, f"cannot {action}")
         if "SYSTEM_USER" in str(error):
             needs = "GRANT SYSTEM_USER ON *.* TO ACCOUNT"
-        hint = needs.replace(" TO ACCOUNT", f" TO {self._secret.own.user}")
+        user = self._secret.own.user
+        hint = needs.replace(" TO ACCOUNT", f" TO {user if user.isidentifier() else accounts.literal(user)}")
         return NotAppliedError(Code.RIGHTS, f"the applier may not {action}", hint)
 
     def accounts(self, is_managed: Callable[[str], bool]) -> list[Account]:

@@ -90,6 +90,16 @@ def test_account_keeps_its_plugin_and_no_login_of_the_applier_counts_against_it(
     assert plugin in shown and "billing" in shown and "FAILED_LOGIN_ATTEMPTS 1" in shown
 
 
+def test_statement_in_the_log_grants_the_right_to_an_applier_whose_name_needs_quotes(app, database):
+    database.admin(f"REVOKE CREATE USER ON *.* FROM {app.own_user}; RENAME USER {app.own_user} TO `billing-applier`")
+    app.own_user = "billing-applier"
+    with app.applier() as applier:
+        app.write(applier, app.original)
+        applier.refuses("rights")
+        database.admin(applier.said.rpartition("; ")[2])
+        applier.passes()
+
+
 def test_user_whose_second_password_is_anothers_is_not_taken_over(app, database):
     database.admin(f"ALTER USER `{app.user}` IDENTIFIED BY 'of the reports' RETAIN CURRENT PASSWORD")
     with app.applier() as applier:
