@@ -89,6 +89,7 @@ class _Redis:
         self._client, self._host, self._secret, self._settings = client, host, secret, settings
         self._hashes: frozenset[str] = frozenset()
         self._has_modules = False
+        self._lacks_acl_file = False
         self._forgets = False
         """0.7.0 has taken over a server with modules and no ACL file. Its rotations go on, and are not saved."""
 
@@ -152,7 +153,8 @@ class _Redis:
         has_marker = self._describe(self._secret.prefix) is not None
         if has_marker:
             self._allow_itself_to_see_replicas()
-            self._forgets = self._has_modules and self._ask("CONFIG GET", "aclfile") == [b"aclfile", b""]
+            self._lacks_acl_file = self._ask("CONFIG GET", "aclfile") == [b"aclfile", b""]
+            self._forgets = self._has_modules and self._lacks_acl_file
         # No applier sets that flag, so it counts as older than any password. So does what a restart brings back.
         older = {_ANY_PASSWORD, *(self._hashes if self._forgets else ())}
         return Survey(
@@ -176,6 +178,11 @@ class _Redis:
     def _warnings(self) -> Iterator[str]:
         if self._forgets:
             yield f"the server has modules, so a restart loses new passwords until the next check; {_NEEDS_ACL_FILE}"
+        elif self._lacks_acl_file:  # no command shows where a user was defined, and not saving would lose logins
+            yield (
+                "the server has no aclfile, so all users are saved in its configuration file; before it restarts, "
+                "remove each user from its arguments and included files, or Redis 7 and later will not start"
+            )
         if self._replication_hash() or self._serves_as_user("TYPE", "replica"):
             yield "a replica has the application's user, and fails when it reconnects with a retired password"
 

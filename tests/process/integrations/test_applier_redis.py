@@ -34,6 +34,7 @@ def test_restart_does_not_bring_the_original_password_back(user, tmp_path):
         with database.running():
             database.admin(OLD_RULES)
             assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, "new")) == (204, 204), applier.log
+            assert ("warning" in applier.log) == (user == "default")  # the other has an ACL file
         with database.running():
             assert database.visit(user, "new") and not database.visit(user, ORIGINAL_PASSWORD)
             database.admin("ACL SETUSER applier -acl|save -config|rewrite")
@@ -159,3 +160,15 @@ def test_sentinel_is_named_as_a_host_and_as_a_client(tmp_path):
         with without_sidecar("own", REDIS_HOSTS=f"{HOST}:{port},{HOST}:{database.port}") as applier:
             assert apply(applier, ORIGINAL_PASSWORD) == 503
     assert "settings: this is a Sentinel" in applier.said and "takeover: a replica or its monitor" in applier.said
+
+
+def test_log_tells_how_to_keep_a_rewritten_server_able_to_start(tmp_path):
+    """No command shows where a user was defined, so the applier cannot refuse only this server."""
+    database = Redis(tmp_path, "default", ["--user", "reports", "on", ">reports", "+ping"])
+    with without_sidecar("own", **database.variables) as applier, database.running():
+        database.admin(OLD_RULES)
+        assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, "new"), applier.call()) == (204, 204, 204)
+        assert applier.log.count("remove each user from its arguments and included files") == 1
+    database.options = []
+    with database.running():
+        assert database.visit("default", "new") and "user reports on" in database.admin("ACL LIST")
