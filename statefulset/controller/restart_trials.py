@@ -148,13 +148,18 @@ class CanaryRestarts:
                     for pod in pods
                     if not self._delete_if_stuck(namespace, workload, pod, receipts[pod["name"]], secret, canary)
                 ]
-            # If the secret was deleted before the canary, the old pods lack what a new one gets.
-            obstacles = [restart_plan.cannot_start(receipts[pod["name"]]) for pod in pods if not canary.absent]
+            judged = [] if self._may_supply_what_is_missing(secret, canary, skipped_as) else pods
+            obstacles = [restart_plan.cannot_start(receipts[pod["name"]]) for pod in judged]
             prevented = self._steps.is_prevented(namespace, workload, pods, max(obstacles, default=""))
             if workload[0] in WORKLOADS and (document := self._steps.read(namespace, workload, pods)) is not None:
                 replaceable = [] if prevented else self._steps.replaceable(namespace, workload, document, pods)
                 has_new_pods = any(pod["name"] in started for pod in owned)
                 yield Candidate(workload, document, replaceable, has_new_pods, skipped_as)
+
+    def _may_supply_what_is_missing(self, secret: str, canary: Canary, skipped_as: str) -> bool:
+        """Return whether a new pod may get what a workload's pods lack: a deleted secret, or a field that is added."""
+        is_down = skipped_as == "unhealthy"
+        return canary.absent or (is_down and self._versions.added_fields_ms(secret, canary) is not None)
 
     def _workloads_of(
         self, namespace: Namespace, accounts: Set[str], trial: SecretVersion

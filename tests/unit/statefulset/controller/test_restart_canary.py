@@ -411,6 +411,18 @@ def test_undo_removes_the_first_pod_of_a_release_that_needs_the_field(api, serve
     assert (web.pods(), web.restarted) == (["web-0"], None)
 
 
+@pytest.mark.parametrize("has_other", [False, True])
+def test_workload_that_is_down_for_want_of_the_field_goes_first_if_alone(
+    api, server, start_control, put, admit, has_other
+):
+    web = Workload(api, server)
+    add_field_for_release(web, put)
+    other = Workload(api, server, name="other") if has_other else None
+    admit(1, account="shop/web", restart_stage="first", skipped=(("shop/Deployment/web", "unhealthy"),))
+    start_control().reconcile()
+    assert (bool(web.restarted), bool(other and other.restarted)) == (not has_other, has_other)
+
+
 def test_ready_pod_that_cannot_render_still_prevents_the_restart(api, server, start_control, put, admit):
     web = Workload(api, server)
     add_field_for_release(web, put, ready=True)
