@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 _TIMEOUT_SECONDS: Final = 5.0
+_SECRET_USERS_TIMEOUT_SECONDS: Final = 30.0
+"""That lookup loads doctor's checks and lists every kind of workload, and the user needs it before a login ends."""
 
 
 def warn_of_reverts(
@@ -117,7 +119,7 @@ def warn_of_secret_users(client: Client, names: Collection[str], *, has_applier:
     if names and has_applier and client.connection.tunnel is None:
         output.note(f"note: it is unknown whether {question}: the store is not reached through a kubeconfig")
     elif names:
-        _note(client, find, question)
+        _note(client, find, question, _SECRET_USERS_TIMEOUT_SECONDS)
 
 
 def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict]) -> None:
@@ -139,7 +141,9 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
         _note(client, find, "its pods request these secrets")
 
 
-def _note(client: Client, find: Callable[[Tunnel], Iterable[str]], question: str) -> None:
+def _note(
+    client: Client, find: Callable[[Tunnel], Iterable[str]], question: str, seconds: float = _TIMEOUT_SECONDS
+) -> None:
     """Print the lines that `find` yields in time. If it does not finish, say that the `question` is open."""
     if (tunnel := client.connection.tunnel) is None:
         return
@@ -152,7 +156,7 @@ def _note(client: Client, find: Callable[[Tunnel], Iterable[str]], question: str
             return str(error)
         return ""
 
-    failure = BackgroundCall(collect).result_by(time.monotonic() + _TIMEOUT_SECONDS, "the lookup timed out")
+    failure = BackgroundCall(collect).result_by(time.monotonic() + seconds, "the lookup timed out")
     for line in tuple(lines):
         output.note(line)
     if failure:

@@ -76,11 +76,7 @@ class Takeover(Shop):
         self.wait("doctor names only the database", lambda: self._needing_the_secret() == {"database"})
 
     def _set_schedule(self) -> None:
-        """On a busy host, the command can say that its lookup has timed out. A user then repeats it."""
         said = self.type(f"{self.schedule_command().rstrip()} --remove url")
-        for _ in range(3):
-            if "it is unknown whether a workload still uses" in said:
-                said = self.type(self.schedule_command())
         require("a rotation of" not in said, f"a login is reported to be at risk: {said}")
         require(f"is still used by StatefulSet {self.namespace}/database" in said, f"step 4 names no workload: {said}")
 

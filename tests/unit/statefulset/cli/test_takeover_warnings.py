@@ -7,6 +7,7 @@ import os
 import pty
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -179,6 +180,17 @@ def test_failed_lookup_of_those_users_is_reported(run, api, monkeypatch, status)
 
     monkeypatch.setattr(api.cluster, "list", refusing)
     assert f"unknown whether a workload still uses the Kubernetes Secret {NAME}" in run("patch", NAME, *settings())
+
+
+@pytest.mark.slow
+def test_lookup_of_those_users_outlasts_a_slow_cluster(run, api, monkeypatch):  # noqa: F811
+    def slow(group, plural, *rest, listed=api.cluster.list, **more):
+        time.sleep(6 if plural == "cronjobs" else 0)
+        return listed(group, plural, *rest, **more)
+
+    placed(api.cluster, cron_job("report", "first"))
+    monkeypatch.setattr(api.cluster, "list", slow)
+    assert "is still used by CronJob shop/report" in run("patch", NAME, *settings())
 
 
 def test_lookup_without_a_kubeconfig_is_reported(run, server, make_safe):
