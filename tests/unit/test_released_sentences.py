@@ -90,10 +90,12 @@ def test_an_old_node_has_sent_the_words(words: str) -> None:
 def test_no_other_file_spells_a_sentence() -> None:
     """Shorter entries, such as "timed out", also occur in messages that no program reads."""
     sentences = {words for words in ENTRIES.values() if isinstance(words, str) and len(words.split()) > 4}
-    patterns = [argument for words in sentences for argument in ("-e", words)]
     copies = set()
-    for path in git("grep", "-lF", *patterns, "--", "node/*.py", "sidecar/*.py", "statefulset/*.py").split():
-        tree = ast.parse((builds.ROOT / path).read_text("utf-8"))
+    for file in (file for top in ("node", "sidecar", "statefulset") for file in (builds.ROOT / top).rglob("*.py")):
+        path, source = str(file.relative_to(builds.ROOT)), file.read_text("utf-8")
+        if not any(words in source for words in sentences):
+            continue
+        tree = ast.parse(source)
         docstrings = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
         texts = [str(n.value) for n in ast.walk(tree) if isinstance(n, ast.Constant) and n not in docstrings]
         copies |= {(path, words) for words in sentences for text in texts if words in text}

@@ -94,7 +94,7 @@ ALLOWED = {
     ("cli/backup_file.py", "fdopen"): "for writing",
     ("cli/input/prompt.py", "os.read"): "the terminal, up to LIMIT",
     ("applier/secret.py", "read_bytes"): "the files that the sidecar has written",
-    ("applier/mysql.py", "cafile"): "a regular file in the applier's own pod",
+    ("applier/_mysql_connection.py", "cafile"): "a regular file in the applier's own pod",
     ("client/discovery.py", "open"): "a folder, to test its lock",
     ("client/links.py", "cafile"): "a regular file that the reader has measured",
     ("kube/endpoint.py", "load_verify_locations"): "from memory",

@@ -151,6 +151,7 @@ def test_restore_says_which_recovery_key_protects_later_backups(safe, saved, tmp
     assert f"this store's recovery key {key_id}" in safe(*restore).error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_canary", [False, True])
 def test_restores_of_the_same_value_keep_the_last_different_one(safe, server, saved, tmp_path, in_canary):
     safe("put", "a/b", stdin=b"newer")
