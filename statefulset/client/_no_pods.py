@@ -11,13 +11,17 @@ from collections.abc import Sequence
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS
-from statefulset.client.merge import Rollout
+from statefulset.client.merge import Rollout, full_name
 
 
 def with_unstarted(rollout: Rollout, consumers: Consumers) -> Rollout:
-    """Add the pods and workloads that ask for the secret and have not started, unless another pod has started."""
+    """Add the pods and workloads that ask for the secret and have not started, unless a pod has started or has it.
+
+    A pod that has the secret may stay Pending for reasons of its own, such as an init container or an image.
+    """
+    served = {full_name(pod) for pod in rollout.counted if pod.connected and not pod.reason}
     present = [each for each in consumers.consumers if not (each.leaving or each.unnamed)]
-    if any(each.pod and not each.pending for each in present):
+    if any(each.pod and (not each.pending or _name(each) in served) for each in present):
         return rollout
     # The pod of a Job may wait for its turn for any time, and reads the newest version when it starts.
     waiting = (each for each in present if each.pending and each.kind not in JOB_KINDS)

@@ -43,14 +43,15 @@ def test_refused_pod_beside_a_running_one_is_only_shown(safe, cluster):
     assert done.code == 0 and "not granted (not waited for)" in done.text
 
 
-@pytest.mark.parametrize("is_connected", [True, False])
-def test_only_pod_is_stuck_in_init(safe, cluster, is_connected):
+def test_only_pod_is_stuck_in_init_until_it_gets_the_secret(safe, cluster):
     cluster.add(ready=False)
     cluster.lists["pods"][0]["status"]["phase"] = "Pending"
-    if not is_connected:
-        cluster.node.sidecars.all.clear()
+    receipt = cluster.node.sidecars.all.pop()
     done = status(safe)
     assert done.code == 3 and "waiting for the start of payments/web-0" in done.text
+    cluster.node.sidecars.all.append(receipt)
+    assert status(safe).code == 0
+    cluster.node.sidecars.all.clear()
     cluster.add()
     assert status(safe).code == 0
 
