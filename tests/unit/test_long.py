@@ -10,7 +10,6 @@ from ..long import results
 from ..long.__main__ import main
 from ..long.suites import Suite
 
-pytest.importorskip("tox")
 pytestmark = [pytest.mark.slow, pytest.mark.nightly]
 
 TOX = """
@@ -25,6 +24,7 @@ SUITES = (Suite("first"), Suite("search", "{seeds}", seeds=30))
 
 
 def test_it_continues_with_what_has_not_passed_on_this_commit(tmp_path, capsys):
+    pytest.importorskip("tox")
     root, file = tmp_path / "checkout", tmp_path / "results" / "results.jsonl"
 
     def commit(text):
