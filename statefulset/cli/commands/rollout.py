@@ -328,8 +328,9 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          and a canary that no pod could try.
       1  No pod gets the version: it has expired or is deleted, its canary
          was undone, or the only pods that ask for it are not granted it.
-      3  Not all pods have it yet, none has started, it waits for its
-         applier or for a restart, or the pods could not all be listed.
+      3  Not all pods have it yet, a workload asks for it and no pod has it,
+         it waits for its applier or for a restart, or the pods could not
+         all be listed.
     """
     from statefulset.cli._canary_story import CanaryStory
     from statefulset.client import gather_crashes
