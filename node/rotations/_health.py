@@ -80,7 +80,7 @@ class Health:
         return self.leaving or (self.containers_ready and not self.ready)
 
 
-def of(pod: Pod) -> Health | None:
+def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
     """Summarize the status of a pod's application containers. Return None if it has no status."""
     if (status := pod.status) == Status():
         return None
@@ -110,7 +110,7 @@ def of(pod: Pod) -> Health | None:
         last_crash=last_crash,
         startup_seconds=_startup_seconds(states, changed_ms) if ready else None,
         has_readiness_probe=any(container.readiness_probe for container in containers),
-        detection_seconds=probe_times(pod).after_change,
+        detection_seconds=probes.after_change,
         allowed_startup_seconds=max(map(_allowed_startup_seconds, containers), default=0.0),
         is_starting=not (containers_ready or crashes or _changed_while_running(states, changed_ms)),
         finished=status.has_ended,

@@ -267,13 +267,13 @@ class Census:
             return known
 
     def _with_details(self, known: Pod, pod: _pod.Pod) -> Pod:
-        metadata, labels = pod.metadata, pod.metadata.labels
+        metadata, labels, probes = pod.metadata, pod.metadata.labels, _health.probe_times(pod)
         parsed = _ParsedPod(*known)._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
             workload=_short_name(metadata.restartable_workload),
-            status=_health.of(pod),
+            status=_health.of(pod, probes),
             notify_kind=weight.shortened(pods.notify_kind(pod, self._store)),
             owner=_short_name(metadata.controller),
             has_probe=pods.has_probe(pod),
@@ -284,5 +284,5 @@ class Census:
             has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
-        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), _health.probe_times(pod)
+        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), probes
         return parsed

@@ -69,7 +69,8 @@ def workload(metadata: Object) -> str:
 
 def parse(pod: Object) -> PodStatus | None:
     """Summarize the status of a Pod object's application containers. Return None if the object has no status."""
-    if (health := _health.of(_pod.decode(pod))) is None:
+    decoded = _pod.decode(pod)
+    if (health := _health.of(decoded, _health.probe_times(decoded))) is None:
         return None
     status = _Parsed(*(getattr(health, name) for name in PodStatus._fields))
     status.is_sidecar_down = health.is_sidecar_down

@@ -87,12 +87,11 @@ def probe_times(namespace: Namespace) -> None:
     def look() -> bool:
         began = time.monotonic()
         for listed in namespace.get("pods")["items"]:
-            name, status = listed["metadata"]["name"], _health.of(decode(listed))
+            probes = _health.probe_times(decode(listed))
+            name, status = listed["metadata"]["name"], _health.of(decode(listed), probes)
             is_healthy = status is not None and status.ready and not status.crashes
             if status is not None and is_healthy and name not in measured:
-                derived = (
-                    _health.probe_times(decode(listed)).seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS
-                )
+                derived = probes.seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS
                 measured[name] = Measurement(began, derived)
             if (times := measured.get(name)) and times.shown is None:
                 if is_healthy:
