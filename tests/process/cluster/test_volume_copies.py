@@ -109,6 +109,7 @@ def test_the_newest_copy_refuses_to_join_a_store_that_went_on_without_it(backup:
     backup.restore()
 
     cluster.restart(older, leader)
+    cluster.wait_ready([older, leader])  # until then, one node can report that there is no quorum, which ends a put
     backup.write(11)
     cluster.restart(newest)
     assert backup.agreed_secrets() == backup.written[:25] + backup.written[35:]
