@@ -15,6 +15,7 @@ from statefulset.chart.write import write
 from statefulset.controller.restart_api import Namespace
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
+from statefulset.kube.errors import ForbiddenError
 
 from ...lab import host
 from ..upgrade import builds
@@ -49,6 +50,13 @@ def old_safe(plane):
     host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
     write(plane.folder / "new", manifests.Options(restart_workloads=True))
     return safe
+
+
+@pytest.fixture(autouse=True)
+def no_earlier_policies(plane):
+    """Those of a test that failed would answer in place of this test's."""
+    for plural in ("validatingadmissionpolicybindings", "validatingadmissionpolicies"):
+        assert plane.http.delete(f"{HOOKS}/{plural}").is_success
 
 
 class Installation:
@@ -93,6 +101,19 @@ class Installation:
 
         until(lambda: f"the store in namespace {self.namespace} needs it" in answer(), answer)
 
+    def wait_until_policies_work(self, release):
+        """The API server loads policies once a second. Until then, it can have one release's policy with the other's
+        binding, which denies every request that the policy matches."""
+        until(lambda: self.has_new_policies() == (release == "new"))
+        self.wait_until_crd_is_protected()
+        until(self.evicts, ignore=ForbiddenError)
+
+    def has_new_policies(self):
+        """Whether the API server has loaded the new policies, which need no label on an Eviction."""
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "absent"}}
+        control = {"Impersonate-User": f"system:serviceaccount:{self.namespace}:safe-control"}
+        return self.plane.http.post(f"{PODS}/absent/eviction", json=eviction, headers=control).status_code == 404
+
     def evicts(self):
         """Whether this release's safe-control can evict an injected pod."""
         metadata = {"generateName": "web-", "labels": {"raftsafe.io/injected": "true"}}
@@ -120,27 +141,17 @@ def test_the_upgrade_leaves_no_parameters_and_can_be_undone(plane, old_safe, too
     else:
         store.install(tool, "old")
     assert (store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")) == before
-    store.wait_until_crd_is_protected()
-    assert store.evicts()
+    store.wait_until_policies_work("old")
 
     store.install(tool, "new")
-    until(lambda: is_upgraded(store))
-    store.wait_until_crd_is_protected()
-    assert store.evicts()
+    store.wait_until_policies_work("new")
     if tool in host.HELM:
         store.helm(tool, "uninstall safe")
-        assert plane.http.delete(CRD).is_success
+        until(lambda: plane.http.delete(CRD).is_success)
     else:
         store.delete("new")
     assert store.specs("validatingadmissionpolicies") == store.specs("validatingadmissionpolicybindings") == []
     until(lambda: plane.http.get(CRD).status_code == 404)
-
-
-def is_upgraded(store):
-    """Whether the API server has loaded the new policies, which need no label on an Eviction."""
-    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "absent"}}
-    control = {"Impersonate-User": f"system:serviceaccount:{store.namespace}:safe-control"}
-    return store.plane.http.post(f"{PODS}/absent/eviction", json=eviction, headers=control).status_code == 404
 
 
 def test_the_crd_stays_until_the_last_store_is_gone(plane, old_safe):
