@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import os
 import random
 import re
@@ -63,7 +64,7 @@ def has_passed(last: Result | None, commits: Set[str], *, tenth: bool) -> bool:
 def run(suite: Suite, root: Path, folder: Path, *, tenth: bool) -> Result:
     """Run a suite in a new tox environment, with its output in a log."""
     commit, began = clean_commit(root), time.monotonic()
-    seeds = max(1, suite.seeds // 10) if tenth else suite.seeds
+    seeds = math.ceil(suite.seeds / 10) if tenth else suite.seeds
     arguments = suite.arguments.format(seed=random.randrange(10**9), seeds=seeds)
     log = folder / f"{suite.name}-{commit[:8]}-{time.strftime('%Y%m%dT%H%M%S')}.log"
     print(f"{time.strftime('%H:%M')} {suite.name}: {log}", flush=True)

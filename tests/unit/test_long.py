@@ -45,7 +45,8 @@ def test_it_continues_with_what_has_not_passed_on_this_commit(tmp_path, capsys):
     with file.open("a") as torn:
         torn.write('\n{"suite": "fir')
     assert run("--tenth", first=3) == (3, ["first"])
-    assert run() == (0, ["first", "search 30"])
+    assert run("--tenth") == (0, ["first"])
+    assert run() == (0, ["search 30"])
     assert run() == (0, []) and "skipped tests: 2" in capsys.readouterr().out
 
     commit("# a fix")
