@@ -32,8 +32,8 @@ class Pods:
         """Called after each change of a pod, so that it sees every state."""
         self._existing: dict[str, Pod] = {}
         """By UID."""
-        self._starts: dict[str, int] = {}
-        """By UID, also for deleted pods: 1 plus the restarts of its containers."""
+        self.history: dict[tuple[str, str, int], str] = {}
+        """A line for each created pod and each restart, by UID, container and number of the restart."""
         self._watch_error = ""
 
     @contextlib.contextmanager
@@ -63,8 +63,13 @@ class Pods:
     def _record(self, event: dict[str, Any]) -> None:
         pod = event["object"]
         uid, status = pod["metadata"]["uid"], pod["status"]
-        containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
-        self._starts[uid] = max(self._starts.get(uid, 0), 1 + sum(each["restartCount"] for each in containers))
+        subject = f"{time.strftime('%T')} {pod['metadata']['name']}"
+        self.history.setdefault((uid, "", 0), f"{subject} was created")
+        phase = "terminating" if "deletionTimestamp" in pod["metadata"] else status["phase"]
+        for container in (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())):
+            name, states = container["name"], (container["state"], container["lastState"])
+            for number in range(1, container["restartCount"] + 1):
+                self.history.setdefault((uid, name, number), f"{subject} ({phase}) restarted {name}: {states}")
         if event["type"] == "DELETED":
             self._existing.pop(uid, None)
         else:
@@ -73,7 +78,7 @@ class Pods:
     @property
     def starts(self) -> int:
         """How many pods were created and containers restarted so far."""
-        return sum(list(self._starts.values()))
+        return len(self.history)
 
     @property
     def existing(self) -> list[Pod]:

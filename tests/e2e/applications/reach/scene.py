@@ -111,11 +111,13 @@ class Scene:
 
     def report(self) -> str:
         """For whoever has only the output of a failed run."""
+        values = self.starts.latest()
+        history = [f"{line}; value: {values.get(uid, 'none')}" for (uid, *_), line in self.pods.history.copy().items()]
         try:
             events = self.kubectl("events").splitlines()
             ours = [
                 line for line in events if not any(f" {word} " in line for word in ("Pulled", "Created", "Started"))
             ]
-            return "\n".join([self.kubectl("get", "pods", "-o", "wide"), *(line[:300] for line in ours[-30:])])
+            return "\n".join([*history, self.kubectl("get", "pods", "-o", "wide"), *(line[:300] for line in ours)])
         except LabError as error:
             return str(error)
