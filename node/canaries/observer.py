@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import math
 from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final
@@ -19,6 +20,7 @@ from node.canaries.workloads import WorkloadLists, Workloads, compare
 from node.clock import Clock
 from node.delivery import policy
 from node.rotations.census import Census, Pod
+from node.store.canary import Canary
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
@@ -29,6 +31,8 @@ PAUSE_FACTOR: Final = 4
 QUIET_SECONDS: Final = 600.0
 """After this long without a change to its pods, a canary waits for a person or a date. The pause then grows too."""
 MAX_PAUSE_SECONDS: Final = 30.0
+MAX_VACANCY_PAUSE_SECONDS: Final = 5.0
+"""The limit while a first pod is expected. It waits only briefly for its admission (delivery/first_set.py)."""
 TIMEOUT_SECONDS: Final = 30.0
 """How long a list may take before the API server counts as unavailable."""
 DEFAULT_NAMESPACE: Final = "raftsafe"
@@ -49,9 +53,16 @@ class _Watch:
     """The last known state of each workload that asks for restarts, by namespace/Kind/name."""
     may_evict: dict[str, bool] = field(default_factory=dict)
     """Namespaces, and whether safe-control may evict pods there."""
-    due: float = 0.0
-    """When the next list may start, in monotonic seconds."""
+    began: float = -math.inf
+    """When the last list began, in monotonic seconds."""
+    pause_seconds: float = 0.0
+    """By how much a slow API server or a long quiet would delay the next list."""
     task: asyncio.Task[None] | None = None
+
+    def is_due(self, canary: Canary, now: float) -> bool:
+        has_vacancy = any(first.is_vacant for first in canary.first_pods)
+        pause_seconds = min(self.pause_seconds, MAX_VACANCY_PAUSE_SECONDS if has_vacancy else MAX_PAUSE_SECONDS)
+        return (self.task is None or self.task.done()) and now >= self.began + PAUSE_SECONDS + pause_seconds
 
 
 def _takes_part(record: Record, pod: Pod) -> bool:
@@ -85,7 +96,7 @@ class PodObserver:
             self.keep_only(self._watches.keys() - {record.name})
             watch = _Watch(record.trying.index, self._clock.now(), self._new_podless(record))
             self._watches[record.name] = watch
-        if (watch.task is None or watch.task.done()) and self._clock.now() >= watch.due:
+        if watch.is_due(record.trying, self._clock.now()):
             namespaces = {account.partition("/")[0] for account in candidates}
             watch.task = asyncio.create_task(self._refresh(watch, record, namespaces))
         return watch.listing
@@ -137,8 +148,8 @@ class PodObserver:
         if watch.listing.pods != pods_before or watch.listing.error:
             watch.changed_at = now
         busy_seconds = self._census.turns.listing_seconds - listing_seconds_before
-        pause = max(PAUSE_FACTOR * busy_seconds, (now - watch.changed_at - QUIET_SECONDS) / 10)
-        watch.due = began + PAUSE_SECONDS + min(MAX_PAUSE_SECONDS, pause)
+        watch.began = began
+        watch.pause_seconds = max(PAUSE_FACTOR * busy_seconds, (now - watch.changed_at - QUIET_SECONDS) / 10)
 
     async def _read_workloads(self, watch: _Watch, record: Record, pods: list[Pod], podless: Set[str]) -> Workloads:
         """Read the workloads whose pods may start with the version, and update `watch.replicas` while it is needed."""

@@ -197,6 +197,28 @@ def test_right_value_costs_one_more_pod_and_one_more_observation(kind: str) -> N
     assert 90 <= durations[0] - durations[1] <= 90 + 8 * STEP_SECONDS
 
 
+class SlowShop(Shop):
+    async def _list(self, method: str, path: str, most: int) -> tuple[int, dict[str, str], bytes]:
+        response = await super()._list(method, path, most)
+        self.now += 3
+        return response
+
+
+@pytest.mark.parametrize(("kind", "pending_seconds"), [(SlowShop, 0), (Shop, 1000)])
+@pytest.mark.parametrize("further_steps", range(11))
+def test_new_pod_is_admitted_while_it_waits(kind: type[Shop], pending_seconds: int, further_steps: int) -> None:
+    """The leader lists the pods less often if the API server is slow, or if nothing has changed for a long time."""
+    shop = kind()
+    web = Workload(shop, "web")
+    web.can_schedule = False
+    shop.begin()
+    shop.until(lambda: len(web.created) == 4)
+    shop.run(pending_seconds // STEP_SECONDS + further_steps)
+    web.can_schedule = True
+    shop.until(lambda: web.created[3].versions)
+    assert web.with_value == [web.created[3]]
+
+
 @pytest.mark.parametrize(("failing", "reached"), [("abc", [1, 0, 0]), ("c", [1, 1, 1])])
 def test_each_workload_tries_the_value_in_one_pod_after_the_first(failing: str, reached: list[int]) -> None:
     shop = Shop()
