@@ -87,8 +87,9 @@ def probe_times(namespace: Namespace) -> None:
     def look() -> bool:
         began = time.monotonic()
         for listed in namespace.get("pods")["items"]:
-            probes = _health.probe_times(decode(listed))
-            name, status = listed["metadata"]["name"], _health.of(decode(listed), probes)
+            decoded = decode(listed)
+            probes = _health.probe_times(decoded)
+            name, status = listed["metadata"]["name"], _health.of(decoded, probes)
             is_healthy = status is not None and status.ready and not status.crashes
             if status is not None and is_healthy and name not in measured:
                 derived = probes.seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS
