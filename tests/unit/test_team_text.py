@@ -282,6 +282,7 @@ def test_a_pod_that_a_store_node_cannot_read_still_counts_as_a_user_of_its_secre
 
 
 @with_any_text
+@example(texts={}, kind="Job")  # whose pod need not stay connected
 def test_doctor_completes_every_check_and_quotes_its_commands(texts, kind):
     api = ApiWithoutNetwork(texts, kind)
     pod = api.pods[0]
@@ -303,7 +304,7 @@ def test_doctor_completes_every_check_and_quotes_its_commands(texts, kind):
         not_injected=gather_pods.not_injected(api, "raftsafe"),
         failed_creations=[event_of(texts)],
         readers=unrequested.readers([pod], ""),
-        running_pods=[RunningPod.of(pod, "")],
+        running_pods=list(filter(None, [RunningPod.of(pod, "")])),
         safesecrets=[{"metadata": pod["metadata"], "status": {"conditions": [condition]}}],
     )
     applied = made(Secret, name="team/applied", applier="team/applier")
