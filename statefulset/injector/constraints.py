@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-from statefulset.injector import pods
+from statefulset.injector import _quota_scopes, pods
 from statefulset.injector.amounts import KINDS, SCALE, all_set, declared_amount, load, parse_amount, upper_bound
 from statefulset.injector.annotations import Options, parse_quantity
 from statefulset.injector.pods import Pod
@@ -108,13 +108,12 @@ class Constraints:
     def _quotas(self, policies: tuple[Mapping[str, Any], ...], counts_usage: bool) -> Iterator[tuple[str, int]]:
         """Yield "requests" or "limits", and the most that one pod may have, for each quota on this resource.
 
-        Scopes are not evaluated. A bound that is too low even without the sidecar is skipped: either its quota is for
-        other pods, or it rejects this one anyway.
+        A bound that is too low even without the sidecar is skipped, because it rejects the pod anyway.
         """
         # In a ResourceQuota, the bare name of a resource means the requests.
         keys = {self.resource: "requests", **{f"{kind}.{self.resource}": kind for kind in KINDS}}
         overhead = parse_amount(self.resource, (self._pod["spec"].get("overhead") or {}).get(self.resource)) or 0
-        for status in (policy.get("status") or {} for policy in policies):
+        for status in (policy.get("status") or {} for policy in policies if self._is_in_scope(policy)):
             for key in keys.keys() & (status.get("hard") or {}).keys():
                 taken = self._charged(keys[key], 0)
                 used = parse_amount(self.resource, (status.get("used") or {}).get(key)) or 0
@@ -122,6 +121,11 @@ class Constraints:
                     hard = upper_bound(self.resource, status["hard"][key], taken + unavailable)
                     if (bound := max(0, hard - unavailable)) >= taken:
                         yield keys[key], bound
+
+    def _is_in_scope(self, quota: Mapping[str, Any]) -> bool:
+        """A sidecar that takes anything puts even a BestEffort pod in the scope NotBestEffort."""
+        scopes = _quota_scopes.of(self._pod["spec"]) | {"NotBestEffort": ""}
+        return _quota_scopes.applies(quota.get("spec") or {}, scopes)
 
     def _total(self, kind: str, sidecar_amount: int) -> int:
         """Return the peak total of the pod's containers, including a sidecar with this amount."""

@@ -52,6 +52,7 @@ def cases(seed: int, count: int) -> Iterator[Case]:
     yield from _with_our_names()
     yield from _with_replaced_secrets()
     yield from _under_one_quota()
+    yield from _under_a_quota_with_a_scope()
     yield from _under_a_minimum_and_a_quota()
     dice = random.Random(seed)
     for _ in range(count):
@@ -103,6 +104,15 @@ def _under_one_quota() -> Iterator[Case]:
     for scope, left in itertools.product(("BestEffort", "NotBestEffort"), (0, 1)):
         quota = _quota({"pods": left}, 2, {"scopes": [scope]})
         yield Case(f"a quota on {scope} pods", _pod({"containers": [_container("web")]}), (quota,))
+
+
+def _under_a_quota_with_a_scope() -> Iterator[Case]:
+    """The ratio forbids a sidecar without a limit, so one that yielded would get too little memory."""
+    ratio = {"type": "Container", "default": quantities({"memory": 500}), "maxLimitRequestRatio": {"memory": "2"}}
+    pod = _pod({"containers": [_container("web", {"limits": quantities({"memory": 500})})]})
+    for scope in SCOPES:
+        policies = {"kind": "LimitRange", "spec": {"limits": [ratio]}}, _quota({"limits.memory": 504}, 1500, scope)
+        yield Case("a nearly full quota with a scope", pod, policies)
 
 
 def _under_a_minimum_and_a_quota() -> Iterator[Case]:

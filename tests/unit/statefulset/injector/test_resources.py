@@ -158,7 +158,35 @@ def test_sidecar_yields_to_what_a_quota_has_left_if_that_saves_the_pod(name, use
     assert ["nearly full" in each for each in warnings] == [True] * (found != ("5m", "250m", "32Mi", MEMORY))
 
 
-def test_full_quota_that_may_be_for_other_pods_does_not_cost_the_fit_to_a_limit_range():
+@pytest.mark.parametrize("status", [{"hard": "4Gi", "used": "3000Mi"}, {"hard": "1096Mi", "used": "0"}])
+@pytest.mark.parametrize(
+    ("scope", "inside", "outside"),
+    [
+        ({"scopes": ["Terminating"]}, {"activeDeadlineSeconds": 60}, {}),
+        ({"scopes": ["NotTerminating"]}, {}, {"activeDeadlineSeconds": 60}),
+        (
+            {
+                "scopeSelector": {
+                    "matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": ["a"]}]
+                }
+            },
+            {"priorityClassName": "a"},
+            {"priorityClassName": "b"},
+        ),
+    ],
+)
+def test_only_a_quota_that_counts_the_pod_makes_its_sidecar_smaller(status, scope, inside, outside):
+    quota = {"spec": scope, "status": {key: {"limits.memory": amount} for key, amount in status.items()}}
+    assert outcome(own=LIMITED, policies=(quota,), **outside)[:2] == (("5m", "250m", "32Mi", MEMORY), [])
+    assert outcome(own=LIMITED, policies=(quota,), **inside)[0] == ("5m", "250m", "32Mi", str(72 << 20))
+
+
+def test_a_quota_counts_a_pod_that_only_its_sidecar_takes_out_of_best_effort():
+    quota = {"spec": {"scopes": ["NotBestEffort"]}, "status": {"hard": {"cpu": "4"}, "used": {"cpu": "3998m"}}}
+    assert outcome("requests.cpu=5m", {}, (quota,))[0][0] == "2m"
+
+
+def test_quota_without_room_for_any_sidecar_does_not_cost_the_fit_to_a_limit_range():
     quota = {"status": {"hard": {"cpu": "4"}, "used": {"cpu": "3899m"}}}
     assert outcome(own=LIMITED, policies=(quota, *limit_range("Container", min={"cpu": "50m"})))[0][0] == "50m"
 
