@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import subprocess
 import sys
 
@@ -88,14 +89,21 @@ LOOP = "{% for name, fields in secrets | dictsort %}{{ name }}={{ fields.value }
         ("sidecar.notify.send", ["POST", "http://127.0.0.1:1/", 1.0]),
     ],
 )
-def test_child_process_fits_the_memory_budget(module, request_):
-    """The injector leaves 25 MiB for it (VmHWM, by the child itself: ru_maxrss would count the parent's pages)."""
+def test_child_process_fits_the_memory_budget(module, request_, tmp_path):
+    """The injector leaves 25 MiB for it, of which about 10 MiB are the interpreter's files. Their size depends on the build
+    of Python, and the sidecar shares them, so this limits the rest.
+
+    The child reports its own peak, because ru_maxrss would count the parent's pages.
+    """
     code = (
         f"import runpy, sys; runpy.run_module({module!r}, run_name='__main__');"
         "print(open('/proc/self/status').read(), file=sys.stderr)"
     )
-    child = [sys.executable, "-P", "-c", code]
-    done = subprocess.run(child, input=msgpack.packb(request_), capture_output=True, check=True)
-    [peak] = [int(line.split()[1]) for line in done.stderr.decode().splitlines() if line.startswith("VmHWM")]
-    print(f"{module}: {peak} KiB at the most")
-    assert done.stdout and peak <= 25 << 10
+    python = [sys.executable, "-P", "-X", f"pycache_prefix={tmp_path}", "-c"]
+    env = {name: text for name, text in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    # The images include the byte code, and a child that had to compile it would need more memory.
+    subprocess.run([*python, f"import runpy, pkgutil, http.client, jinja2.sandbox, {module}"], env=env, check=True)
+    done = subprocess.run([*python, code], input=msgpack.packb(request_), capture_output=True, check=True)
+    kibibytes = {name: int(amount) for name, amount in re.findall(r"(\w+):\s+(\d+) kB", done.stderr.decode())}
+    assert done.stdout
+    assert kibibytes["VmHWM"] - kibibytes["RssFile"] <= 15 << 10
