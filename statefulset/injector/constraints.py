@@ -113,7 +113,10 @@ class Constraints:
         # In a ResourceQuota, the bare name of a resource means the requests.
         keys = {self.resource: "requests", **{f"{kind}.{self.resource}": kind for kind in KINDS}}
         overhead = parse_amount(self.resource, (self._pod["spec"].get("overhead") or {}).get(self.resource)) or 0
-        for status in (policy.get("status") or {} for policy in policies if self._is_in_scope(policy)):
+        # A sidecar that takes anything puts even a BestEffort pod in the scope NotBestEffort.
+        scopes = _quota_scopes.of(self._pod["spec"]) | {"NotBestEffort": ""}
+        in_scope = (policy for policy in policies if _quota_scopes.applies(policy.get("spec") or {}, scopes))
+        for status in (policy.get("status") or {} for policy in in_scope):
             for key in keys.keys() & (status.get("hard") or {}).keys():
                 taken = self._charged(keys[key], 0)
                 used = parse_amount(self.resource, (status.get("used") or {}).get(key)) or 0
@@ -121,11 +124,6 @@ class Constraints:
                     hard = upper_bound(self.resource, status["hard"][key], taken + unavailable)
                     if (bound := max(0, hard - unavailable)) >= taken:
                         yield keys[key], bound
-
-    def _is_in_scope(self, quota: Mapping[str, Any]) -> bool:
-        """A sidecar that takes anything puts even a BestEffort pod in the scope NotBestEffort."""
-        scopes = _quota_scopes.of(self._pod["spec"]) | {"NotBestEffort": ""}
-        return _quota_scopes.applies(quota.get("spec") or {}, scopes)
 
     def _total(self, kind: str, sidecar_amount: int) -> int:
         """Return the peak total of the pod's containers, including a sidecar with this amount."""
