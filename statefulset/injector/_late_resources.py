@@ -1,7 +1,10 @@
-"""Completes the injected containers' resources after a later webhook has set the application's. Pure.
+"""Corrects the injected containers' resources if a quota would reject the pod after a later webhook's change. Pure.
 
 The sidecar follows the application, so it has no requests if the Vertical Pod Autoscaler sets those only afterwards. A
-quota on a request or a limit for CPU or memory rejects a pod unless every container has it. Only such a pod is changed.
+quota on a request or a limit for CPU or memory rejects a pod unless every container has it.
+
+A webhook can also move the pod into the scope of a quota that has too little room for the sidecar, for example by
+setting its priority class.
 """
 
 from __future__ import annotations
@@ -12,15 +15,51 @@ from typing import Any
 from statefulset.injector import _quota_scopes, gate, pods, resources
 from statefulset.injector.amounts import KINDS, SCALE, all_set, declared_amount, parse_amount
 from statefulset.injector.annotations import STATUS, Options
+from statefulset.injector.constraints import Constraints, Size
 from statefulset.injector.pods import Container, Pod
 
 _GROUPS = ("initContainers", "containers")
+_OPTIONAL_SCOPES = frozenset({"PriorityClass", "Terminating", "CrossNamespacePodAffinity"})
+"""A pod enters these scopes when a field is added to it."""
 
 
-def missing(pod: Pod) -> set[tuple[str, str]]:
-    """Return each kind and resource that all of the application's containers have, and an injected one lacks."""
+def needs_policies(pod: Pod) -> bool:
+    """Return whether a quota may require a correction. Most second reviews need not read the policies."""
+    return bool(_missing(pod)) or _may_have_entered_a_scope(pod)
+
+
+def operations(pod: Pod, options: Options) -> Iterator[dict[str, Any]]:
+    """Yield the operations that make the pod meet its quotas, as if the other webhook had run first."""
+    required = sorted({resource for kind, resource in _missing(pod) if _has_quota(pod, options, kind, resource)})
+    too_large = _too_large(pod, options)
+    if not required and not too_large:
+        return
+    own = _without_injected(pod)
+    of_sidecar = resources.fit(own, options).container
+    of_gate = gate.resources_beside(own, of_sidecar) if options.mode == "native" else of_sidecar
+    for group in _GROUPS:
+        for position, container in enumerate(pod["spec"].get(group) or ()):
+            if pods.is_ours(container):
+                fitted = of_sidecar if container["name"] == pods.SIDECAR else of_gate
+                corrected = _completed(_without_amounts(container, too_large), fitted, required + too_large)
+                if corrected != (container.get("resources") or {}):
+                    yield {"op": "add", "path": f"/spec/{group}/{position}/resources", "value": corrected}
+
+
+def warnings(pod: Pod, options: Options) -> list[str]:
+    """Return the warnings for a sidecar that `operations` makes smaller."""
+    return resources.fit(_without_injected(pod), options).warnings if _too_large(pod, options) else []
+
+
+def _can_be_corrected(pod: Pod) -> bool:
+    """A quota counts pod-level amounts instead of the containers'."""
     is_injected = ((pod.get("metadata") or {}).get("annotations") or {}).get(STATUS) == "injected"
-    if not is_injected or any((pod["spec"].get("resources") or {}).values()):  # pod-level amounts satisfy a quota
+    return is_injected and not any((pod["spec"].get("resources") or {}).values())
+
+
+def _missing(pod: Pod) -> set[tuple[str, str]]:
+    """Return each kind and resource that all of the application's containers have, and an injected one lacks."""
+    if not _can_be_corrected(pod):
         return set()
     own, injected = _without_injected(pod), list(filter(pods.is_ours, pods.containers(pod)))
     return {
@@ -31,20 +70,29 @@ def missing(pod: Pod) -> set[tuple[str, str]]:
     }
 
 
-def operations(pod: Pod, options: Options) -> Iterator[dict[str, Any]]:
-    """Yield the operations that add what a quota requires, as if the other webhook had run first."""
-    required = sorted({resource for kind, resource in missing(pod) if _has_quota(pod, options, kind, resource)})
-    if not required:
-        return
-    own = _without_injected(pod)
-    of_sidecar = resources.fit(own, options).container
-    of_gate = gate.resources_beside(own, of_sidecar) if options.mode == "native" else of_sidecar
-    for group in _GROUPS:
-        for position, container in enumerate(pod["spec"].get(group) or ()):
-            if pods.is_ours(container):
-                fitted = of_sidecar if container["name"] == pods.SIDECAR else of_gate
-                if (completed := _completed(container, fitted, required)) != (container.get("resources") or {}):
-                    yield {"op": "add", "path": f"/spec/{group}/{position}/resources", "value": completed}
+def _may_have_entered_a_scope(pod: Pod) -> bool:
+    return _can_be_corrected(pod) and not _OPTIONAL_SCOPES.isdisjoint(_quota_scopes.of(pod["spec"]))
+
+
+def _too_large(pod: Pod, options: Options) -> list[str]:
+    """Return the resources of which an injected container has more than a quota has left."""
+    if not options.policies or not _may_have_entered_a_scope(pod):
+        return []
+    own, injected = _without_injected(pod), list(filter(pods.is_ours, pods.containers(pod)))
+    left = (Constraints(own, options, resource, counts_usage=True) for resource in (*SCALE, "ephemeral-storage"))
+    return [each.resource for each in left if not all(each.quotas_allow(_size(one, each.resource)) for one in injected)]
+
+
+def _size(container: Container, resource: str) -> Size:
+    return Size(declared_amount(container, "requests", resource) or 0, declared_amount(container, "limits", resource))
+
+
+def _without_amounts(container: Container, dropped: list[str]) -> Container:
+    """Return the container without its requests and limits for these resources."""
+    kept = dict(container.get("resources") or {})
+    for kind in kept.keys() & KINDS:
+        kept[kind] = {name: quantity for name, quantity in (kept[kind] or {}).items() if name not in dropped}
+    return {**container, "resources": kept}
 
 
 def _without_injected(pod: Pod) -> Pod:

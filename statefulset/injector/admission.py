@@ -54,7 +54,7 @@ def policy_namespace(body: Mapping[str, Any]) -> str:
     try:
         namespace: str = body["request"]["namespace"]
         pod = body["request"]["object"]
-        needs_resources = not any(map(pods.is_ours, pods.containers(pod))) or _late_resources.missing(pod)
+        needs_resources = not any(map(pods.is_ours, pods.containers(pod))) or _late_resources.needs_policies(pod)
         return namespace if names.is_namespace(namespace) and needs_resources else ""
     except (KeyError, TypeError, AttributeError):
         return ""

@@ -15,7 +15,17 @@ from typing import Any
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
-from statefulset.injector import entrypoint, pod_files, pods, resources, restart, signals, variables, vault
+from statefulset.injector import (
+    _late_resources,
+    entrypoint,
+    pod_files,
+    pods,
+    resources,
+    restart,
+    signals,
+    variables,
+    vault,
+)
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
 from statefulset.injector.replacement.sources import TOO_MANY_REFERENCES
@@ -174,6 +184,7 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
                     f"{PREFIX}{name} is not applied: the pod already has a container {sidecar['name']} with different "
                     "settings"
                 )
+        yield from _late_resources.warnings(pod, options)
     else:
         yield from resources.fit(pod, options).warnings
     if options.user == 0 and not (options.has_replacement and f"{PREFIX}user" not in pod["metadata"]["annotations"]):

@@ -148,13 +148,22 @@ class Constraints:
         has_invalid_limit = self._needs_limit if limit is None else request > limit
         if has_invalid_limit or not self._container_range.allows(*size):
             return False
-        # The totals of the pod with this sidecar, to which a LimitRange for pods and the quotas apply.
-        pod_amounts = {"requests": self._charged("requests", request), "limits": self._charged("limits", limit or 0)}
-        pod_amounts |= self.pod_increases(size)
+        pod_amounts = self._pod_amounts(size)
         pod_has_limit = limit is not None or self._has_limit
         if not self._pod_range.allows(pod_amounts["requests"], pod_amounts["limits"] if pod_has_limit else None):
             return False
-        return all(pod_amounts[kind] <= bound for kind, bound in self._quota_bounds.items())
+        return self.quotas_allow(size)
+
+    def quotas_allow(self, size: Size) -> bool:
+        return all(self._pod_amounts(size)[kind] <= bound for kind, bound in self._quota_bounds.items())
+
+    def _pod_amounts(self, size: Size) -> dict[str, int]:
+        """Return the totals of the pod with this sidecar, to which a LimitRange for pods and the quotas apply."""
+        totals = {
+            "requests": self._charged("requests", size.request),
+            "limits": self._charged("limits", size.limit or 0),
+        }
+        return totals | self.pod_increases(size)
 
     def boundary_amounts(self) -> Iterator[int]:
         """Yield the sidecar amounts at which a constraint starts or stops being met."""

@@ -123,6 +123,16 @@ async def mesh(request):
         {"op": "add", "path": "/spec/initContainers", "value": [setup, *review["object"]["spec"].get("initContainers", ())]},
         {"op": "add", "path": "/spec/containers/-", "value": {"name": "istio-proxy", "image": "proxy"}},
     ]  # fmt: skip
+    return patching(review, patch)
+
+
+async def deadline(request):
+    """The webhook of a policy engine, which limits how long a pod runs."""
+    review = (await request.json())["request"]
+    return patching(review, [{"op": "add", "path": "/spec/activeDeadlineSeconds", "value": 600}])
+
+
+def patching(review, patch):
     answer = {"uid": review["uid"], "allowed": True, "patchType": "JSONPatch"}
     answer["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
     return web.json_response({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": answer})
@@ -172,6 +182,7 @@ def api(tmp_path_factory):
         control = Api(Endpoint(cluster.url, lambda: Login("Bearer control"), authority=cluster.authority))
         app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(control))
         app.router.add_post("/mesh", mesh)
+        app.router.add_post("/deadline", deadline)
         certificate.configure_cert(context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         cluster.webhook = stack.enter_context(serving(app, context))
         stack.enter_context(pytest.MonkeyPatch.context()).setattr("statefulset.injector.policies.TIMEOUT_SECONDS", 20)
@@ -327,19 +338,34 @@ def test_a_workload_is_admitted_with_the_warnings_of_its_pods(api, kind):
 
 
 # -- other webhooks, and the new volume ------------------------------------------------------------------------------
-@pytest.mark.parametrize("name", ["before", "then"], ids=["the mesh first", "ours first"])
-def test_the_mesh_is_bypassed_whichever_webhook_runs_first(api, name):
-    """The API server calls them in the order of their configurations' names."""
+def namespace_with_webhook(api, name, path):
+    """The webhook's configuration gets the same name. The API server calls them in the order of their names."""
     hook = {
-        "name": "mesh.example.com",
+        "name": "other.example.com",
         "admissionReviewVersions": ["v1"],
         "sideEffects": "None",
-        "clientConfig": {"service": {"path": "/mesh"}},
+        "clientConfig": {"service": {"path": path}},
         "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": name}},
     }
     api.create("/api/v1/namespaces", {"metadata": {"name": name}})
     api.register({"kind": "MutatingWebhookConfiguration", "metadata": {"name": name}, "webhooks": [hook]})
+
+
+def test_a_pod_is_admitted_by_a_quota_into_whose_scope_a_later_webhook_moves_it(api):
+    namespace_with_webhook(api, "timed", "/deadline")
+    api.wait_for("activeDeadlineSeconds", "timed", {})
+    create_quota(api, "timed", hard={"limits.memory": "192Mi"}, scopes=["Terminating"])
+    until(lambda: "must specify limits.memory" in api.dry_run("timed", plain(), {})[1])
+    spec = plain()
+    spec["containers"][0]["resources"] = {"limits": {"memory": "128Mi"}}
+    pod, said = api.dry_run("timed", spec, INJECT)
+    assert pod and "limit 64Mi" in said, said
+
+
+@pytest.mark.parametrize("name", ["before", "then"], ids=["the mesh first", "ours first"])
+def test_the_mesh_is_bypassed_whichever_webhook_runs_first(api, name):
+    namespace_with_webhook(api, name, "/mesh")
     api.wait_for("istio-proxy", name, {})
     key = "traffic.sidecar.istio.io/excludeOutboundPorts"
     given = {**INJECT, key: "25", "raftsafe.io/env": "db:*", "raftsafe.io/render": "a=template:configmap/a.b:c.j2"}

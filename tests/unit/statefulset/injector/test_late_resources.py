@@ -8,7 +8,7 @@ import pytest
 
 from statefulset.injector import pods
 from statefulset.injector.admission import policy_namespace
-from statefulset.injector.annotations import MODES
+from statefulset.injector.annotations import MODES, parse_quantity
 
 from .conftest import ask, container, patched, pod
 
@@ -89,3 +89,41 @@ def test_request_that_the_other_webhook_gave_the_sidecar_stays_within_its_limit(
 def test_second_review_of_an_ordinary_pod_reads_no_policies(own):
     _, after = sized_later((), own, own)
     assert policy_namespace({"request": {"namespace": "shop", "object": after}}) == ""
+
+
+BATCH = {"scopeSelector": {"matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": ["batch"]}]}}
+ELSEWHERE = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"namespaces": ["db"]}]}}
+LATE_SCOPES = [
+    (BATCH, {"priorityClassName": "batch"}),
+    ({"scopes": ["Terminating"]}, {"activeDeadlineSeconds": 60}),
+    ({"scopes": ["CrossNamespacePodAffinity"]}, {"affinity": ELSEWHERE}),
+]
+
+
+def moved_later(policies, late, mode="native"):
+    """Return the pod after a later webhook has changed its spec."""
+    application = {"name": "web", "image": "web:1", "resources": BOTH}
+    moved = reviewed(pod({"raftsafe.io/mode": mode}, containers=[application]), policies)
+    moved["spec"] |= late
+    return moved
+
+
+@pytest.mark.parametrize("mode", ["native", "classic"])
+@pytest.mark.parametrize(("hard", "used"), [("192Mi", "0"), ("1Gi", "832Mi")])
+@pytest.mark.parametrize(("scope", "late"), LATE_SCOPES)
+def test_sidecar_is_fitted_to_a_quota_into_whose_scope_a_later_webhook_moves_the_pod(scope, late, hard, used, mode):
+    policies = quota({"limits.memory": hard}, {"limits.memory": used}, **scope)
+    moved = moved_later(policies, late, mode)
+    after = reviewed(copy.deepcopy(moved), policies)
+    limits = container(after, "raftsafe-sidecar")["resources"]["limits"]
+    assert parse_quantity(limits["memory"]) == 64 << 20
+    assert any("sidecar's memory is" in each for each in ask(moved, policies=policies)["warnings"])
+    assert "patch" not in ask(after, policies=policies)
+
+
+@pytest.mark.parametrize(("scope", "late"), LATE_SCOPES)
+def test_sidecar_that_fits_its_new_quota_keeps_what_another_webhook_gave_it(scope, late):
+    policies = quota(ON_REQUESTS | ON_LIMITS, **scope)
+    moved = moved_later(policies, late)
+    container(moved, "raftsafe-sidecar")["resources"]["limits"]["memory"] = "500Mi"
+    assert reviewed(copy.deepcopy(moved), policies) == moved
