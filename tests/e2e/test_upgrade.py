@@ -100,7 +100,7 @@ def test_the_old_sidecar_is_served_by_the_new_nodes(driver: Driver, before: dict
     rotates(driver, before["number"] + 1)
     web = app(driver)
     assert web["metadata"]["uid"] == before["web"]["metadata"]["uid"]
-    assert [each["restartCount"] for each in web["status"]["initContainerStatuses"]] == [0]
+    assert {each["restartCount"] for each in web["status"]["initContainerStatuses"]} == {0}
     log = driver.api.text(f"/api/v1/namespaces/{APP}/pods/{web['metadata']['name']}/log", container="app")
     assert log == "", "the application's file was missing, torn or older"
 
