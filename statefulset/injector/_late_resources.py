@@ -103,9 +103,10 @@ def _without_injected(pod: Pod) -> Pod:
 def _has_quota(pod: Pod, options: Options, kind: str, resource: str) -> bool:
     """In a ResourceQuota, the bare name of a resource means the requests."""
     names = {f"{kind}.{resource}", *([resource] if kind == "requests" else [])}
+    scopes = _quota_scopes.of(pod["spec"])
     return any(
         not names.isdisjoint((policy.get("status") or {}).get("hard") or ())
-        and _quota_scopes.applies(policy.get("spec") or {}, _quota_scopes.of(pod["spec"]))
+        and _quota_scopes.applies(policy.get("spec") or {}, scopes)
         for policy in options.policies or ()
     )
 

@@ -152,10 +152,13 @@ class Constraints:
         pod_has_limit = limit is not None or self._has_limit
         if not self._pod_range.allows(pod_amounts["requests"], pod_amounts["limits"] if pod_has_limit else None):
             return False
-        return self.quotas_allow(size)
+        return self._within_quotas(pod_amounts)
 
     def quotas_allow(self, size: Size) -> bool:
-        return all(self._pod_amounts(size)[kind] <= bound for kind, bound in self._quota_bounds.items())
+        return self._within_quotas(self._pod_amounts(size))
+
+    def _within_quotas(self, pod_amounts: Mapping[str, int]) -> bool:
+        return all(pod_amounts[kind] <= bound for kind, bound in self._quota_bounds.items())
 
     def _pod_amounts(self, size: Size) -> dict[str, int]:
         """Return the totals of the pod with this sidecar, to which a LimitRange for pods and the quotas apply."""
