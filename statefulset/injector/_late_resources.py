@@ -1,10 +1,10 @@
-"""Corrects the injected containers' resources if a quota would reject the pod after a later webhook's change. Pure.
+"""Corrects the injected containers' resources if a policy would reject the pod after a later webhook's change. Pure.
 
 The sidecar follows the application, so it has no requests if the Vertical Pod Autoscaler sets those only afterwards. A
 quota on a request or a limit for CPU or memory rejects a pod unless every container has it.
 
-A webhook can also move the pod into the scope of a quota that has too little room for the sidecar, for example by
-setting its priority class.
+A webhook can also leave too little room for the sidecar under a quota or a LimitRange for pods: by adding a container,
+by raising the application's amounts, or by moving the pod into a quota's scope.
 """
 
 from __future__ import annotations
@@ -19,17 +19,10 @@ from statefulset.injector.constraints import Constraints, Size
 from statefulset.injector.pods import Container, Pod
 
 _GROUPS = ("initContainers", "containers")
-_OPTIONAL_SCOPES = frozenset({"PriorityClass", "Terminating", "CrossNamespacePodAffinity"})
-"""A pod enters these scopes when a field is added to it."""
-
-
-def needs_policies(pod: Pod) -> bool:
-    """Return whether a quota may require a correction. Most second reviews need not read the policies."""
-    return bool(_missing(pod)) or _may_have_entered_a_scope(pod)
 
 
 def operations(pod: Pod, options: Options) -> Iterator[dict[str, Any]]:
-    """Yield the operations that make the pod meet its quotas, as if the other webhook had run first."""
+    """Yield the operations that make the pod meet its policies, as if the other webhook had run first."""
     required = sorted({resource for kind, resource in _missing(pod) if _has_quota(pod, options, kind, resource)})
     too_large = _too_large(pod, options)
     if not required and not too_large:
@@ -70,17 +63,15 @@ def _missing(pod: Pod) -> set[tuple[str, str]]:
     }
 
 
-def _may_have_entered_a_scope(pod: Pod) -> bool:
-    return _can_be_corrected(pod) and not _OPTIONAL_SCOPES.isdisjoint(_quota_scopes.of(pod["spec"]))
-
-
 def _too_large(pod: Pod, options: Options) -> list[str]:
-    """Return the resources of which an injected container has more than a quota has left."""
-    if not options.policies or not _may_have_entered_a_scope(pod):
+    """Return the resources of which an injected container has more than the policies leave to the pod."""
+    if not options.policies or not _can_be_corrected(pod):
         return []
     own, injected = _without_injected(pod), list(filter(pods.is_ours, pods.containers(pod)))
     left = (Constraints(own, options, resource, counts_usage=True) for resource in (*SCALE, "ephemeral-storage"))
-    return [each.resource for each in left if not all(each.quotas_allow(_size(one, each.resource)) for one in injected)]
+    return [
+        each.resource for each in left if not all(each.allows_totals(_size(one, each.resource)) for one in injected)
+    ]
 
 
 def _size(container: Container, resource: str) -> Size:

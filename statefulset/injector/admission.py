@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
 from sidecar.wire import _sentences, names
-from statefulset.injector import _late_resources, backups, gate, merge, needs, pods, restored, vault, workloads
+from statefulset.injector import backups, gate, merge, needs, pods, restored, vault, workloads
 from statefulset.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
@@ -50,12 +50,10 @@ class Injection(NamedTuple):
 
 
 def policy_namespace(body: Mapping[str, Any]) -> str:
-    """Return the namespace whose policies the review needs, or "" if the sidecar is complete or `body` is invalid."""
+    """Return the namespace whose policies the review needs, or "" if `body` is invalid."""
     try:
         namespace: str = body["request"]["namespace"]
-        pod = body["request"]["object"]
-        needs_resources = not any(map(pods.is_ours, pods.containers(pod))) or _late_resources.needs_policies(pod)
-        return namespace if names.is_namespace(namespace) and needs_resources else ""
+        return namespace if names.is_namespace(namespace) else ""
     except (KeyError, TypeError, AttributeError):
         return ""
 

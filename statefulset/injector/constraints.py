@@ -146,18 +146,14 @@ class Constraints:
         """Return whether the API server admits a sidecar of this size, once the pod-level amounts are raised for it."""
         request, limit = size
         has_invalid_limit = self._needs_limit if limit is None else request > limit
-        if has_invalid_limit or not self._container_range.allows(*size):
-            return False
+        return not has_invalid_limit and self._container_range.allows(*size) and self.allows_totals(size)
+
+    def allows_totals(self, size: Size) -> bool:
+        """Return whether the pod's totals with this sidecar meet the LimitRanges for pods and the quotas."""
         pod_amounts = self._pod_amounts(size)
-        pod_has_limit = limit is not None or self._has_limit
+        pod_has_limit = size.limit is not None or self._has_limit
         if not self._pod_range.allows(pod_amounts["requests"], pod_amounts["limits"] if pod_has_limit else None):
             return False
-        return self._within_quotas(pod_amounts)
-
-    def quotas_allow(self, size: Size) -> bool:
-        return self._within_quotas(self._pod_amounts(size))
-
-    def _within_quotas(self, pod_amounts: Mapping[str, int]) -> bool:
         return all(pod_amounts[kind] <= bound for kind, bound in self._quota_bounds.items())
 
     def _pod_amounts(self, size: Size) -> dict[str, int]:

@@ -132,6 +132,13 @@ async def deadline(request):
     return patching(review, [{"op": "add", "path": "/spec/activeDeadlineSeconds", "value": 600}])
 
 
+async def log_shipper(request):
+    """The webhook of a logging agent, which adds a container."""
+    review = (await request.json())["request"]
+    shipper = {"name": "shipper", "image": "shipper", "resources": {"limits": {"memory": "128Mi"}}}
+    return patching(review, [{"op": "add", "path": "/spec/containers/-", "value": shipper}])
+
+
 def patching(review, patch):
     answer = {"uid": review["uid"], "allowed": True, "patchType": "JSONPatch"}
     answer["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
@@ -183,6 +190,7 @@ def api(tmp_path_factory):
         app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(control))
         app.router.add_post("/mesh", mesh)
         app.router.add_post("/deadline", deadline)
+        app.router.add_post("/shipper", log_shipper)
         certificate.configure_cert(context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
         cluster.webhook = stack.enter_context(serving(app, context))
         stack.enter_context(pytest.MonkeyPatch.context()).setattr("statefulset.injector.policies.TIMEOUT_SECONDS", 20)
@@ -360,6 +368,17 @@ def test_a_pod_is_admitted_by_a_quota_into_whose_scope_a_later_webhook_moves_it(
     spec = plain()
     spec["containers"][0]["resources"] = {"limits": {"memory": "128Mi"}}
     pod, said = api.dry_run("timed", spec, INJECT)
+    assert pod and "limit 64Mi" in said, said
+
+
+def test_a_pod_is_admitted_by_a_quota_that_the_container_of_a_later_webhook_nearly_fills(api):
+    namespace_with_webhook(api, "shipped", "/shipper")
+    api.wait_for("shipper", "shipped", {})
+    create_quota(api, "shipped", hard={"limits.memory": "320Mi"})
+    until(lambda: "must specify limits.memory" in api.dry_run("shipped", plain(), {})[1])
+    spec = plain()
+    spec["containers"][0]["resources"] = {"limits": {"memory": "128Mi"}}
+    pod, said = api.dry_run("shipped", spec, INJECT)
     assert pod and "limit 64Mi" in said, said
 
 

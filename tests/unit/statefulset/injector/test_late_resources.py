@@ -1,4 +1,4 @@
-"""A webhook that runs after raftsafe's sets the application's resources, as the Vertical Pod Autoscaler does."""
+"""A webhook that runs after raftsafe's changes the pod's resources, as the Vertical Pod Autoscaler and a mesh do."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import copy
 import pytest
 
 from statefulset.injector import pods
-from statefulset.injector.admission import policy_namespace
 from statefulset.injector.annotations import MODES, parse_quantity
 
 from .conftest import ask, container, patched, pod
@@ -23,9 +22,7 @@ def quota(hard, used=(), **spec):
 
 
 def reviewed(document, policies):
-    """Like the server, read the policies only if the review needs them."""
-    needs_policies = policy_namespace({"request": {"namespace": "shop", "object": document}})
-    return patched(document, ask(document, policies=policies if needs_policies else None))
+    return patched(document, ask(document, policies=policies))
 
 
 def sized_later(policies, late, own=(), annotations=None, **spec):
@@ -85,12 +82,6 @@ def test_request_that_the_other_webhook_gave_the_sidecar_stays_within_its_limit(
     }
 
 
-@pytest.mark.parametrize("own", [{}, REQUESTS, BOTH])
-def test_second_review_of_an_ordinary_pod_reads_no_policies(own):
-    _, after = sized_later((), own, own)
-    assert policy_namespace({"request": {"namespace": "shop", "object": after}}) == ""
-
-
 BATCH = {"scopeSelector": {"matchExpressions": [{"scopeName": "PriorityClass", "operator": "In", "values": ["batch"]}]}}
 ELSEWHERE = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"namespaces": ["db"]}]}}
 LATE_SCOPES = [
@@ -127,3 +118,47 @@ def test_sidecar_that_fits_its_new_quota_keeps_what_another_webhook_gave_it(scop
     moved = moved_later(policies, late)
     container(moved, "raftsafe-sidecar")["resources"]["limits"]["memory"] = "500Mi"
     assert reviewed(copy.deepcopy(moved), policies) == moved
+
+
+def add_proxy(spec):
+    spec["containers"].append({"name": "proxy", "image": "proxy:1", "resources": copy.deepcopy(BOTH)})
+
+
+def raise_limit(spec):
+    spec["containers"][0]["resources"]["limits"]["memory"] = "256Mi"
+
+
+def memory_limits(document):
+    """Return the total of the containers that keep running."""
+    running = (each for each in pods.containers(document) if each["name"] != "raftsafe-init")
+    return sum(parse_quantity(each["resources"]["limits"]["memory"]) for each in running)
+
+
+@pytest.mark.parametrize("mode", ["native", "classic"])
+@pytest.mark.parametrize("grow", [add_proxy, raise_limit])
+@pytest.mark.parametrize(
+    "policies",
+    [
+        quota({"limits.memory": "320Mi"}),
+        quota({"limits.memory": "1Gi"}, {"limits.memory": "704Mi"}),
+        ({"spec": {"limits": [{"type": "Pod", "max": {"memory": "320Mi"}}]}},),
+    ],
+)
+def test_sidecar_makes_room_for_what_a_later_webhook_adds_to_the_pod(policies, grow, mode):
+    grown = copy.deepcopy(moved_later(policies, {}, mode))
+    grow(grown["spec"])
+    assert memory_limits(grown) > 320 << 20
+    after = reviewed(copy.deepcopy(grown), policies)
+    assert memory_limits(after) == 320 << 20
+    assert any("sidecar's memory is" in each for each in ask(grown, policies=policies)["warnings"])
+    assert "patch" not in ask(after, policies=policies)
+
+
+def test_sidecar_is_fitted_to_the_quota_of_a_pod_whose_priority_class_a_later_webhook_removes():
+    without_class = {"matchExpressions": [{"scopeName": "PriorityClass", "operator": "DoesNotExist"}]}
+    policies = quota({"limits.memory": "192Mi"}, scopeSelector=without_class)
+    application = {"name": "web", "image": "web:1", "resources": BOTH}
+    moved = reviewed(pod(containers=[application], priorityClassName="batch"), policies)
+    del moved["spec"]["priorityClassName"]
+    assert memory_limits(moved) > 192 << 20
+    assert memory_limits(reviewed(moved, policies)) == 192 << 20

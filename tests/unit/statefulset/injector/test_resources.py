@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from statefulset.injector import admission, resources
+from statefulset.injector import resources
 from statefulset.injector.annotations import MODES, Options
 from statefulset.injector.constraints import Constraints
 from statefulset.kube import scheduling
@@ -336,13 +336,6 @@ def test_ephemeral_storage_follows_the_other_containers(wish, own, policies, exp
 def test_sidecar_takes_no_more_storage_from_a_quota_than_a_limit_range_would_give_it(item, expected):
     policies = ({"status": {"hard": {STORAGE: "330Mi"}}}, *limit_range("Container", **item))
     assert storage("raftsafe-sidecar", outcome("", ON_DISK, policies)[2]) == expected
-
-
-@pytest.mark.parametrize("mode", MODES)
-def test_policies_are_read_for_a_pod_whose_own_container_has_the_name_of_the_gate(mode):
-    what = pod({"raftsafe.io/mode": mode}, initContainers=[{"name": "raftsafe-init", "image": "tools"}])
-    for each, expected in ((what, "shop"), (patched(what, ask(what)), "")):
-        assert admission.policy_namespace({"request": {"namespace": "shop", "object": each}}) == expected
 
 
 def test_pod_whose_own_container_has_the_name_of_the_gate_gets_only_true_warnings():
