@@ -138,11 +138,16 @@ def _lacks_room(world: World) -> bool:
 
 
 def _makes_room(world: World) -> bool:
-    """A third login gets its turn without a command, once pods have moved on and the overlap has passed."""
+    """A third login gets its turn without a command, once pods have moved on and the overlap has passed.
+
+    If the user has released it without the applier, the manual's remedy is `rotate --now`.
+    """
     for _ in range(MAX_CHORES):
         if _lacks_room(world):
             happen(world, _next_chore(world, may_undo=False) or events.wait)
-    world.require(world.ledger.forced or not _lacks_room(world), "a third login waits forever")
+    if world.ledger.forced and _lacks_room(world):
+        happen(world, events.rotate_now)
+    world.require(not _lacks_room(world), "a third login waits forever")
     return not _lacks_room(world)
 
 
@@ -194,6 +199,6 @@ def _next_chore(world: World, *, may_undo: bool = True) -> Event | None:
         return events.toggle_web
     if may_undo and world.member.record.trying:
         return EVENTS["rollout undo"]
-    if WORKER in world.pods and world.pods[WORKER].started != {}:
+    if WORKER in world.pods and world.pods[WORKER].started != {} and world.outside.job.files:
         return events.restart_worker
     return None

@@ -224,7 +224,10 @@ class World:
         if (record := self.member.record) and record.trying:
             versions = self.member.versions()
             delivered |= logins_in(versions[record.version], versions.get(record.trying.before, {}))
-        self.outside.accepted = delivered or self.outside.accepted
+        if self.outside.holds_two and len(delivered) > 2:
+            self.ledger.forced = True  # the user has released more logins than the database can hold
+        elif delivered:
+            self.outside.accepted = delivered
         self.ledger.give_up(self.ledger.known - self.outside.accepted)
 
     def _check_logins(self) -> None:
