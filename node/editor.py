@@ -137,9 +137,11 @@ class Editor:
         """Return the command that gives the applier and applications `fields`, as a new released version.
 
         The versions that wait cannot be released as they are. They are written again behind it, with only the logins
-        that are still in use. With `refit`, so is the released version.
+        that are still in use. With `refit`, so is the released version, which gets an overlap for them if it has none.
         """
         released, settled = record.released(), record.settled()
+        if refit:
+            released = overlap.with_slots_of(released, record.for_applier(self._now_ms))
         first = Edited(fields, released.attributes, rotation)
         if refit or record.kept_trial is not None:
             first = self._with_logins_in_use(record, first, released, {})

@@ -4,6 +4,9 @@ A version is *crowded* if its slots have three different logins. The applier of 
 has, and fails its check, because it cannot know which of them pods still use. The store knows. So while a crowded
 version is refused, the leader goes on ending the older login as if nothing waited: pods leave a cancelled canary, the
 overlap runs, and the version that waits is written again without that login.
+
+A released version without overlap, such as an imported one, first gets that of the waiting version, because it needs
+a slot for the login that pods leave.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from node.crypto.primitives import NotAuthentic
 from node.rotations.applier import Decrypt
 from node.store import overlap
 from node.store.records import Record
-from node.store.rotation import NEXT
+from node.store.rotation import NEXT, RotationStep
 
 
 def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
@@ -27,11 +30,20 @@ def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
     except NotAuthentic:
         return False
     is_crowded = len(overlap.logins_of(fields, offered.attributes.patterns)) == len(overlap.SLOTS)
-    has_overlap = bool(released.attributes.overlap and offered.attributes.overlap)
+    has_overlap = bool(offered.attributes.overlap and overlap.with_slots_of(released, offered).attributes.overlap)
     return has_overlap and is_crowded and not overlap.drops_login(released, in_use, offered.attributes, fields)
 
 
 def needs_cleanup(record: Record) -> bool:
-    """Return whether the second login is a cancelled canary's or a staged one, which no running overlap ends."""
-    rotation = record.released().rotation
-    return record.kept_trial is not None or (rotation is not None and rotation.step == NEXT)
+    """Return whether no running overlap ends the second login.
+
+    It is then a cancelled canary's, a staged one, or one that only the waiting version still has, as after a restore.
+    A waiting version keeps a login that it stages itself, so writing that one again would never make room.
+    """
+    step = _step(record.released())
+    is_left_over = not step and NEXT not in (_step(record.settled()), _step(record))
+    return record.kept_trial is not None or step == NEXT or is_left_over
+
+
+def _step(version: Record) -> RotationStep:
+    return RotationStep.NONE if version.rotation is None else version.rotation.step

@@ -120,6 +120,16 @@ def replaced_at_once(record: Record) -> Record:
     return replace(released, attributes=replace(released.attributes, generate=shared or None))
 
 
+def with_slots_of(version: Record, newer: Record) -> Record:
+    """Return `version` with an overlap: its own, or else that of `newer` for the fields that both have, if any."""
+    own, patterns = version.attributes, newer.attributes.patterns
+    shared = {field: patterns[field] for field, _ in version.fields if field in patterns}
+    if own.overlap or not shared:
+        return version
+    borrowed = replace(own, generate={**shared, **own.patterns}, overlap=newer.attributes.overlap)
+    return replace(version, attributes=borrowed)
+
+
 def confirmed_version(record: Record, version: Record, unused_ms: int) -> int:
     """Return the version that all known pods had at `unused_ms`. A pod with an older one may use an older login."""
     written = (old for old in (*record.history, record.content()) if old.created_ms < unused_ms)

@@ -171,15 +171,17 @@ class Pod:
     def __init__(self, store, app):
         self.store, self.app, self.logins, self.failures = store, app, 0, 0
 
+    def password(self):
+        return self.store.held("db")["password"].decode()
+
     @contextlib.contextmanager
     def visiting(self):
         done = threading.Event()
 
         def visit():
             while not done.wait(0.1):
-                password = self.store.held("db")["password"].decode()
                 self.logins += 1
-                self.failures += not self.app.database.visit(self.app.user, password)
+                self.failures += not self.app.database.visit(self.app.user, self.password())
 
         with ThreadPoolExecutor() as pool:
             visits = pool.submit(visit)
@@ -190,20 +192,28 @@ class Pod:
                 visits.result()
 
 
-def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, tmp_path):
-    files = tmp_path / "files"
-    with Shop() as store, applier_process.running(files, APPLIER_USER=app.own_user, **database.variables) as applier:
+GENERATED = "--generate", "password=[a-z]{20}", "--overlap", "1h"
+
+
+@contextlib.contextmanager
+def imported(app, files, *settings):
+    """Yield a store that has the original login with these settings, and its applier."""
+    variables = {"APPLIER_USER": app.own_user, **app.database.variables}
+    with Shop() as store, applier_process.running(files, **variables) as applier:
         fields = f"{{user: {app.user}, password: '{ORIGINAL_PASSWORD}'}}"
         declared = f"""secrets:
           demo/db: {{fields: {fields}, for: [demo/web, demo/applier]}}
           demo/applier: {{value: {OWN_PASSWORD}, for: [demo/applier]}}"""
         store.run("apply", "-f", "-", stdin=declared.encode())
-        store.run(
-            "patch", "demo/db", "--applier", "demo/applier", "--generate", "password=[a-z]{20}", "--overlap", "1h"
-        )
-        store.start_pod("web", SAFE_SECRETS="demo/db")
+        store.run("patch", "demo/db", "--applier", "demo/applier", *settings)
         verify = f"{applier.verify} within=1 delay=0"
         files.symlink_to(store.start_pod("applier", SAFE_SECRETS="demo/db,demo/applier", SAFE_VERIFY=verify))
+        yield store, applier
+
+
+def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, tmp_path):
+    with imported(app, tmp_path / "files", *GENERATED) as (store, applier):
+        store.start_pod("web", SAFE_SECRETS="demo/db")
         store.run("rollout", "status", "demo/db", "--wait")
         pod = Pod(store, app)
         with pod.visiting():
@@ -216,3 +226,25 @@ def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, 
             until(lambda: set(map(store.held("db").get, ("password", "password.previous"))) == {b"third"})
             until(lambda: not database.visit(app.user, "second"))
     assert pod.logins and not pod.failures and not database.visit(*app.original)
+
+
+def test_store_makes_room_for_a_change_that_cancels_the_first_canary_of_an_imported_password(app, database, tmp_path):
+    with imported(app, tmp_path / "files") as (store, applier):
+        put = "put", "demo/db", "--field", "user", *GENERATED
+        # The check never runs, so the canary lasts.
+        store.start_pod("web", SAFE_SECRETS="demo/db", SAFE_VERIFY=f"{applier.verify} delay=250 within=300")
+        pod = Pod(store, app)
+        with pod.visiting():
+            store.run(*put, "--canary", stdin=app.user.encode())
+            until(lambda: pod.password() != ORIGINAL_PASSWORD, lambda: applier.log)
+            tried = pod.password()
+            store.run(*put, stdin=app.user.encode())
+            until(lambda: pod.password() == ORIGINAL_PASSWORD, lambda: store.run("get", "demo/db"))
+            assert database.visit(app.user, tried)
+        store.end_workload("web")
+        store.run("grant", "demo/db", "demo/api")
+        store.start_pod("api", SAFE_SECRETS="demo/db")
+        store.run("patch", "demo/db", "--overlap", "1s")
+        until(lambda: not database.visit(app.user, tried) and not database.visit(*app.original))
+        assert database.visit(app.user, store.held("db", "api")["password"].decode())
+    assert pod.logins and not pod.failures

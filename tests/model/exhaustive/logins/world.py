@@ -221,10 +221,11 @@ class World:
     def _apply_by_hand(self) -> None:
         """Without an applier, the user keeps the database in step with what the store delivers."""
         delivered = logins_in(*(pod.files for pod in self.applications if pod.is_online))
-        if (record := self.member.record) and record.trying:
-            versions = self.member.versions()
+        record, versions = self.member.record, self.member.versions()
+        if record and record.trying:
             delivered |= logins_in(versions[record.version], versions.get(record.trying.before, {}))
-        if self.outside.holds_two and len(delivered) > 2:
+        released = delivered | logins_in(versions[record.version] if record else {})  # it may be for a later date
+        if self.outside.holds_two and len(released) > 2:
             self.ledger.forced = True  # the user has released more logins than the database can hold
         elif delivered:
             self.outside.accepted = delivered
