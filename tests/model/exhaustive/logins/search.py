@@ -19,6 +19,9 @@ from .world import Saved, World
 START = "put --applier"
 TWO_PASSWORDS = "the database holds two logins"
 STATES = {
+    "two passwords, both in use": [START, TWO_PASSWORDS, "put"],
+    "two passwords and a canary": [START, TWO_PASSWORDS, "put --canary"],
+    "two passwords, one staged": [START, TWO_PASSWORDS, "web goes offline or returns", "rotate", "put --canary"],
     "set by hand": ["put by hand"],
     "idle": [START],
     "no application runs": [START, "the applications are deleted", "the applier stops confirming"],
@@ -30,9 +33,6 @@ STATES = {
     "waiting for an absent applier": [START, "the applier is deleted", "put"],
     "refused value": [START, "patch a refused password"],
     "scheduled without overlap": [START, "put --not-before without overlap"],
-    "two passwords, both in use": [START, TWO_PASSWORDS, "put"],
-    "two passwords and a canary": [START, TWO_PASSWORDS, "put --canary"],
-    "two passwords, one staged": [START, TWO_PASSWORDS, "web goes offline or returns", "rotate", "put --canary"],
     "recreated from Git": ["apply from Git", "backup", "total loss", "apply from Git"],
 }
 """The events that lead to each starting state. If they take no backup, one is taken at their end."""
