@@ -19,11 +19,14 @@ from node.store.rotation import NEXT, RotationStep
 
 
 def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
-    """Return whether the applier fails with a crowded version that keeps the login of the released one."""
+    """Return whether the applier fails with a crowded version that keeps the login of the released one.
+
+    That can be the released version itself, while the one that waits is outside its validity window.
+    """
     if record.applying is None or record.applying.cause != "unhealthy" or record.kept is None or record.kept.withdrawn:
         return False
     released, offered = record.released(), record.for_applier(wall_ms)
-    if offered.version <= released.version or not (released.is_valid(wall_ms) and offered.is_valid(wall_ms)):
+    if offered.version < released.version or not (released.is_valid(wall_ms) and offered.is_valid(wall_ms)):
         return False
     try:
         in_use, fields = decrypt(released.content()), decrypt(offered.content())

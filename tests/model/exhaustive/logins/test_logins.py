@@ -29,6 +29,7 @@ SEQUENCES = [
     "two passwords, both in use | add or remove the applier | rotate | add or remove the applier",
     "two passwords, both in use | apply from Git for later | put --canary | rotate --force",
     "two passwords and a canary | the applier is deleted | put | a standby takes over",
+    "two passwords, one staged | the applier is deleted | web goes offline or returns | put a value that expires",
     "two passwords and a canary | put --not-before | add or remove the applier | put --applier",
     "two passwords, both in use | put --canary",
     "two passwords and a canary | put --canary",
