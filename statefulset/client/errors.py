@@ -95,6 +95,11 @@ class ClientError(Exception):
         """Whether a node rejected a key of the body because its release does not have it."""
         return self.subcode == UNKNOWN_KEY
 
+    @property
+    def is_token_refused(self) -> bool:
+        """Whether a node refused the caller's token, which says nothing about the request itself."""
+        return self.code.startswith("token_")
+
     def as_json(self) -> dict[str, object]:
         """Return the object that --json prints on standard error."""
         return {

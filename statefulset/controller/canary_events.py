@@ -98,7 +98,7 @@ class CanaryEvents:
             canaries = self._store.canaries()
             self._report_untried({name for name, canary in canaries.items() if canary.state == "running"})
         except ClientError as error:
-            if error.exit_code == UNAVAILABLE:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused:
                 raise UnavailableError(f"canaries: {error.message}") from None
             log.warning("canaries: %s; are the nodes and manifests as new as this image?", error.message)
             return False

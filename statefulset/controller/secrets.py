@@ -58,7 +58,7 @@ _WARNING_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPasswo
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
-"""The delay while the store's volume is full, or its storage level is too low for the spec."""
+"""The delay while the store's volume is full, its storage level is too low for the spec, or it refuses the token."""
 RESYNC_SECONDS: Final = 300.0
 """The delay for a resource that is in sync or was rejected. Drift is repaired within this time."""
 RETAIN_HINT: Final = (
@@ -204,8 +204,12 @@ class SecretReconciler:
     def _report_store_error(self, resource: Document, error: ClientError) -> float:
         """Report an error from the store, and return the seconds until the next attempt.
 
-        If the store is only temporarily unavailable, the status is kept. Any other error is recorded in it.
+        If the store is only temporarily unavailable, the status is kept. It is also kept if the store refuses the
+        controller's token, as after a new signing key or a step of the clock. Any other error is recorded in it.
         """
+        if error.is_token_refused:
+            log.warning("the store does not accept safe-control's token: %s", error.message)
+            return BLOCKED_RETRY_SECONDS
         is_lasting = error.code == VOLUME_FULL or error.subcode == LEVEL_TOO_LOW
         if error.exit_code == UNAVAILABLE and not is_lasting:
             log.warning("the store is unavailable: %s", error.message)

@@ -13,6 +13,7 @@ from statefulset.client import canaries
 from statefulset.controller.canary_events import EVENT_TTL_SECONDS, CanaryEvents, event
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
+from statefulset.kube.errors import UnavailableError
 
 from ....fakes.answers import made
 
@@ -72,6 +73,12 @@ def test_undo_gets_no_second_event_after_its_cleanup(api, store, replica, monkey
 def test_refusal_by_the_store_raises_no_error(server, replica):
     server.node.authorizer.rights.clear()
     assert replica().reconcile() is False
+
+
+def test_a_refused_token_is_retried_like_an_outage(replica, tmp_path):
+    (tmp_path / "store.token").write_text("signed-with-another-key")
+    with pytest.raises(UnavailableError, match="token"):
+        replica().reconcile()
 
 
 @pytest.mark.parametrize(

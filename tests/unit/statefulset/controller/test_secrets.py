@@ -97,6 +97,20 @@ def test_a_store_whose_level_is_too_low_is_reported_in_the_condition(
     assert (condition["status"], condition["reason"]) == ("False", "Unavailable") and "level" in condition["message"]
 
 
+def test_a_refused_token_keeps_the_status_and_is_retried_soon(
+    api: Any, server: Any, reconciler: SecretReconciler, tmp_path: Any, caplog: Any
+) -> None:
+    sealed = seal(server.node.sealing.public, "shop/db", {"pw": b"one"})
+    api.cluster.put(*KEY[:2], manifest("shop/db", sealed, (), KEPT, "Delete"))
+    reconciler.reconcile("shop/db")
+    before = api.cluster.read(*KEY)["status"]
+    (tmp_path / "store.token").write_text("signed-with-another-key")
+    delay = reconciler.reconcile("shop/db")
+    assert api.cluster.read(*KEY)["status"] == before
+    assert delay <= 30
+    assert "does not accept safe-control's token" in caplog.text
+
+
 def test_spec_without_grants_keeps_those_in_the_store(
     api: Any, server: Any, store: Store, reconciler: SecretReconciler
 ) -> None:
