@@ -202,7 +202,7 @@ def list_statuses(api: Api, path: str, description: str, budget: Budget | None =
 
     The check that reads them is named like their `description`, in lowercase.
     """
-    names = ("namespace", "name", "deletionTimestamp")
+    names = ("namespace", "name", "generation", "deletionTimestamp")
     try:
         statuses = (
             {"metadata": pod_summary.pick(each["metadata"], names), **pod_summary.pick(each, ("status",))}

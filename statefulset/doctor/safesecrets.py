@@ -31,6 +31,8 @@ def safesecrets(facts: Facts, installed: Installed) -> Iterator[Finding]:
         elif ready["status"] == "False":  # "Unknown" means that the controller is still trying
             detail = f": {ready['message']}" if ready.get("message") else ""
             not_ready.append(f"{name} ({ready.get('reason') or 'no reason'}{detail})")
+        elif _has_changed_since(ready, item["metadata"]):
+            not_reconciled.append(name)
     if terminating:
         remedy = (
             "they block namespace deletion. See `kubectl describe safesecret`; to release one and keep its "
@@ -43,12 +45,17 @@ def safesecrets(facts: Facts, installed: Installed) -> Iterator[Finding]:
     if not_ready:
         yield Finding("safesecrets", "FAIL", f"{len(not_ready)} not ready: {few(sorted(not_ready))}", remedy)
     if not_reconciled:
-        remedy = "safe-control normally reconciles them within seconds; check that it is running"
+        remedy = "safe-control normally reconciles them within seconds; check that it is running, and read its log"
         yield Finding(
             "safesecrets", "warn", f"{len(not_reconciled)} not reconciled yet: {few(sorted(not_reconciled))}", remedy
         )
     if not not_ready and not not_reconciled and not terminating:
         yield Finding("safesecrets", "ok", f"{output.counted(len(installed.safesecrets), 'is', 'are')} in the store")
+
+
+def _has_changed_since(condition: Any, metadata: Any) -> bool:
+    """Return whether the condition describes an earlier spec. A deletion also raises the generation."""
+    return "deletionTimestamp" not in metadata and condition.get("observedGeneration") != metadata.get("generation")
 
 
 def _deleted_ms(resource: Any, now_ms: int) -> int:

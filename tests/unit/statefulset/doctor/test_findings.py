@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from node.model.answers import Canary, Verdict
 from statefulset.doctor.facts import Node, Unknown
 from statefulset.doctor.finding import DAY_MS, HOUR_MS
 from statefulset.doctor.findings import CHECKS, examine, summary
+from statefulset.doctor.gather_pods import list_statuses
 
 from ....fakes.answers import made
 from .healthy import (
@@ -146,6 +148,15 @@ ILL: list[tuple[str, str, dict[str, Any], str]] = [
     ),
     ("safesecrets", "FAIL", {"installed": installed(safesecrets=[going(6)])}, "terminating for more than 5 minutes"),
 ]
+
+
+@pytest.mark.parametrize(("generation", "level"), [(1, "ok"), (2, "warn")])
+def test_changed_safesecret_is_not_judged_by_its_previous_status(generation: int, level: str) -> None:
+    resource = declared("True", "Stored")
+    resource["metadata"]["generation"] = generation
+    resource["status"]["conditions"][0]["observedGeneration"] = 1
+    listed = list_statuses(SimpleNamespace(items=lambda _: [resource]), "/safesecrets", "SafeSecrets")
+    assert levels(facts(installed=installed(safesecrets=listed)), "safesecrets") == [level]
 
 
 def test_recently_deleted_safesecret_is_not_reported() -> None:
