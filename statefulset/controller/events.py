@@ -77,7 +77,7 @@ class PodEvents:
         try:
             report = self._store.sidecars()
         except ClientError as error:
-            if error.exit_code == UNAVAILABLE:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused:
                 self._write_due(self._waiting, self._waiting_for_store(self._pending(), ()))
                 raise UnavailableError(f"sidecars: {error.message}") from None
             # A permission is missing, as after upgrading only the image. An immediate retry would fill the audit log.

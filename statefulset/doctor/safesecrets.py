@@ -26,13 +26,11 @@ def safesecrets(facts: Facts, installed: Installed) -> Iterator[Finding]:
         ready, name = conditions.get("Ready"), namespaced_name(item)
         if facts.now_ms - _deleted_ms(item, facts.now_ms) > DELETION_GRACE_MS:
             terminating.append(name)
-        elif ready is None:
+        elif ready is None or _has_changed_since(ready, item["metadata"]):
             not_reconciled.append(name)
         elif ready["status"] == "False":  # "Unknown" means that the controller is still trying
             detail = f": {ready['message']}" if ready.get("message") else ""
             not_ready.append(f"{name} ({ready.get('reason') or 'no reason'}{detail})")
-        elif _has_changed_since(ready, item["metadata"]):
-            not_reconciled.append(name)
     if terminating:
         remedy = (
             "they block namespace deletion. See `kubectl describe safesecret`; to release one and keep its "

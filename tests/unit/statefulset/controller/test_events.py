@@ -193,6 +193,12 @@ def test_unavailable_store_is_retried(api, pod_events, server):
         pod_events.sidecars()
 
 
+def test_a_refused_token_is_retried_like_an_outage(pod_events, tmp_path):
+    (tmp_path / "store.token").write_text("signed-with-another-key")
+    with pytest.raises(UnavailableError, match="token"):
+        pod_events.sidecars()
+
+
 def test_missing_permission_is_logged_once_per_pass(api, pod_events, server, caplog):
     """Not again and again in between: each refusal is a line in the audit log of a node."""
     make_pod(api, "web")

@@ -150,9 +150,12 @@ ILL: list[tuple[str, str, dict[str, Any], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("generation", "level"), [(1, "ok"), (2, "warn")])
-def test_changed_safesecret_is_not_judged_by_its_previous_status(generation: int, level: str) -> None:
-    resource = declared("True", "Stored")
+@pytest.mark.parametrize(
+    ("ready", "generation", "level"),
+    [("True", 1, "ok"), ("False", 1, "FAIL"), ("True", 2, "warn"), ("False", 2, "warn")],
+)
+def test_changed_safesecret_is_not_judged_by_its_previous_status(ready: str, generation: int, level: str) -> None:
+    resource = declared(ready, "AnyReason")
     resource["metadata"]["generation"] = generation
     resource["status"]["conditions"][0]["observedGeneration"] = 1
     listed = list_statuses(SimpleNamespace(items=lambda _: [resource]), "/safesecrets", "SafeSecrets")
