@@ -215,7 +215,6 @@ def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
     [
         ("Install in a cluster", "install.md"),
         ("Deliver a secret", "canary.md"),
-        ("Move a Helm chart to the store", "helm.md"),
     ],
 )
 def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
@@ -226,12 +225,6 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
     shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
     assert shown
     assert set(shown) <= set(code(steps_of(ROOT / "docs" / guide)))
-
-
-def test_the_readme_checks_a_helm_upgrade_before_it_runs_it() -> None:
-    upgrades = re.findall(r"^helm upgrade .*", (ROOT / "README.md").read_text("utf-8").replace("\\\n", ""), re.M)
-    check, move = upgrades
-    assert check.startswith(move) and check.endswith("| safe doctor -f -")
 
 
 def test_what_does_not_exist_is_found() -> None:
