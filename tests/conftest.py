@@ -19,6 +19,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+# A failed assertion in a helper module shows its values too.
+pytest.register_assert_rewrite("tests.e2e", "tests.packaging", "tests.process", "tests.unit")
 # Tables wrap if COLUMNS is set, and pytest's workers inherit it from readline.
 os.environ.pop("COLUMNS", None)
 # A pytest that a test starts must not add to this file.

@@ -20,7 +20,7 @@ from statefulset.controller.webhook import API_GROUP
 from ..lab import host
 from .documents import APP, SAFE, STORE, is_ready, workload
 from .driver import PATIENCE, SET, Driver, said
-from .test_life import WAITS, injected, uids
+from .steps import WAITS, injected, uids
 
 OLD = shlex.split(os.environ.get("RAFTSAFE_FIRST_CHART", ""))
 """The `safe` of 0.2.0."""

@@ -31,7 +31,7 @@ from ..lab.lab import Lab
 from ..lab.network import V4
 from .documents import APP, IMAGES, STORE, installation, is_ready, workload
 from .driver import PODS, SET, Driver, said
-from .test_life import WAITS, begins, delete, rotates, uids
+from .steps import WAITS, begins, delete, rotates, uids
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("RAFTSAFE_LAB"), reason="it needs the lab"),

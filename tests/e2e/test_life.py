@@ -19,70 +19,13 @@ from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 from .documents import APP, BARE, PATHS, STORE, folder, installation, workload
 from .driver import PODS, REASON, SET, Driver, said
+from .steps import PRINTS, SHOWS, WAITS, begins, delete, needs, printed_by, rotates, uids
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
-WAITS = ["python3", "-c", "import signal, sys; signal.signal(signal.SIGTERM, lambda *_: sys.exit(0)); signal.pause()"]
-SHOWS = ["python3", "-c", "print('file:', open('/run/secrets/raftsafe/db').read())"]
-PRINTS = ["python3", "-c", "import os; print(*map('='.join, os.environ.items()), sep='\\0', end='\\0')"]
-
-
-def needs(driver: Driver, volumes: int) -> None:
-    """Skips a test for which the cluster has too few."""
-    if driver.storage.room < volumes:
-        pytest.skip(f"it takes {volumes} volumes; there are: {driver.storage.told}")
-
-
-def uids(driver: Driver) -> frozenset[str]:
-    return frozenset(each["metadata"]["uid"] for each in driver.pods().values())
-
-
-def delete(driver: Driver, *names: str, grace: int | None = None) -> None:
-    """Delete pods at once, and wait until others with their names are ready."""
-    pods = driver.pods()
-    gone = frozenset(pods[name]["metadata"]["uid"] for name in names)
-    for name in names:
-        driver.api.delete(f"{PODS}/{name}", grace)
-    driver.wait_ready(len(pods), gone)
-
-
-def rotates(driver: Driver, value: str) -> None:
-    """A new value is acknowledged and is in the workload's file."""
-    driver.put("db", value)
-    driver.arrives(driver.app_pod("web"), "db", value)
 
 
 def test_install_from_nothing(driver: Driver) -> None:
     begins(driver, installation(*driver.storage.options))
-
-
-def begins(driver: Driver, documents: list[Document]) -> None:
-    """A store that is ready, with somebody who may write, and a webhook that answers."""
-    driver.install(documents)
-    driver.wait_ready(3)
-    control = f"/apis/apps/v1/namespaces/{STORE}/deployments/safe-control"
-    driver.until(
-        lambda: ((driver.api.get(control) or {}).get("status") or {}).get("readyReplicas") == 2,
-        "safe-control is ready",
-    )
-    for name in ("admin", "web", "batch", "once"):
-        driver.make({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name, "namespace": APP}})
-    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "raftsafe-operator"}
-    who = [{"kind": "ServiceAccount", "name": "admin", "namespace": APP}]
-    binding = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": APP}}
-    driver.make({**binding, "roleRef": role, "subjects": who})
-    driver.until(lambda: injected(driver), "the API server reaches the webhook")
-
-
-def injected(driver: Driver) -> bool:
-    """Whether a pod that asks would be made with a sidecar. Nothing is made."""
-    pod = workload("Deployment", "web", WAITS)["spec"]["template"]
-    pod["metadata"]["name"] = "not-made"
-    del pod["spec"]["containers"][0]["securityContext"]["runAsUser"]  # a platform that assigns users would refuse it
-    answer = driver.core.create_namespaced_pod(APP, pod, dry_run="All", _preload_content=False)
-    made = json.loads(answer.data)
-    if made.get("kind") == "Status":
-        raise UnavailableError(made["message"])  # of the API server, when it does not reach the webhook
-    return "raftsafe-sidecar" in [each["name"] for each in made["spec"].get("initContainers") or ()]
 
 
 def test_applying_again_changes_nothing(driver: Driver) -> None:
@@ -137,14 +80,6 @@ def test_an_application_gets_its_own_variable_names_and_a_template_from_a_config
     driver.make({**templates, "data": {"app.j2": "user={{ secret('names', 'es.user') }}"}})
     printed = printed_by(driver, job).split("\0")
     assert {"TF_VAR_x=1", "es.user=2", "DATABASE_URL=first", "file: user=2\n"} <= set(printed)
-
-
-def printed_by(driver: Driver, job: Document) -> str:
-    """What a Job has written when it is complete."""
-    driver.make(job)
-    driver.until(lambda: ((driver.find(job) or {}).get("status") or {}).get("succeeded") == 1, "the Job is complete")
-    (pod,) = driver.api.items(f"/api/v1/namespaces/{APP}/pods", labelSelector=f"app={job['metadata']['name']}")
-    return driver.api.text(f"/api/v1/namespaces/{APP}/pods/{pod['metadata']['name']}/log", container="app")
 
 
 def test_a_rotation_arrives(driver: Driver) -> None:

@@ -19,7 +19,7 @@ from statefulset.kube.kubeconfig import KubeconfigUser
 from . import assigned
 from .documents import APP, STORE, installation, workload
 from .driver import PATIENCE, PODS, REASON
-from .test_life import PRINTS, WAITS, begins, needs, printed_by, rotates
+from .steps import PRINTS, WAITS, begins, needs, printed_by, rotates
 
 if REASON:
     pytest.skip(REASON, allow_module_level=True)

@@ -20,8 +20,7 @@ from ..lab.lab import Lab
 from .charts import manifests
 from .charts.namespace import Namespace
 from .documents import IMAGES, STORE, Document, is_ready
-from .driver import PATIENCE
-from .healing.store import Store
+from .steps import namespace
 
 pytestmark = pytest.mark.skipif(not os.environ.get("RAFTSAFE_LAB"), reason="it needs the lab")
 
@@ -78,20 +77,6 @@ def account_with(space: Namespace, role: str) -> str:
     space.create(manifests.named("ServiceAccount", role))
     space.kubectl("create", "rolebinding", role, "--clusterrole", role, "--serviceaccount", f"{space.name}:{role}")
     return f"{space.name}/{role}"
-
-
-@contextlib.contextmanager
-def namespace() -> Iterator[Namespace]:
-    space = Namespace(Store(Lab()), "readers", PATIENCE)
-    try:
-        yield space
-    finally:
-        print(space.describe())
-        listed = space.safe("list", "-o", "name").split()
-        space.lab.kubectl("delete", "namespace", space.name, "--wait=false")
-        space.safe("purge", *(name for name in listed if name.startswith(f"{space.name}/")), "--yes")
-        # Later tests count the pods of all namespaces.
-        space.wait("its pods are gone", lambda: not space.kubectl("get", "pods", "-o", "name"), pause=1)
 
 
 @pytest.fixture(scope="module")

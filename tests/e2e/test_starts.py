@@ -12,7 +12,7 @@ from ..lab.host import LabError
 from .charts import manifests
 from .charts.namespace import Namespace
 from .documents import IMAGES, Document
-from .test_readers import namespace
+from .steps import namespace
 
 pytestmark = pytest.mark.skipif(not os.environ.get("RAFTSAFE_LAB"), reason="it needs the lab")
 

@@ -28,7 +28,7 @@ from statefulset.transport.stream import TunneledTls
 
 from .documents import APP, LAB, STORE, workload
 from .driver import PATIENCE, REASON, Driver
-from .test_life import WAITS
+from .steps import WAITS
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 RBAC = "rbac.authorization.k8s.io"

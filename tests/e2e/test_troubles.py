@@ -15,7 +15,7 @@ from statefulset.kube.errors import ForbiddenError
 
 from .documents import APP, STORE, installation, is_ready
 from .driver import OTHER, PODS, REASON, SET, Driver, said
-from .test_life import delete, injected, needs, rotates, uids
+from .steps import delete, injected, needs, rotates, uids
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 CONTROL = f"/apis/apps/v1/namespaces/{STORE}/deployments/safe-control"

@@ -17,10 +17,9 @@ import yaml
 
 from statefulset.kube.api import Document
 
-from . import test_uninstall
 from .documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
 from .driver import PODS, REASON, Driver, said
-from .test_life import begins, uids
+from .steps import begins, uids, uninstalls_completely
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 OLD = tuple(shlex.split(os.environ.get("RAFTSAFE_UPGRADE_FROM", "")))
@@ -143,4 +142,4 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
 def test_uninstall_leaves_nothing(driver: Driver, before: dict[str, Any]) -> None:
     driver.remove(before["sealed"])
     driver.until(lambda: driver.find(before["sealed"]) is None, "the SafeSecret is gone")
-    test_uninstall.test_uninstall_leaves_nothing(driver)
+    uninstalls_completely(driver)

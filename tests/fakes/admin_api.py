@@ -1,4 +1,4 @@
-"""Serves the admin API of one fake node over HTTPS in this process, using the fixtures of the API's own tests."""
+"""Serves the admin API of one fake node over HTTPS in this process, using the rig of the API's own tests."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import threading
 from collections.abc import Coroutine
 from typing import Any
 
-from ..unit.node.api import conftest as admin
+from ..unit.node.api import rig
 
 
 class Server:
     """The admin API of one fake node, with an event loop in its own thread."""
 
     def __init__(self, tls: Any, **settings: Any) -> None:
-        self.node = admin.Node(**settings)
+        self.node = rig.Node(**settings)
         self.url = ""
         self._tls = tls
         self._up = threading.Event()
@@ -22,7 +22,7 @@ class Server:
 
     async def _run(self) -> None:
         self._loop, self._end = asyncio.get_running_loop(), asyncio.Event()
-        async with admin.serving(self.node, self._tls) as api:
+        async with rig.serving(self.node, self._tls) as api:
             self.url = f"https://localhost:{api.port}"
             self._up.set()
             await self._end.wait()

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from ..fakes.namespaces import unshare
-from .test_smoke import run
+from .suites import run
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 

@@ -5,15 +5,11 @@ A run that passes shows that the program still works. It is too short to say muc
 
 from __future__ import annotations
 
-import subprocess
 import sys
 
 import pytest
 
-from ..checkout import ROOT
-
-UNAVAILABLE = 3
-"""The exit code of a program that lacks something on this host."""
+from .suites import run
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -26,13 +22,6 @@ RUNS = {  # Each worker starts with two entries, so each of the longest is follo
     "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
     "tests.process.soak": "--smoke --minutes 0.3",
 }
-
-
-def run(*command: str) -> None:
-    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    if done.returncode == UNAVAILABLE:
-        pytest.skip(done.stdout[-500:])
-    assert done.returncode == 0, done.stdout[-8000:]
 
 
 @pytest.mark.parametrize("program", RUNS)

@@ -19,7 +19,7 @@ from statefulset import manifests
 from statefulset.chart.schema import SCHEMA
 from statefulset.chart.write import write
 
-from ..fakes.admin_api import admin
+from .node.api.rig import Node
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 COMMAND = "python -m tests.unit.generated_pages"
@@ -129,7 +129,7 @@ def helm_values() -> str:
 def families() -> list[Metric]:
     """What a node with a KMS plugin exports."""
     kms = SimpleNamespace(view=lambda: SimpleNamespace(enabled=True, trouble=""))
-    return list(Metrics(dataclasses.replace(admin.Node().services, kms=kms)).collect())
+    return list(Metrics(dataclasses.replace(Node().services, kms=kms)).collect())
 
 
 def described_labels(family: Metric) -> Iterator[str]:

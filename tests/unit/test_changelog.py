@@ -9,7 +9,7 @@ import pytest
 from node.store.levels import RELEASES
 from statefulset import VERSION
 
-from .test_docs import ROOT, wrong_links
+from .manual import ROOT, wrong_links
 
 PAGE = ROOT / "CHANGELOG.md"
 TEXT = PAGE.read_text("utf-8")

@@ -15,7 +15,7 @@ import yaml
 from ..checkout import ROOT
 from ..long.suites import RELEASES, SUITES
 from ..process.upgrade.builds import LAST_RELEASE
-from .test_docs import wrong_links, wrong_names
+from .manual import wrong_links, wrong_names
 
 TOX = configparser.ConfigParser(interpolation=None)
 TOX.read(ROOT / "tox.ini", "utf-8")

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import ast
 import configparser
-import functools
 import re
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,8 +12,17 @@ import pytest
 from node.store.levels import RELEASES
 from statefulset import VERSION
 
-ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
+from .manual import (
+    FENCE,
+    LINK,
+    PAGES,
+    ROOT,
+    SOURCE,
+    steps_of,
+    wrong_links,
+    wrong_names,
+)
+
 POINTERS = tuple(ROOT / "docs" / page for page in ("api.md", "commands.md", "settings.md", "reference/lifetimes.md"))
 """Pages that moved, but that the messages of released versions name."""
 MAX_WORDS = {
@@ -29,14 +35,7 @@ MAX_WORDS = {
     "docs/backup.md": 1200,
     "docs/recovery.md": 1200,
 }
-FOLDERS = "node|sidecar|statefulset|tests|docs"
 
-FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
-SOURCE = re.compile(rf"(?<![\w./-])((?:{FOLDERS})/[\w./-]+\.py)(?::([\w.]*\w))?")
-PLACE = re.compile(rf"`((?:{FOLDERS})/[\w./-]*)`")
-"""A file or folder in backticks, Python or not."""
-LINK = re.compile(r"\]\(([^)\s]+)\)")
-HEADING = re.compile(r"^#+ +(.+?) *$", re.MULTILINE)
 TOX = re.compile(r"tox run -e ([\w,-]+)")
 HISTORY = re.compile(
     r"\bG(?:10|[1-9])\b|DESIGN\.md|(?i:\b(?:since then|not any ?more|formerly|previously)\b)"
@@ -55,66 +54,9 @@ PAGES_WITH_RELEASES = ("upgrading.md", "measurements.md")
 """The pages that may name an earlier release. measurements.md does so as a benchmark's baseline."""
 
 
-@functools.cache
-def definitions(path: Path) -> frozenset[str]:
-    """Names at the top of a module, and those in its classes as Class.name."""
-
-    def named(body: list[ast.stmt], prefix: str) -> Iterator[str]:
-        for node in body:
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-                yield prefix + node.name
-            if isinstance(node, ast.ClassDef):
-                yield from named(node.body, f"{prefix}{node.name}.")
-            targets = node.targets if isinstance(node, ast.Assign) else [getattr(node, "target", None)]
-            yield from (prefix + each.id for each in targets if isinstance(each, ast.Name))
-
-    return frozenset(named(ast.parse(path.read_text("utf-8")).body, ""))
-
-
-def anchors(text: str) -> set[str]:
-    """What links may name behind `#`, as GitHub makes it of the headings."""
-    found: list[str] = []
-    for heading in HEADING.findall(FENCE.sub("", text)):
-        plain = LINK.sub("", heading).replace("[", "").lower()
-        slug = re.sub(r"[^\w\- ]", "", plain).replace(" ", "-")
-        found.append(f"{slug}-{found.count(slug)}" if slug in found else slug)
-    return set(found)
-
-
-def wrong_names(text: str) -> list[str]:
-    """Files, functions, classes and methods that are named and do not exist."""
-    out = [place for place in PLACE.findall(text) if not (ROOT / place).exists()]
-    for source, name in SOURCE.findall(text):
-        path = ROOT / source
-        if not path.is_file():
-            out.append(source)
-        elif name and name not in definitions(path):
-            out.append(f"{source}:{name}")
-    return out
-
-
-def wrong_links(page: Path, text: str) -> list[str]:
-    """Relative links without a file, or to a heading that is not in it."""
-    out = []
-    for link in LINK.findall(FENCE.sub("", text)):
-        if re.match(r"[a-z]+:", link):
-            continue
-        target, _, anchor = link.partition("#")
-        path = page.parent / target if target else page
-        there = text if path == page else path.read_text("utf-8") if anchor and path.is_file() else ""
-        if not path.exists() or (anchor and anchor not in anchors(there)):
-            out.append(link)
-    return out
-
-
 def version_notes(text: str) -> list[str]:
     """Return the mentions of earlier releases and of storage levels, also across links and line breaks."""
     return VERSION_NOTE.findall(" ".join(LINK.sub("", text).split()))
-
-
-def steps_of(page: Path) -> str:
-    """Return a page without the section on releases, which follows the steps in install.md and installs anew."""
-    return page.read_text("utf-8").partition("\n## Install a release\n")[0]
 
 
 def environments() -> set[str]:
@@ -228,7 +170,7 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
 
 
 def test_what_does_not_exist_is_found() -> None:
-    here = "tests/unit/test_docs.py"
+    here = "tests/unit/manual.py"
     good = f"`{here}:wrong_names`, {here}:ROOT, `tests/unit/`, [a](#one-two), [b](#one-two-1), `tox run -e lint,types`"
     page = ROOT / "README.md"
     text = f"# One, two\n## One two\n{good}\n```\n# no heading\n[no](link)\n```\n"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from ..fakes.safe_command import IN_SHELL
-from .test_docs import PAGES, ROOT, steps_of
+from .manual import PAGES, ROOT, steps_of
 
 FIRST_INSTALLATIONS = ("README.md", "docs/internals/testing.md")
 APPLIED = re.compile(r"safe install([^|`\n]*)\| kubectl apply")

@@ -10,7 +10,7 @@ import pytest
 
 from statefulset.cli import group, spellings
 
-from .test_docs import FENCE, PAGES, ROOT
+from .manual import FENCE, PAGES, ROOT
 
 CALL = re.compile(r"(?:^|[ (]|\.venv/bin/)safe ([^|#;&<>)\n]*)", re.MULTILINE)
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .test_docs import FENCE, PAGES, ROOT
+from .manual import FENCE, PAGES, ROOT
 
 CANNOT_FAIL = re.compile(r"(echo|printf) ")
 FAILS_WITHOUT_INPUT = re.compile(

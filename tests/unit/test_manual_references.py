@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from .test_docs import ROOT, anchors
+from .manual import ROOT, anchors
 
 REFERENCE = re.compile(r"(?:\{DOCS\}|%s|(?<![\w./-])docs)/([\w/-]+\.md(?:#[\w-]+)?)")
 RELEASED = (

@@ -24,7 +24,7 @@ from node.store.levels import NEWEST, RELEASES
 from node.store.store import Store
 from statefulset.dev.harness import DevCluster
 
-from ..unit.node.test_stored import SESSION, Opened, digest, rows
+from ..unit.node.stored import SESSION, Opened, digest, rows
 from ..waiting import poll, until
 
 CLUSTER, NODE = "raftsafe-dev", "safe-0"

@@ -17,8 +17,8 @@ from sidecar.settings import render_rules
 from sidecar.settings.environment import Settings
 from sidecar.wire import messages as m
 
-from ...unit.node.delivery.conftest import World
-from ...unit.node.store.conftest import Log
+from ...unit.node.delivery.world import World
+from ...unit.node.store.log import Log
 
 GRANTS = ("shop/web",)
 HISTORY = Limits().history

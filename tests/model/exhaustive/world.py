@@ -27,7 +27,7 @@ from node.store import commands
 from node.store.store import Store
 from node.tokens.reviews import User
 
-from ...unit.node.api.conftest import ADMIN, Node
+from ...unit.node.api.rig import ADMIN, Node
 
 NAME = "shop/db"
 GRANT = "shop/*"

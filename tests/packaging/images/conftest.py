@@ -20,6 +20,7 @@ import pytest
 
 from ...fakes.node_rights import Api
 from ...lab.images import NAMES, build
+from .host import install, sh
 
 ROOT = Path(__file__).parents[3]
 IMAGES = ROOT / "statefulset" / "images"
@@ -36,12 +37,6 @@ mount -o remount,bind,ro "$root"
 unset MEMORY BINDS
 exec chroot --userspec=65532:65532 --groups=65532 "$root" "$@"
 """
-
-
-def sh(*command: str, **options: Any) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
-    assert done.returncode == 0, f"{command}: {done.stdout}\n{done.stderr}"
-    return done.stdout.strip()
 
 
 class Image:
@@ -95,16 +90,6 @@ class Image:
         with self.popen(*arguments, **options) as process:
             out, err = process.communicate(timeout=120)
         return process.returncode, out, err
-
-
-def install(**packages: str) -> None:
-    """Install missing programs. Each argument is `command=package`."""
-    if os.getuid() != 0:
-        raise AssertionError("this needs root: it makes a base image and mounts what it builds")
-    if missing := [package for name, package in packages.items() if shutil.which(name) is None]:
-        quiet = {"env": os.environ | {"DEBIAN_FRONTEND": "noninteractive"}}
-        sh("apt-get", "update", "-qq", **quiet)
-        sh("apt-get", "install", "-qy", "--no-install-recommends", *missing, **quiet)
 
 
 def _references() -> list[str]:

@@ -13,9 +13,9 @@ from statefulset.injector.annotations import read_options
 from statefulset.injector.patch import InjectorSettings, patch
 
 from ...fakes.programs import build, variables
-from ...unit.sidecar.conftest import FakeNode, make_token
+from ...unit.sidecar.fake_node import FakeNode, make_token
 from ...waiting import eventually
-from .conftest import install
+from .host import install
 from .runtime import Pod, protected_links
 
 SIDECAR, GATE, FILES = "raftsafe-sidecar", "raftsafe-init", "/run/secrets/raftsafe"

@@ -7,7 +7,7 @@ from pathlib import Path
 import kubernetes_validate
 import pytest
 
-from .test_overlays import VERSION
+from .schemas import VERSION
 
 EXAMPLES = Path(__file__).parents[3] / "docs" / "examples"
 

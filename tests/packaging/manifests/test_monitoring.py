@@ -24,7 +24,7 @@ from node.api.metrics import Metrics
 from node.model.routes import BY_ACTION
 from statefulset import manifests, rights
 
-from ...fakes.admin_api import admin
+from ...unit.node.api.rig import Node
 
 _NAME = {"type": "string", "minLength": 1}
 _LABELS = {"type": "object", "additionalProperties": _NAME}
@@ -155,7 +155,7 @@ def test_prometheus_may_scrape_and_nothing_else(documents):
 def told() -> dict[str, set[str]]:
     """Metric -> its labels, of a node in this process."""
     kms = SimpleNamespace(view=lambda: SimpleNamespace(enabled=True, trouble=""))
-    text = Metrics(dataclasses.replace(admin.Node().services, kms=kms)).text().decode()
+    text = Metrics(dataclasses.replace(Node().services, kms=kms)).text().decode()
     found: dict[str, set[str]] = {"up": set(), **KUBE_STATE}
     for family in text_string_to_metric_families(text):
         names = [f"{family.name}_total"] if family.type == "counter" else [family.name]

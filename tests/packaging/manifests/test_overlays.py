@@ -15,8 +15,7 @@ import yaml
 from statefulset import manifests, output, rights
 
 from ...fakes import pod_security
-
-VERSION = "1.36"
+from .schemas import VERSION
 
 
 def the(documents: list[dict[str, Any]], kind: str, name: str) -> dict[str, Any]:

@@ -3,7 +3,6 @@ pods in server-side dry runs. ADMISSION_NAMESPACES sets the number of random nam
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import collections
 import contextlib
@@ -14,10 +13,8 @@ import os
 import random
 import re
 import shutil
-import socket
 import ssl
 import subprocess
-import threading
 
 import pytest
 import trustme
@@ -34,6 +31,7 @@ from statefulset.kube.endpoint import Endpoint, Login
 
 from ... import waiting
 from ...lab.host import PATH
+from .webhook import listener, serving
 
 ETCD, API_SERVER = (shutil.which(name, path=PATH) for name in ("etcd", "kube-apiserver"))
 pytestmark = [
@@ -111,10 +109,6 @@ def webhook_warnings(header):
     return re.findall(r'299 - "(?!spec\.)((?:[^"\\]|\\.)*)"', header)
 
 
-def listener():
-    return socket.create_server(("127.0.0.1", 0))
-
-
 async def mesh(request):
     """The webhook of a mesh, which puts its init container first and does not ask to be called again."""
     review = (await request.json())["request"]
@@ -143,21 +137,6 @@ def patching(review, patch):
     answer = {"uid": review["uid"], "allowed": True, "patchType": "JSONPatch"}
     answer["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
     return web.json_response({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": answer})
-
-
-@contextlib.contextmanager
-def serving(app, context):
-    loop, runner, sock = asyncio.new_event_loop(), web.AppRunner(app), listener()
-    loop.run_until_complete(runner.setup())
-    loop.run_until_complete(web.SockSite(runner, sock, ssl_context=context).start())
-    (thread := threading.Thread(target=loop.run_forever)).start()
-    try:
-        yield f"https://127.0.0.1:{sock.getsockname()[1]}"
-    finally:
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join()
-        loop.run_until_complete(runner.cleanup())
-        loop.close()
 
 
 @pytest.fixture(scope="module")

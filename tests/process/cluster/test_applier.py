@@ -12,10 +12,9 @@ import pytest
 
 from statefulset.dev.harness import Options
 
-from .conftest import poll
-from .test_metrics import scraped
-from .test_restore import lose_everything
-from .test_rotation import Cluster
+from .patience import poll
+from .rotating import Cluster
+from .store_steps import lose_everything, scraped
 
 pytestmark = pytest.mark.slow
 

@@ -22,7 +22,7 @@ from statefulset.dev.check.plaintext import needles
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

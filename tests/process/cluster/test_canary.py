@@ -20,7 +20,7 @@ import pytest
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

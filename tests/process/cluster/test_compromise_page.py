@@ -14,7 +14,7 @@ import pytest
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

@@ -22,7 +22,8 @@ from statefulset.dev import claims, ports, programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.statuses import statuses
-from .conftest import Dev, poll
+from .dev_process import Dev
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

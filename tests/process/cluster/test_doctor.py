@@ -26,7 +26,7 @@ from statefulset.doctor.gather import path_of
 from ...fakes import clock
 from ...fakes.apiserver import ApiServer, parse_path
 from ...fakes.installation import installation, placed
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

@@ -18,7 +18,7 @@ from statefulset.client.errors import ClientError
 from statefulset.dev.harness import DevCluster
 
 from ...fakes.statuses import statuses
-from .conftest import poll
+from .patience import poll
 from .workload import first_finding
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ import pytest
 
 from statefulset.dev.harness import DevCluster
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

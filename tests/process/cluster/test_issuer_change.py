@@ -15,7 +15,7 @@ from node.model import routes
 from statefulset.dev import harness
 from statefulset.dev.harness import DevCluster, Options
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

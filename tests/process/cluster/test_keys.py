@@ -27,7 +27,7 @@ from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.folders import contents
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

@@ -22,8 +22,8 @@ from ...fakes.statuses import from_all
 from ...lab.kms import vault as vaults
 from ...lab.kms.search import keys_in
 from ...lab.kms.store import MARK, SECRET, KmsCluster
-from .conftest import poll
-from .test_recovery_page import chapters
+from .pages import chapters
+from .patience import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not vaults.PROGRAM, reason=vaults.MISSING)]
 

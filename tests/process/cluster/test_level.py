@@ -11,7 +11,7 @@ from node.store.levels import NEWEST, RELEASES
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.folders import contents
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

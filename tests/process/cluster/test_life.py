@@ -24,13 +24,13 @@ from statefulset.dev.harness import DevCluster, Options
 
 from ...e2e import driver as hands
 from ...e2e import test_life as life
-from ...e2e import test_uninstall as uninstall
 from ...e2e.documents import APP, STORE, is_ready
 from ...e2e.driver import Driver
+from ...e2e.steps import uninstalls_completely
 from ...fakes.apiserver import ApiServer
 from ...fakes.cluster import Cluster, Document, Refusal
 from ...fakes.kubelet import Kubelet, admitted, process
-from .test_chaos_pods import Machine, Pod
+from .machine import Machine, Pod
 
 pytestmark = pytest.mark.slow
 
@@ -211,5 +211,5 @@ def test_the_life_of_an_installation_as_far_as_it_goes_without_a_cluster(driver:
     life.test_a_rolling_restart(driver)
     life.test_nodes_that_cannot_reach_the_api_server_go_on(driver)
     life.test_the_life_of_a_safesecret(driver)
-    uninstall.test_uninstall_leaves_nothing(driver)
+    uninstalls_completely(driver)
     print(f"\n{time.monotonic() - began:.0f} s")

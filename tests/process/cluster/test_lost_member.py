@@ -11,7 +11,7 @@ import pytest
 from node.delivery.members import ROUND_SECONDS
 from statefulset.dev.harness import DevCluster
 
-from .conftest import poll
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 

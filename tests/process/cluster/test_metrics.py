@@ -2,38 +2,19 @@
 
 from __future__ import annotations
 
-import http.client
-import ssl
 import time
-from collections import Counter
-from urllib.parse import urlsplit
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from node.model import routes
 from statefulset.dev.harness import DevCluster
 
-from .conftest import poll
+from .patience import poll
+from .store_steps import scraped
 
 pytestmark = pytest.mark.slow
 
 WRITES = 20
-
-
-def scraped(cluster: DevCluster) -> Counter[str]:
-    """Of all nodes together; those with one label by its value too."""
-    found: Counter[str] = Counter()
-    context = ssl.create_default_context(cafile=str(cluster.folders.ca_file))
-    headers = {"Authorization": f"Bearer {cluster.folders.admin_token.read_text().strip()}"}
-    for server in cluster.servers():
-        address = urlsplit(server)
-        connection = http.client.HTTPSConnection(address.hostname or "", address.port, context=context, timeout=30)
-        connection.request("GET", "/metrics", headers=headers)
-        for family in text_string_to_metric_families(connection.getresponse().read().decode()):
-            found.update({" ".join([sample.name, *sample.labels.values()]): sample.value for sample in family.samples})
-        connection.close()
-    return found
 
 
 def test_a_change_is_timed_on_its_whole_way(cluster: DevCluster) -> None:

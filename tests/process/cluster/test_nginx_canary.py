@@ -29,8 +29,8 @@ from statefulset.dev.processes import Program, bound
 
 from ...fakes.reserved_port import reserved_ports
 from ..integrations.programs import CACHE, HOST, ROOT, blocks
-from .conftest import poll
-from .test_transcript import steps
+from .pages import steps
+from .patience import poll
 
 NGINX = shutil.which("nginx", path=f"{CACHE}/applications/nginx/sbin:{os.environ['PATH']}")
 pytestmark = [

@@ -10,7 +10,7 @@ import pytest
 from statefulset.dev.harness import DevCluster
 
 from ...fakes.statuses import statuses
-from .conftest import poll
+from .patience import poll
 from .workload import files, first_finding, put, status
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,6 @@ wait for its kubelet is an error.
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -22,22 +21,12 @@ from statefulset.dev.harness import DevCluster
 
 from ...fakes import installation as fake
 from ...fakes.statuses import statuses
-from .conftest import poll
+from .pages import chapters
+from .patience import poll
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[3] / "docs" / "recovery.md"
 COPY = "raftsafe-key.yaml"
-
-
-def chapters() -> dict[str, list[list[str]]]:
-    """Heading -> its blocks of commands."""
-    parts = re.split(r"^## (.+)\n", PAGE.read_text("utf-8"), flags=re.MULTILINE)
-    blocks = {
-        head: re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
-        for head, text in zip(parts[1::2], parts[2::2], strict=True)
-    }
-    return {head: [block.replace(" &&\n", "\n").splitlines() for block in found] for head, found in blocks.items()}
 
 
 class Kubectl:

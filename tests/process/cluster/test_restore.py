@@ -5,7 +5,6 @@ restored store lacks.
 from __future__ import annotations
 
 import base64
-import shutil
 import threading
 from pathlib import Path
 from typing import Any
@@ -15,20 +14,11 @@ import pytest
 from statefulset.dev.harness import DevCluster
 
 from ...waiting import until
-from .conftest import poll
+from .patience import poll
+from .store_steps import lose_everything
 from .workload import files, put, status
 
 pytestmark = pytest.mark.slow
-
-
-def lose_everything(cluster: DevCluster) -> None:
-    cluster.kill_all()
-    for name in cluster.names:
-        data = cluster.folders.node_data(name)
-        for entry in data.iterdir():
-            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
-    cluster.restart(*cluster.names)
-    cluster.wait_ready(cluster.names)
 
 
 @pytest.fixture(scope="module")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 import shlex
 import signal
@@ -11,12 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from node.model import routes
-from statefulset.chaos.links import LinkedCluster
 from statefulset.dev.harness import Options
 
-from .conftest import poll
-from .test_restore import lose_everything
+from .patience import poll
+from .rotating import Cluster
+from .store_steps import lose_everything
 from .workload import put, status
 
 pytestmark = pytest.mark.slow
@@ -27,40 +25,6 @@ DECLARED = (
     b"secrets: {demo/git: {fields: {key: {generate: 'bytes:32'}, user: %b}, overlap: 1s, for: ['demo/*']},"
     b" demo/plain: {value: %b, for: ['demo/*']}}"
 )
-
-
-class Cluster(LinkedCluster):
-    """`first`: the only node that new sidecars know, if any."""
-
-    first = ""
-
-    def _marked(self, env):
-        if "SAFE_NODES" in env and self.first:
-            env = env | {"SAFE_NODES": env["SAFE_NODES"].split(",")[self.names.index(self.first)]}
-        return super()._marked(env)
-
-    def run(self, *words, stdin=b""):
-        done = self.safe(*words, stdin=stdin)
-        assert done.code == 0, done
-        return done.out
-
-    def rotation(self, name):
-        with self.client(20.0) as client:
-            return client.get(routes.GET_SECRET, f"demo/{name}", patient=True).data.rotation
-
-    def value(self, name):
-        with self.client(20.0) as client:
-            return client.get(routes.VALUE, f"demo/{name}", patient=True).data.fields
-
-    def held(self, name, pod="web"):
-        """The fields of one version. They are read again if the sidecar replaces their directory meanwhile."""
-        link = self.workloads[pod].mount / "..data"
-        while True:
-            folder, found = link.resolve(), {}
-            with contextlib.suppress(FileNotFoundError):
-                found = {path.name: path.read_bytes() for path in (folder / name).iterdir()}
-            if link.resolve() == folder:
-                return found
 
 
 @pytest.fixture(scope="module")

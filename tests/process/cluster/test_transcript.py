@@ -16,24 +16,13 @@ from pathlib import Path
 
 from statefulset.dev import programs
 
-from .conftest import PATIENCE, Dev, poll
+from .dev_process import Dev
+from .pages import steps
+from .patience import PATIENCE, poll
 
 ROOT = Path(__file__).parents[3]
-MARKER = "<!-- tests/process/cluster/test_transcript.py runs this -->"
 VARYING = re.compile(r"(?<=\bweb-)\d|(?<=127\.0\.0\.1:)\d+")
 PODS = {"web-1", "web-2", "web-3"}
-
-
-def steps(text: str, marker: str = MARKER) -> list[tuple[str, list[str]]]:
-    """(command, lines expected) of the console block after each marker."""
-    out: list[tuple[str, list[str]]] = []
-    for rest in text.split(marker)[1:]:
-        for line in rest.split("```console\n", 1)[1].split("```", 1)[0].splitlines():
-            if line.startswith("$ "):
-                out.append((line[2:], []))
-            elif line:
-                out[-1][1].append(line)
-    return out
 
 
 def matches(shown: str, expected: list[str]) -> bool:

@@ -20,7 +20,7 @@ from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.node_rights import Api
 from . import tracer
-from .conftest import PATIENCE, poll
+from .patience import PATIENCE, poll
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from node.model import queries, requests, routes
 from statefulset.client.errors import ClientError
 from statefulset.dev.harness import DevCluster, Options
 
-from .conftest import PATIENCE, poll
+from .patience import PATIENCE, poll
 
 pytestmark = pytest.mark.slow
 DIVERGED = "restored from copies of different moments"

@@ -18,8 +18,8 @@ from redis.retry import Retry
 
 from ...fakes.reserved_port import reserved_port
 from .applier_process import Login, listens
+from .postgresql_shop import UNPRIVILEGED, connect
 from .programs import CACHE, HOST, need, serving, shell, until
-from .test_appliers import UNPRIVILEGED, connect
 
 ORIGINAL_PASSWORD = "set by/hand@100%é"
 REFUSED = "the login is refused"

@@ -9,9 +9,9 @@ import threading
 import psycopg
 
 from .databases import PostgreSQL
+from .postgresql_shop import connect
 from .probes import Probes, Subject, once_admitted
 from .programs import HOST, until
-from .test_appliers import connect
 
 PROBES = Probes()
 probe = PROBES.add

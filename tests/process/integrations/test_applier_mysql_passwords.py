@@ -11,9 +11,9 @@ import pytest
 
 from . import applier_process
 from .databases import ORIGINAL_PASSWORD, MySQL, MySQL80
+from .postgresql_shop import Shop
 from .programs import HOST, until
 from .tenants import OWN_PASSWORD, new_tenant, shared_server
-from .test_appliers import Shop
 
 STRICT = "--password-history=5", "--password-reuse-interval=30", "--password-require-current=ON"
 

@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from .databases import ORIGINAL_PASSWORD, PostgreSQL
+from .postgresql_shop import accepts, connect
 from .programs import HOST, ROOT, blocks, until
 from .tenants import OWN_PASSWORD, PostgreSQLTenant, new_tenant, shared_server
-from .test_appliers import accepts, connect
 
 
 @pytest.fixture(scope="module")

@@ -4,27 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 import shutil
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
-import psycopg
 import pytest
-import yaml
-
-from statefulset.dev.harness import Options
 
 from ...fakes.reserved_port import reserved_port
-from ..cluster.test_rotation import Cluster
 from .applier_process import listens, running, without_sidecar
-from .programs import CACHE, HOST, PATH, ROOT, need, serving, shell, until
+from .postgresql_shop import EXAMPLES, UNPRIVILEGED, Shop, accepts, connect
+from .programs import CACHE, HOST, PATH, need, serving, shell, until
 
-EXAMPLES = ROOT / "docs" / "examples"
-# PostgreSQL and PgBouncer refuse to run as root.
-UNPRIVILEGED = ["unshare", "--map-user=65534"] if os.getuid() == 0 else []
 # With server_lifetime = 0, each transaction logs in to PostgreSQL with the keys from its client's login.
 PGBOUNCER = """
 [databases]
@@ -64,20 +56,6 @@ def apply(applier, *logins, password="password"):
 
 def variables(port):
     return {"OWNER": "shop", "PGHOST": HOST, "PGPORT": port, "PGUSER": "applier", "PGDATABASE": "shop"}
-
-
-def connect(port, user, password=None, dbname="shop"):
-    return psycopg.connect(host=HOST, port=port, user=user, password=password, dbname=dbname, autocommit=True)
-
-
-def accepts(port, user, password):
-    try:
-        connect(port, user, password).close()
-    except psycopg.OperationalError as error:
-        if "authentication failed" not in str(error):
-            raise
-        return False
-    return True
 
 
 @pytest.fixture
@@ -159,43 +137,6 @@ def test_role_that_cannot_be_retired_keeps_no_other_valid(applier, database):
     applier.write(("shop_login_c", "password-c"))
     applier.refuses("rights: the applier may not retire a role")
     assert not accepts(database, "shop_login_b", "password-b")
-
-
-class Shop(Cluster):
-    """A store with the secrets of the PostgreSQL example."""
-
-    def __init__(self):
-        super().__init__(Options(port=0, private=True, restart=False, workloads=0))
-        self._sidecar_settings = {}
-
-    def _marked(self, env):
-        return super()._marked(env | self._sidecar_settings if "SAFE_NODES" in env else env)
-
-    def declare_secrets(self):
-        declared = yaml.safe_load(
-            (EXAMPLES / "postgresql/secret.yaml").read_text().replace("example-postgresql", "demo")
-        )
-        declared["secrets"]["demo/db"]["overlap"] = "1s"
-        declared["secrets"]["demo/applier"]["value"] = "own"
-        self.run("apply", "-f", "-", stdin=yaml.safe_dump(declared).encode())
-
-    def start_pod(self, name, **settings):
-        self._sidecar_settings = settings
-        workload = self.add_workload(name)
-        (sidecar,) = self.issuer.api.pods[name]["spec"]["initContainers"]
-        sidecar["env"] += [{"name": key, "value": value} for key, value in settings.items()]
-        self._wait_complete(workload)
-        return workload.mount
-
-    def rotate(self, *options):
-        """Complete a rotation, and return the retired user and password."""
-        old = self.held("db")
-        self.run("rotate", "demo/db", *options)
-        until(
-            lambda: old["password"] not in self.held("db").values() and self.rotation("db").step == "idle",
-            lambda: self.run("get", "demo/db"),
-        )
-        return old["user"].decode(), old["password"].decode()
 
 
 @pytest.fixture

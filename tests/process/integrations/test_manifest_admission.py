@@ -18,7 +18,7 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 
 from ...waiting import until
-from ..cluster.test_admission import serving
+from ..cluster.webhook import serving
 from . import kubelet
 from .control_plane import Store, control_plane
 from .programs import ROOT, shell

@@ -6,8 +6,8 @@ import json
 import re
 
 from statefulset import installation
-from tests.unit.statefulset.doctor.test_moves import ALL_KEYS, WEB, manifest
 
+from ...unit.statefulset.doctor.documents import ALL_KEYS, WEB, manifest
 from . import kubelet
 from .control_plane import Store, control_plane
 from .programs import ROOT, shell

@@ -21,8 +21,8 @@ from ...lab import host
 from ..upgrade import builds
 from .control_attempts import DRY, HOOKS, PODS
 from .control_plane import control_plane
+from .helm_cluster import HELM_VERSIONS
 from .programs import need, until
-from .test_field_ownership import HELM_VERSIONS
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/safesecrets.raftsafe.io"
 POD = {"containers": [{"name": "web", "image": "web"}]}

@@ -18,11 +18,11 @@ import psycopg
 import pytest
 import yaml
 
-from ...unit.test_database_guide import GUIDE, code, step_3_of
+from ...unit.database_guide import GUIDE, code, step_3_of
 from . import applier_process
 from .databases import ORIGINAL_PASSWORD, MariaDB, MySQL, PostgreSQL, Redis
+from .postgresql_shop import Shop
 from .programs import HOST, until
-from .test_appliers import Shop
 
 SECRET = "orders"
 KUBECTL = """

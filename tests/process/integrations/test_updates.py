@@ -14,8 +14,8 @@ from statefulset.installation import NODE_LABELS, pod_names
 from ...lab import host
 from ..upgrade import builds
 from .control_plane import Store, control_plane
+from .helm_cluster import ARGO, HELM_VERSIONS, Cluster
 from .programs import need, until
-from .test_field_ownership import ARGO, HELM_VERSIONS, Cluster
 
 PODS = "/api/v1/namespaces/raftsafe/pods"
 CONTROLLER = {"Impersonate-User": "system:serviceaccount:kube-system:statefulset-controller"}

@@ -12,7 +12,8 @@ import requests
 
 from node.api import stall_detector
 
-from ...fakes.admin_api import Server, admin
+from ...fakes.admin_api import Server
+from ..node.api.rig import TOKEN, Tls
 
 NAMES = ("pay/db", "pay/gone", "web/tls")
 
@@ -25,7 +26,7 @@ class Served:
         self.ca = ca
         self.node = node
         self.session = requests.Session()
-        self.headers = {"Authorization": f"Bearer {admin.TOKEN}"}
+        self.headers = {"Authorization": f"Bearer {TOKEN}"}
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         answer = httpx.request(method, self.url + path, json=body, headers=self.headers, verify=self.context())
@@ -48,7 +49,7 @@ class Served:
 
 @pytest.fixture(scope="module")
 def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
-    tls = admin.Tls()
+    tls = Tls()
     ca = tmp_path_factory.mktemp("tls") / "ca.pem"
     tls.ca.cert_pem.write_to_path(str(ca))
     with pytest.MonkeyPatch.context() as patched:

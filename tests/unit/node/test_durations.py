@@ -16,8 +16,8 @@ from node.model import durations
 from node.model.basic import milliseconds
 from sidecar.settings import duration, environment
 
-from ..sidecar.settings.test_environment import GOOD as SIDECAR
-from .test_settings import GOOD as NODE
+from ..sidecar.settings.environment import GOOD as SIDECAR
+from .environment import GOOD as NODE
 
 READ_BY_0_3_0 = re.compile(r"[1-9][0-9]{0,5}[smhdw]")
 

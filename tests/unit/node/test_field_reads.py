@@ -10,7 +10,7 @@ from node.model import field_reads
 from node.model.field_changes import FieldChanges, Reading
 
 from ...e2e.charts.manifests import from_key, mount, replacing, secret_volume
-from ..statefulset.injector.conftest import injected, pod
+from ..statefulset.injector.webhook import injected, pod
 
 ITEMS = [{"key": "a", "path": "conf/one"}, {"key": "b", "path": "two"}]
 

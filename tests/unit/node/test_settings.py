@@ -11,14 +11,7 @@ from node import settings
 from node.errors import Fatal
 from node.settings import Address, Settings, load, own_issuer
 
-GOOD = {
-    "SAFE_NAME": "safe-0",
-    "SAFE_PEERS": "safe-0=10.0.0.1:8300, safe-1=safe-1.safe:8300",
-    "SAFE_DATA_DIR": "/data",
-    "SAFE_IDENTITY_DIR": "/identity",
-    "SAFE_API_SERVER": "https://api:6443/",
-    "SAFE_ISSUER": "https://issuer.example",
-}
+from .environment import GOOD
 
 
 def test_minimal_environment_gets_the_defaults() -> None:

@@ -9,7 +9,7 @@ import pytest
 from node.store.levels import NEWEST
 
 from ...vectors import generate
-from .test_stored import vector
+from .stored import vector
 
 
 @pytest.mark.nightly

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-import sys
 
 import jsonpatch
 import pytest
@@ -17,11 +16,10 @@ from statefulset.injector.patch import InjectorSettings, patch
 
 from ...fakes.namespaces import unshare
 from ...fakes.programs import build, variables
+from .with_launcher import start
 
 pytestmark = pytest.mark.slow
 
-SIDECAR = "import sys; sys.prefix = {!r}; from sidecar.__main__ import main; main()"
-"""As in the image, which has the launcher below its prefix."""
 CONTAINER = """
 root=$1 files=$2 place=$3; shift 3
 mount -t tmpfs none "$root$place" && cp -a "$files/." "$root$place" && mount -o remount,bind,ro "$root$place"
@@ -34,17 +32,6 @@ def injected(annotations, *containers):
     asked = {"metadata": {"annotations": given}, "spec": {"containers": list(containers)}}
     operations = patch(asked, read_options(given, "shop"), InjectorSettings("sidecar", "127.0.0.1:1"))
     return jsonpatch.apply_patch(asked, operations)["spec"]
-
-
-async def start(rig, prefix, mode, wanted, **settings):
-    """The sidecar, with `wanted` for SAFE_ENV."""
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-c", SIDECAR.format(str(prefix)), mode,
-        env=rig.environment(SAFE_ENV=wanted, **settings),
-        stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
-    )  # fmt: skip
-    rig.processes.append(process)
-    return process
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
 
 from ...fakes.programs import build
-from .test_process_env import start
+from .with_launcher import start
 
 pytestmark = pytest.mark.slow
 

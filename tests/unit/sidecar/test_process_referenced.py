@@ -6,7 +6,7 @@ import pytest
 
 from sidecar.settings import replacement
 
-from ..statefulset.injector.conftest import container, env, injected, pod
+from ..statefulset.injector.webhook import container, env, injected, pod
 
 
 @pytest.mark.parametrize("exists", [True, False])

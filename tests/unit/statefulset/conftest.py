@@ -12,10 +12,11 @@ from typing import Any
 
 import pytest
 
-from ...fakes.admin_api import Server, admin
+from ...fakes.admin_api import Server
 from ...fakes.node_rights import Api
 from ...fakes.reserved_port import reserved_port
 from ...fakes.safe_command import Safe
+from ..node.api.rig import Tls
 
 
 @pytest.fixture
@@ -34,7 +35,7 @@ def memory() -> Iterator[Path]:
 
 @pytest.fixture(scope="session")
 def tls() -> Any:
-    return admin.Tls()
+    return Tls()
 
 
 @pytest.fixture
@@ -72,7 +73,3 @@ def safe(server: Server, make_safe: Any) -> Any:
 def nowhere() -> str:
     """A URL on which nothing listens."""
     return f"https://127.0.0.1:{reserved_port()}"
-
-
-logged = admin.logged
-audited = admin.audited

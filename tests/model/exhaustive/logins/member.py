@@ -27,7 +27,7 @@ from node.rotations.driver import RotationDriver
 from node.store.store import Store
 from node.tokens.reviews import User
 
-from ....unit.node.api.conftest import ADMIN, Connected, Node, OneMember
+from ....unit.node.api.rig import ADMIN, Connected, Node, OneMember
 from ..world import NAME
 
 NODE = "safe-0"

@@ -10,7 +10,6 @@ from typing import Any
 from urllib.parse import urlencode
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from node.backup.header import BINDING, MAGIC, RECOVERY_KEY
 from node.crypto.sealing import SUITE
@@ -19,9 +18,9 @@ from node.store.levels import NEWEST
 from node.store.records import Limits
 from statefulset.cli import recovery
 
-pytestmark = pytest.mark.slow
+from .backups import PRIVATE, encoded, filled, noted, restored, transfer
 
-PRIVATE = X25519PrivateKey.from_private_bytes(bytes(range(32)))
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(params=[Level.FIRST, NEWEST])
@@ -30,32 +29,11 @@ def store_level(request: pytest.FixtureRequest) -> int:
     return request.param
 
 
-def encoded(value: bytes) -> dict[str, Any]:
-    return {"fields": {"value": base64.b64encode(value).decode()}}
-
-
 @pytest.fixture
 async def other(make_api: Any) -> AsyncIterator[Any]:
     """The API of a new store with the same root key."""
     async with make_api() as other:
         yield other
-
-
-async def transfer(api: Any, method: str, path: str, data: bytes | None = None) -> tuple[int, bytes]:
-    headers = {"Authorization": "Bearer good-token", "Content-Type": "application/vnd.raftsafe.backup"}
-    async with api.session.request(method, f"https://localhost:{api.port}{path}", data=data, headers=headers) as answer:
-        return answer.status, await answer.read()
-
-
-async def filled(api: Any) -> bytes:
-    """A backup of a few secrets."""
-    public = base64.b64encode(PRIVATE.public_key().public_bytes_raw())
-    await api.call("PUT", f"/v1/secrets/{RECOVERY_KEY}", encoded(public))
-    for number in range(20):
-        await api.call("PUT", f"/v1/secrets/shop/n{number}", encoded(b"canary %d" % number * 9000))
-    status, data = await transfer(api, "GET", "/v1/backup")
-    assert status == 200
-    return data
 
 
 async def test_saved_backup_passes_verification(api: Any) -> None:
@@ -73,12 +51,6 @@ async def test_saved_backup_passes_verification(api: Any) -> None:
 
 async def proven(api: Any) -> Any:
     return (await api.call("GET", "/v1/status")).json["proven_backup"]
-
-
-async def noted(api: Any, data: bytes) -> bool:
-    status, answer = await transfer(api, "POST", "/v1/backup/verify", data)
-    assert status == 200
-    return bool(json.loads(answer)["noted"])
 
 
 async def test_store_records_the_newest_verified_backup(api: Any) -> None:
@@ -159,15 +131,6 @@ async def test_concurrent_backups_are_limited(api: Any) -> None:
 @pytest.mark.parametrize("query", ["?consistency=other", "?x=1"])
 async def test_an_unknown_query_is_refused(api: Any, query: str) -> None:
     assert (await transfer(api, "GET", f"/v1/backup{query}"))[0] == 400
-
-
-async def restored(api: Any, data: bytes, **query: str) -> dict[str, Any]:
-    status, answer = await transfer(api, "POST", f"/v1/backup/restore?{urlencode(query)}", data)
-    assert status == 200, answer
-    api.node.keyring.absorb(api.node.store.keys)  # as a node does with each change
-    found = json.loads(answer)
-    assert isinstance(found, dict)
-    return found
 
 
 async def test_restore_adds_missing_secrets_and_keeps_existing_ones(api: Any, other: Any) -> None:

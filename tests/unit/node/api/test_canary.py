@@ -8,10 +8,8 @@ from typing import Any
 import pytest
 
 from node.model.levels import Level
-from node.store import commands
-from node.store.command_bytes import encode
 
-PATH = "/v1/secrets/payments/db"
+from .canary_steps import PATH, admit, canary
 
 
 @pytest.fixture
@@ -20,17 +18,6 @@ async def tried(api: Any) -> Any:
     await api.put("payments/db", b"one", grants=["payments/api"])
     assert (await api.put("payments/db", b"two", canary=True)).json["version"] == 2
     return api
-
-
-async def admit(api: Any, wave: int, **more: Any) -> None:
-    raft, index = api.node.raft, api.node.store.get("payments/db").index
-    origin = {"rid": index.to_bytes(16, "big"), "t": 7, "actor": "node safe-0"}
-    level = api.node.store.level
-    await raft.propose(encode(commands.Admit(**origin, name="payments/db", index=index, wave=wave, **more), level), 1.0)
-
-
-async def canary(api: Any) -> Any:
-    return (await api.call("GET", PATH)).json["canary"]
 
 
 async def test_running_canary_is_shown(tried: Any) -> None:

@@ -12,7 +12,7 @@ from node.store.levels import NEWEST
 from statefulset.cli.sealing import seal
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
-from .conftest import ADMIN
+from .rig import ADMIN
 
 NAME, PATH = "shop/tls", "/v1/secrets/shop/tls"
 ONE, TWO = issue("one"), issue("two")

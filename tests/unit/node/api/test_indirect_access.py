@@ -9,8 +9,8 @@ from node.backup.header import BINDING, RECOVERY_KEY
 from node.crypto.sealing import SUITE
 from statefulset.cli import recovery
 
-from .conftest import ADMIN
-from .test_backup import PRIVATE, encoded, restored, transfer
+from .backups import PRIVATE, encoded, restored, transfer
+from .rig import ADMIN
 
 NAME = "pay/db"
 VALUE, WRONG_GUESS = b"1234" * 250, b"4321" * 250

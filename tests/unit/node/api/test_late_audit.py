@@ -10,7 +10,7 @@ from aiohttp import ClientError
 from node.api import restore_writer
 from node.errors import Retry
 
-from .test_backup import filled, transfer
+from .backups import filled, transfer
 
 NAME = "shop/db"
 VALUE = {"value": "dg=="}

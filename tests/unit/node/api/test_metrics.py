@@ -8,7 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.api.metrics import Metrics
 from node.crypto.identity import create_identity
 
-from .test_backup import filled, noted
+from .backups import filled, noted
 
 
 def parsed(text: str) -> dict[tuple[str, ...], float]:

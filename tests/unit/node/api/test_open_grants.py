@@ -6,7 +6,7 @@ from node.delivery.policy import withdraws_kept_value
 from node.store.records import MAX_REVOKED
 from node.store.store import Store
 
-from .test_backup import encoded, filled, restored
+from .backups import encoded, filled, restored
 
 NAME = "pay/db"
 ACCOUNTS = ("web", "api")

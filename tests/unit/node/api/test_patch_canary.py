@@ -8,7 +8,7 @@ import pytest
 
 from node.model.levels import Level
 
-from .test_canary import PATH, admit, canary
+from .canary_steps import PATH, admit, canary
 
 NAME = "payments/db"
 ONE, TWO = "MQ==", "Mg=="

@@ -9,7 +9,7 @@ from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
 
-from .conftest import ADMIN
+from .rig import ADMIN
 
 NAME = "payments/db"
 PATH = f"/v1/secrets/{NAME}"

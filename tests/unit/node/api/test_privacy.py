@@ -16,7 +16,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from sidecar.wire.messages import Report
 from statefulset.client import merge
 
-from .test_canary import PATH, admit
+from .canary_steps import PATH, admit
 
 TEAM = "system:serviceaccount:payments:api"
 OWN = {("*", "safesecrets", "payments", "*")}

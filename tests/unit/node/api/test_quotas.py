@@ -2,7 +2,7 @@
 
 import pytest
 
-from .test_backup import filled, restored
+from .backups import filled, restored
 
 
 @pytest.fixture

@@ -12,26 +12,17 @@ from node.store.canary import FirstPod
 from node.store.command_bytes import encode
 from node.store.records import Access, Limits
 
-from .test_backup import encoded, filled, restored, transfer
+from .backups import encoded, filled, other, restored, stored, transfer
+
+__all__ = ["other"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
 HOUR = 3_600_000
 
 
-@pytest.fixture
-async def other(make_api):
-    async with make_api() as other:
-        yield other
-
-
 def change(found, name):
     return next(one for one in found["changes"] if one["name"] == name)
-
-
-def stored(api, name, **changes):
-    """What no command of this release can write."""
-    api.node.store._state.put(replace(api.node.store.get(name), **changes))
 
 
 async def verified(api, data):

@@ -9,10 +9,10 @@ from node.store.command_bytes import decode, encode
 from node.store.levels import NEWEST
 from node.store.records import Limits
 
-from .test_backup import filled, restored, transfer
-from .test_restore import other, stored
+from .backups import filled, other, restored, stored, transfer
 
-__all__ = ["other"]
+__all__ = ["other"]  # fixtures
+
 NAMES = [f"pay/s{number}" for number in range(6)]
 TIMES = [1000, 2000, 1000, 2000, 1000, 3000]
 

@@ -9,9 +9,8 @@ from node.backup.header import RECOVERY_KEY, recovery_id
 from node.model.attributes import NONE
 from node.store import commands
 
-from .test_backup import PRIVATE, encoded, restored, transfer
-from .test_restore import stored
-from .test_rotate import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
+from .backups import PRIVATE, encoded, restored, stored, transfer
+from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
 
 pytestmark = pytest.mark.slow
 

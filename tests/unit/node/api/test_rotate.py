@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-import base64
-
 import pytest
 from msgspec.structs import replace
 
 from node.model.levels import Level
 from node.store import commands
-from node.store.command_bytes import encode
 
-NAME = "payments/db"
-PATH = f"/v1/secrets/{NAME}"
-RECIPE = {"generate": {"key": "bytes:32"}, "rotate_every": "30d", "overlap": "1h"}
-USER = {"user": base64.b64encode(b"app").decode()}
-OTHER = {"user": base64.b64encode(b"other").decode()}
+from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
 
 
 @pytest.fixture
@@ -24,34 +17,14 @@ async def made(api):
     return api
 
 
-def row(api):
-    fields = api.node.value(NAME)
-    return fields["key.previous"], fields["key"], fields["key.next"]
-
-
 def settled(api):
     """Return the fields that pods outside a canary get."""
     version = api.node.store.get(NAME).settled()
     return api.node.keyring.open_value(NAME, version.generation, version.write_id, version.sealed)
 
 
-async def rotate(api, **body):
-    return await api.call("POST", f"{PATH}/rotate", body)
-
-
 async def shown(api, **more):
     return (await api.call("GET", PATH, **more)).json.get("rotation")
-
-
-async def apply(api, query="", **declared):
-    answer = await api.call("POST", f"/v1/apply{query}", {"secrets": [{"name": NAME, **declared}]})
-    return answer.json["secrets"][0]["result"] if answer.status == 200 else answer.code
-
-
-async def propose(api, kind, **more):
-    index = api.node.store.get(NAME).index
-    command = kind(rid=index.to_bytes(16, "big"), t=7, actor="node", name=NAME, index=index, **more)
-    await api.node.raft.propose(encode(command, api.node.store.level), 1.0)
 
 
 async def test_a_secret_without_generated_fields_is_shown_and_audited_as_before(api, audited):

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
+from node.api import views
 from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
 from node.canaries.observer import PodObserver
 from node.delivery.receipts import Receipt
@@ -23,7 +24,7 @@ from node.tokens.kube_api import ApiUnavailable
 from sidecar.wire import messages as m
 from sidecar.wire import names
 
-from .test_driver import NAME, NODES, World
+from .world import NAME, NODES, World
 
 PROBE = {"periodSeconds": 1}
 
@@ -220,3 +221,26 @@ class Cluster(World):
         if canary is None:
             return self.record.mark or "passed"
         return f"undone: {canary.why}" if canary.undone else "running"
+
+
+def first_wave(probe: Any = PROBE) -> tuple[Cluster, Pod, list[Pod]]:
+    cluster = Cluster()
+    pods = [cluster.create(f"web-{number}", restart=False, probe=probe).start() for number in range(4)]
+    cluster.run(5)
+    cluster.put(b"two", canary=True)
+    cluster.until(lambda: any(2 in pod.versions for pod in pods), 10)
+    (first,) = (pod for pod in pods if 2 in pod.versions)
+    return cluster, first, [pod for pod in pods if pod is not first]
+
+
+def restarting(cluster: Cluster) -> str:
+    canary = views.canary(cluster.record)
+    return canary.restarting if canary else ""
+
+
+def admitted(replicas: int = 2, kind: str = "ReplicaSet") -> tuple[Cluster, list[Pod]]:
+    cluster = Cluster()
+    old = [cluster.create(f"web-{number}", kind=kind).start() for number in range(replicas)]
+    cluster.put(b"two", canary=True)
+    cluster.until(lambda: restarting(cluster) == "shop/web", 15)
+    return cluster, old

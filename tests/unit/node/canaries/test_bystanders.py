@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from .cluster import Cluster, Pod
-from .test_cut_off import cut_off, wait_long
-from .test_driver import NAME
+from .shop import cut_off, wait_long
+from .world import NAME
 
 pytestmark = pytest.mark.slow
 

@@ -13,13 +13,9 @@ from node.store import commands as c
 from node.store.proposing import promotion
 
 from .cluster import Cluster, Pod
-from .test_driver import NAME
+from .world import NAME, open_value
 
 pytestmark = pytest.mark.extended
-
-
-def open_value(name: str, generation: int, write_id: bytes, sealed: bytes) -> dict[str, bytes]:
-    return {field: value.encode() for field, value in json.loads(sealed).items()}
 
 
 class Keyed(Cluster):

@@ -7,27 +7,14 @@ import pytest
 from node.canaries.cut_off import connected_pods
 
 from .cluster import Cluster, Pod
-from .test_first_pods import Shop, Workload
+from .shop import Shop, Workload, cut_off, wait_long
 
 pytestmark = pytest.mark.slow
-
-LONGER_THAN_ANY_LIMIT = 700
-
-
-def cut_off(pod: Pod) -> Pod:
-    pod.kept_sidecar = pod.sidecar
-    pod.disconnect(goodbye=False)
-    return pod
 
 
 def reconnect(pod: Pod) -> None:
     pod.cluster.departed.clear()
     pod.sidecar = pod.kept_sidecar
-
-
-def wait_long(cluster: Cluster) -> None:
-    for _ in range(LONGER_THAN_ANY_LIMIT // 5):
-        cluster.step(5)
 
 
 def waiting(cluster: Cluster) -> list[tuple[str, str]]:

@@ -15,7 +15,7 @@ from node.store.levels import NEWEST
 from statefulset.controller import restart_canary
 
 from .cluster import Cluster, Pod, timestamp
-from .test_driver import NODES
+from .world import NODES
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from node.store.canary import MAX_PODS
 from sidecar.settings.notify_rule import RESTART_DUE
 from sidecar.wire import messages as m
 
-from .test_driver import NAME, NODES, World, having
+from .world import NAME, NODES, World, having
 
 
 @pytest.fixture

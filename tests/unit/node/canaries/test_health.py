@@ -3,23 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
-from .cluster import PROBE, Cluster, Pod
+from .cluster import Cluster, Pod, first_wave
 
 pytestmark = pytest.mark.slow
-
-
-def first_wave(probe: Any = PROBE) -> tuple[Cluster, Pod, list[Pod]]:
-    cluster = Cluster()
-    pods = [cluster.create(f"web-{number}", restart=False, probe=probe).start() for number in range(4)]
-    cluster.run(5)
-    cluster.put(b"two", canary=True)
-    cluster.until(lambda: any(2 in pod.versions for pod in pods), 10)
-    (first,) = (pod for pod in pods if 2 in pod.versions)
-    return cluster, first, [pod for pod in pods if pod is not first]
 
 
 def lose_readiness(pod: Pod) -> None:

@@ -12,9 +12,8 @@ from node.certificates.trials import TrialChecker
 from node.store import commands as c
 
 from .cluster import Pod
-from .test_changed_fields import open_value
-from .test_driver import NAME
-from .test_first_pods import Shop, Workload
+from .shop import Shop, Workload
+from .world import NAME, open_value
 
 pytestmark = pytest.mark.slow
 

@@ -7,10 +7,8 @@ import pytest
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
 from node.store import commands as c
 
-from .cluster import Cluster, Pod
-from .test_driver import NAME
-from .test_health import first_wave
-from .test_startup import admitted
+from .cluster import Cluster, Pod, admitted, first_wave
+from .world import NAME
 
 REFUSED = "POST http://127.0.0.1:8080/reload: connection refused"
 

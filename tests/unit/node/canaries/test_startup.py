@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.api import views
 from node.canaries.health import MIN_STARTUP_SECONDS, Listing
 from node.canaries.holders import Holdings
 from node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission
@@ -21,24 +20,11 @@ from node.store.canary import OVER
 from node.store.records import Record
 from node.store.rotation import NEXT, PREVIOUS, Rotation
 
-from .cluster import Cluster, Pod
+from .cluster import Cluster, admitted, restarting
 
 pytestmark = pytest.mark.slow
 
 TIMEOUT = int(PROGRESS_TIMEOUT_SECONDS) + 5
-
-
-def restarting(cluster: Cluster) -> str:
-    canary = views.canary(cluster.record)
-    return canary.restarting if canary else ""
-
-
-def admitted(replicas: int = 2, kind: str = "ReplicaSet") -> tuple[Cluster, list[Pod]]:
-    cluster = Cluster()
-    old = [cluster.create(f"web-{number}", kind=kind).start() for number in range(replicas)]
-    cluster.put(b"two", canary=True)
-    cluster.until(lambda: restarting(cluster) == "shop/web", 15)
-    return cluster, old
 
 
 def test_good_value_passes_when_the_only_workload_is_replaced() -> None:

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from node.certificates import checks, contents, pairs
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
-from .test_checks import GUESSED, MIDDLE, MISMATCHED, OLD_ROOT, ORDINARY, OTHER, ROOT, RSA, SELF_SIGNED, as_json
+from .samples import GUESSED, MIDDLE, MISMATCHED, OLD_ROOT, ORDINARY, OTHER, ROOT, RSA, SELF_SIGNED, as_json
 
 HOSTS = ("shop.example.test", "www.example.test")
 OLD_MIDDLE = issue("old intermediate", ROOT, ca=True, age=91)

@@ -16,7 +16,7 @@ from node.crypto.rootkey import RootKey
 from node.errors import Fatal, Rejected
 from node.keys.node_keys import TlsContexts
 
-from .test_certs import handshake
+from .handshakes import handshake
 
 NOW = SystemClock().wall_ms
 

@@ -1,12 +1,12 @@
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
-from node.delivery.connection import HIGH_WATER_BYTES, WRITE_CHUNK_BYTES, Connection
+from node.delivery.connection import WRITE_CHUNK_BYTES, Connection
 from sidecar.wire import frames
 from sidecar.wire import messages as m
+
+from .transport import Transport
 
 HELLO = m.Hello((1, 2), "t", "p", "i", "a")
 BYE = m.Goaway("stop", 1)
@@ -15,44 +15,6 @@ BYE = m.Goaway("stop", 1)
 def frame(letter: str, size: int = 10) -> bytes:
     """Like a SECRET that was packed before."""
     return m.pack(m.Secret("a/b", 1, 1, {"value": letter.encode() * size}))
-
-
-class Transport(asyncio.Transport):
-    """Takes `room` bytes, then says stop, as a transport does: from inside the write."""
-
-    def __init__(self, connection: Connection) -> None:
-        super().__init__()
-        self.connection = connection
-        self.room = 10**9
-        self.written = b""
-        self.writes: list[int] = []
-        self.ended = ""
-
-    def set_write_buffer_limits(self, high=None, low=None):
-        assert high == HIGH_WATER_BYTES
-
-    def write(self, data):
-        self.written += data
-        self.writes.append(len(data))
-        self.room -= len(data)
-        if self.room <= 0:
-            self.connection.pause_writing()
-
-    def resume(self, room: int) -> None:
-        self.room = room
-        self.connection.resume_writing()
-
-    def is_closing(self):
-        return bool(self.ended)
-
-    def close(self):
-        self.ended = self.ended or "closed"
-
-    def abort(self):
-        self.ended = "aborted"
-
-    def get_extra_info(self, name, default=None):
-        return ("10.0.0.7", 4711) if name == "peername" else default
 
 
 class Owner:

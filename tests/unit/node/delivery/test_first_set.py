@@ -10,7 +10,7 @@ from node.delivery.first_set import MAX_WAIT_SECONDS, FirstSet
 from node.errors import Retry
 from sidecar.wire import messages as m
 
-from .conftest import identity
+from .world import identity
 
 
 class Node:

@@ -11,8 +11,8 @@ from node.delivery.hub import Hub
 from node.store import commands as c
 from sidecar.wire import messages as m
 
-from ..canaries.test_driver import NAME
-from ..canaries.test_driver import World as StoreWorld
+from ..canaries.world import NAME
+from ..canaries.world import World as StoreWorld
 
 RESTARTS: dict[str, Any] = {"pinned": frozenset("*"), "tries_at_startup": True, "want": {NAME}}
 

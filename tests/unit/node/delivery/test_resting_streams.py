@@ -21,8 +21,8 @@ from sidecar.wire import messages as m
 from sidecar.wire.frames import FrameReader
 
 from ....fakes.manual_clock import ManualClock
-from ..tokens.test_revocations import GRACE, WEB, Server, turn
-from .test_connection import Transport
+from ..tokens.reviews import GRACE, WEB, Server, turn
+from .transport import Transport
 
 LIMITS = Limits()
 HEARTBEAT = LIMITS.heartbeat

@@ -21,8 +21,8 @@ from node.keys.node_keys import FolderKeeper, NodeKeys
 from node.keys.rotator import KeyRotator
 from node.model.levels import Level
 
-from ..crypto.test_certs import handshake
-from .test_identity_keeper import AUDIT, MARK, SECRET, Place
+from ..crypto.handshakes import handshake
+from .place import AUDIT, MARK, SECRET, Place
 
 CLOCK, DAY_MS = SystemClock(), 86_400_000
 

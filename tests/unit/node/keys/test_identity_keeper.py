@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import base64
 import itertools
-from pathlib import Path
 
 import pytest
 
-from node.audit.audit_log import NodeAudit
 from node.clock import SystemClock
 from node.crypto import rings
 from node.crypto.identity import create_identity, load
 from node.errors import Retry
 from node.keys.identity_keeper import NAME, IdentityKeeper, is_own_root_key
 from node.keys.node_keys import NodeKeys
-from node.tokens.kube_api import KubeApi
 from statefulset import installation, manifests
 from statefulset.identity import decide, start
 
-from ....fakes.apiserver import ApiServer
-from ....fakes.cluster import Cluster
+from .place import AUDIT, MARK, SECRET, Place
 
 pytestmark = pytest.mark.extended
-
-AUDIT = NodeAudit("safe-0", SystemClock())
-SECRET, MARK = ("", "secrets", "raftsafe", NAME), ("", "configmaps", "raftsafe", NAME)
 
 
 def test_node_and_controller_use_the_same_object_names():
@@ -38,25 +31,6 @@ def test_root_key_is_ours_if_either_object_names_it_or_both_are_missing():
         pair for pair in itertools.product(("", "a", "b", "damaged"), ("", "a", "b")) if is_own_root_key("a", *pair)
     }
     assert good == {("", ""), ("", "a"), ("a", ""), ("a", "a"), ("a", "b"), ("b", "a"), ("damaged", "a")}
-
-
-class Place:
-    """A node with its identity, in a cluster that has been told of it."""
-
-    def __init__(self, folder: Path) -> None:
-        rights = [each for each in manifests.load() if "Role" in each["kind"]]
-        self.server = ApiServer(folder, Cluster(rights))
-        self.cluster = self.server.cluster
-        account, env = self.server.account("raftsafe/safe-node")
-        create_identity(folder / "identity", "raftsafe")
-        url = f"https://127.0.0.1:{env['KUBERNETES_SERVICE_PORT']}"
-        self.api = KubeApi(url, account / "ca.crt", account / "token")
-        self.keys = NodeKeys(folder / "identity", "safe-0", (), SystemClock().wall_ms)
-        self.keeper = IdentityKeeper(self.api, "raftsafe", self.keys, SystemClock(), AUDIT)
-        self.files = {path.name: path.read_bytes() for path in (folder / "identity").iterdir()}
-
-    def held(self, key=SECRET):
-        return self.cluster.get(key)["data"]
 
 
 @pytest.fixture

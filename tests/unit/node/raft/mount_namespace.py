@@ -10,7 +10,7 @@ from ....fakes.namespaces import unshare
 
 PROGRAM = """
 import asyncio, os, pathlib, subprocess, sys, tempfile, traceback
-from tests.unit.node.raft.conftest import Trio
+from tests.unit.node.raft.trio import Trio
 
 def mount(*arguments):
     subprocess.run(["mount", *arguments], check=True)

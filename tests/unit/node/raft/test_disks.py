@@ -16,8 +16,7 @@ from node.raft.files import Folder
 from node.raft.wal import Wal
 
 from .mount_namespace import assert_nothing_is_lost
-
-Trio = Any  # conftest.Trio
+from .trio import Trio
 
 FULL_DISK = """
 async def scenario(trio, volume):

@@ -9,7 +9,7 @@ import pytest
 from node.raft.interfaces import SnapshotMeta
 from node.raft.snapshot import SnapshotFolder
 
-from .conftest import Trio
+from .trio import Trio
 
 
 def names(trio, name="safe-0"):

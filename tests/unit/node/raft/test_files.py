@@ -6,7 +6,7 @@ from pathlib import Path
 from node.clock import SystemClock
 from node.raft.files import Folder, wait_until_unlocked
 
-from .conftest import Trio
+from .trio import Trio
 
 
 async def test_node_waits_for_an_earlier_process_to_release_the_directory(trio: Trio) -> None:

@@ -15,7 +15,7 @@ from node.raft.log import HARD
 from node.raft.snapshot import SnapshotFolder
 from node.raft.wal import Wal
 
-from .test_snapshot import Machine, save, send
+from .snapshots import Machine, save, send
 
 OLD, NEW = b"o" * 32, b"n" * 32
 

@@ -16,7 +16,7 @@ from node.raft.snapshot import SnapshotFolder
 from node.raft.snapshot_transfer import PIECE_BYTES
 from node.raft.stepper import Stepper
 
-Trio = Any  # conftest.Trio
+from .trio import Trio
 
 
 async def fill_log(leader: RaftNode, count: int, size: int) -> None:

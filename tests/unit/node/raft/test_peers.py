@@ -13,9 +13,9 @@ from node.errors import Rejected, Retry
 from node.raft.transport import PeerTransport
 from node.settings import Settings
 
-pytestmark = pytest.mark.slow
+from .trio import Trio
 
-Trio = Any  # conftest.Trio
+pytestmark = pytest.mark.slow
 
 
 async def test_first_start_waits_for_all_pods_and_then_accepts_writes(trio: Trio) -> None:

@@ -81,7 +81,7 @@ pickle._Pickler.__init__ = pickle._Unpickler.__init__ = never
 pickle.Pickler, pickle.Unpickler = pickle._Pickler, pickle._Unpickler
 pickle._dump = pickle._dumps = pickle._load = pickle._loads = never
 
-from tests.unit.node.raft.conftest import Trio
+from tests.unit.node.raft.trio import Trio
 
 async def main():
     with tempfile.TemporaryDirectory() as place:

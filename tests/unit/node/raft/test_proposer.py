@@ -11,7 +11,7 @@ from node.errors import UNKNOWN_OUTCOME, Retry
 from node.raft.transport import PeerTransport
 from statefulset.client.retries import UNKNOWN_OUTCOME_MESSAGES
 
-Trio = Any  # conftest.Trio
+from .trio import Trio
 
 
 async def test_write_fails_with_no_quorum_until_the_majority_returns(trio: Trio) -> None:

@@ -17,7 +17,7 @@ from node.raft.interfaces import Refused
 from node.raft.membership import Membership
 from node.raft.wal import Wal
 
-from .conftest import Trio
+from .trio import Trio
 
 pytestmark = pytest.mark.extended
 

@@ -2,9 +2,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -12,30 +10,11 @@ from node.crypto.envelope import FileKeys
 from node.crypto.rootkey import RootKey
 from node.errors import Damage, Fatal
 from node.raft import snapshot, wal_format
-from node.raft.interfaces import SnapshotMeta
 from node.raft.snapshot import BrokenSnapshot, SnapshotFolder
 
+from .snapshots import Machine, save, send
+
 KEYS = FileKeys(RootKey(b"r" * 32), "test")
-
-
-class Machine:
-    state: Any = None
-
-    def apply(self, index: int, command: bytes) -> bytes:
-        raise AssertionError
-
-    def capture(self) -> Iterable[bytes]:
-        return [b"canary-%d" % n for n in range(5)]
-
-    def load(self, chunks: Iterable[bytes]) -> Any:
-        return list(chunks)
-
-    def adopt(self, state: Any) -> None:
-        self.state = state
-
-
-def save(folder: SnapshotFolder, index: int) -> SnapshotMeta:
-    return folder.save(SnapshotMeta(index, 2, (("a",), ("b",), 3), 0, b""), Machine().capture())
 
 
 def test_saved_snapshot_is_encrypted_and_loads_again(tmp_path: Path) -> None:
@@ -85,18 +64,6 @@ def test_two_generations_are_kept(tmp_path: Path) -> None:
     assert len(list(tmp_path.iterdir())) == 2
     assert folder.read(metas[0], 0, 10) == b""
     assert len(folder.read(metas[2], 0, 10)) == 10
-
-
-def send(source: SnapshotFolder, target: SnapshotFolder, meta: SnapshotMeta, spoil: int = -1) -> None:
-    offset = 0
-    while offset < meta.size:
-        piece = bytearray(source.read(meta, offset, 50))
-        if offset <= spoil < offset + len(piece):
-            piece[spoil - offset] ^= 1
-        # Every piece arrives twice; one from elsewhere is ignored.
-        assert target.receive(meta, offset, bytes(piece)) == offset + len(piece)
-        assert target.receive(meta, offset, bytes(piece)) == offset + len(piece)
-        offset += len(piece)
 
 
 def test_received_snapshot_is_verified_before_it_is_stored(tmp_path: Path) -> None:

@@ -16,8 +16,8 @@ from node.settings import Address
 
 from ....fakes.reserved_port import reserved_port
 from .rig import Rig
+from .trio import Trio
 
-Trio = Any  # conftest.Trio
 OLD, NEW, NEWER = (new_member("c", b"x", wall_ms) for wall_ms in (900, 1000, 1100))
 OTHERS = ("a.1", "b.1")
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
 import pytest
 
 from node.raft.membership import Config
 
-Trio = Any  # conftest.Trio
+from .trio import Trio
 
 
 @pytest.mark.slow

@@ -21,8 +21,7 @@ from node.settings import Address
 
 from ....fakes.namespaces import unshare
 from ....fakes.reserved_port import reserved_port
-
-Trio = Any  # conftest.Trio
+from .trio import Trio
 
 
 async def dial(trio: Trio, to: str, names: list[str], authority: str = "peer") -> tuple[Any, Any]:

@@ -5,50 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from node.delivery import policy
-from node.delivery.subscriber import Subscription
 from node.editor import Edited, Editor
-from node.generated.steps import next_step, replace_now
+from node.generated.steps import replace_now
 from node.model.attributes import KEPT
 from node.store import commands as c
 from node.store.overlap import slots_full_error
 from node.store.rules import Action
-from sidecar.wire import messages as m
-from statefulset.dev import reviews
 
-from .test_rotation_driver import NAME, NODES, World
-
-APPLIER = "shop/applier"
-VERIFY = {"SAFE_VERIFY": "http GET http://127.0.0.1:8080/"}
-
-
-class ApplierWorld(World):
-    """A secret with overlap and an applier, and the application pod `web`."""
-
-    def __init__(self):
-        super().__init__()
-        self.put(grants=("shop/*",), overlap="1h")
-        self.do(replace_now(self.keyring, self.keyring, self, self.origin(), self.record).command)
-        self.do(c.PatchMeta(**self.origin(), name=NAME, attributes=replace(KEPT, applier=APPLIER)))
-        self.reports("web")
-
-    def rotate(self, build=next_step):
-        self.do(build(self.keyring, self.keyring, self, self.origin(), self.record).command)
-
-    def applier_reports(self, pod="applier-1", settings=VERIFY, version=None, **report):
-        self.listed[pod] = reviews.pod("shop", "applier", pod, "one", {"SAFE_TARGET": "/files", **settings})
-        self.listed[pod]["metadata"]["creationTimestamp"] = "2020-01-01T00:00:00Z"
-        self.listed[pod]["spec"]["initContainers"][0]["restartPolicy"] = "Always"
-        if pod in self.streams:
-            self.disconnect(pod)
-        placed, hub = {NAME: version or self.record.version}, self.hubs[NODES[2]]
-        number, _ = hub.subscribe(Subscription("shop", "applier", pod, "1", have=placed), self.wall_ms())
-        self.streams[pod] = NODES[2], number
-        said = m.Report(**{"told": self.store.index, **report})
-        hub.record_receipt(number, m.Receipt(self.store.index, placed, "", 1, said), self.wall_ms())
-
-    def version_of(self, account):
-        return policy.version_for(self.record, "shop", account, "a-pod", False, self.wall_ms()).version
+from .world import APPLIER, NAME, NODES, ApplierWorld
 
 
 @pytest.fixture

@@ -17,8 +17,7 @@ from node.store.rotation import Rotation
 from sidecar.wire import messages as m
 from statefulset import output
 
-from .test_applier import APPLIER, ApplierWorld
-from .test_rotation_driver import NAME, NODES, World
+from .world import APPLIER, NAME, NODES, ApplierWorld, World
 
 
 def sent(world, hub):

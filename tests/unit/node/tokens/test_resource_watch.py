@@ -12,7 +12,7 @@ from node.tokens.kube_api import ApiUnavailable
 from node.tokens.resource_watch import LATE_SECONDS, WATCH_SECONDS, Presence, ResourceWatch
 from statefulset.dev.metadata import MetadataStore
 
-from .conftest import NOW
+from .issuer import NOW
 
 
 class ScriptedApi:

@@ -9,39 +9,10 @@ import pytest
 
 from node.errors import Rejected, Retry
 from node.tokens.api_queue import ApiQueue
-from node.tokens.kube_api import ApiUnavailable
 from node.tokens.resource_watch import Presence
-from node.tokens.reviews import TokenReview, Undecided, User
 from node.tokens.revocations import RECHECK_SECONDS, REVIEW_INTERVAL_SECONDS, Revocations
-from node.tokens.verify import Workload
 
-NAME = "system:serviceaccount:shop:web"
-WEB = Workload("shop", "web", "web-0", 4e9, NAME)
-GRACE = 3600.0
-
-
-class Server:
-    """`dead`: tokens it does not accept."""
-
-    def __init__(self) -> None:
-        self.dead: set[str] = set()
-        self.away = False
-        self.undecided = False
-        self.hold: asyncio.Event | None = None
-        self.asked: list[str] = []
-        self.name = NAME
-        self.audiences = ("raftsafe",)
-
-    async def __call__(self, token: str, audience: str | None) -> TokenReview | None:
-        assert audience == "raftsafe"
-        self.asked.append(token)
-        if self.hold is not None:
-            await self.hold.wait()
-        if self.away:
-            raise ApiUnavailable("gone")
-        if self.undecided:
-            raise Undecided
-        return None if token in self.dead else TokenReview(User(self.name), self.audiences)
+from .reviews import GRACE, NAME, WEB, Server, turn
 
 
 @pytest.fixture
@@ -57,11 +28,6 @@ def queue(clock) -> ApiQueue:
 @pytest.fixture
 def reviews(server, queue, clock) -> Revocations:
     return Revocations(server, queue, "raftsafe", clock, GRACE, lambda binding: Presence.UNKNOWN)
-
-
-async def turn():
-    for _ in range(20):
-        await asyncio.sleep(0)
 
 
 def revoked(reviews, token="t"):

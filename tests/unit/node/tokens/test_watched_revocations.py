@@ -19,7 +19,7 @@ from node.tokens.revocations import (
 )
 from node.tokens.verify import PodBinding, Workload
 
-from .test_revocations import GRACE, WEB, Server, turn
+from .reviews import GRACE, WEB, Server, turn
 
 TOKENS = [f"t{number}" for number in range(30)]
 

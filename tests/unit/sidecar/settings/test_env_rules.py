@@ -7,7 +7,7 @@ import pytest
 from sidecar.settings import render_rules
 from sidecar.settings.environment import SettingsError, load
 
-from .test_environment import GOOD
+from .environment import GOOD
 
 
 def files(text):

@@ -6,13 +6,7 @@ import pytest
 
 from sidecar.settings.environment import ALLOW_DISK, Node, SettingsError, load
 
-GOOD = {
-    "SAFE_NODES": "safe-0.safe:8400, [::1]:8401",
-    "SAFE_CA_FILE": "/ca",
-    "SAFE_TOKEN_FILE": "/token",
-    "SAFE_TARGET": "/run/secrets/raftsafe",
-    "SAFE_POD": "web-0",
-}
+from .environment import GOOD
 
 
 def test_valid_environment_is_loaded():

@@ -13,7 +13,7 @@ from statefulset.installation import ADMIN_PORT
 
 from ....fakes.kubelet import admitted, command
 from ....fakes.pod_security import violations
-from .test_target import installed
+from .installation import installed
 
 RUN = resources.new_workspace("0a1b", 3, 7, 120)
 STORE = target.read_target("raftsafe", *installed())

@@ -6,21 +6,13 @@ from typing import Any
 
 import pytest
 
-from statefulset import manifests
 from statefulset.chaos import target
 from statefulset.chaos.plan import RunSettings
 from statefulset.chaos.target import TargetError
 
+from .installation import installed
+
 pytestmark = pytest.mark.extended
-
-
-def installed(**options: Any) -> tuple[dict[str, Any], dict[str, Any]]:
-    """StatefulSet and webhook of an installation that safe-control has put in force."""
-    documents = manifests.install(manifests.load(), manifests.Options(**options))
-    (found,) = (each for each in documents if each["kind"] == "StatefulSet")
-    (hook,) = (each for each in documents if each["kind"] == "MutatingWebhookConfiguration")
-    hook["webhooks"][0]["clientConfig"]["caBundle"] = "Zm9v"
-    return found, hook
 
 
 @pytest.mark.parametrize("replicas", [3, 5])

@@ -11,35 +11,11 @@ from statefulset.cli.sealing import seal
 from statefulset.client import unrequested
 
 from ....fakes.answers import made
-from ....fakes.installation import installation, placed
+from ....fakes.installation import placed
 from ..doctor.healthy import facts, installed, levels, said
-from ..injector.conftest import injected, pod
+from .in_cluster import api, moved, safe
 
-
-@pytest.fixture
-def api(tmp_path, tls, server):
-    ports = {"safe-0": int(server.url.rpartition(":")[2])}
-    with installation(tmp_path, ports, tls.ca.cert_pem.bytes().decode()) as running:
-        running.tokens["good-token"] = "ops/admin"
-        yield running
-
-
-@pytest.fixture
-def safe(api, make_safe):
-    found = make_safe()
-    path = api.kubeconfig("k", {"token": "good-token"})
-    found.env = {"PATH": found.env["PATH"], "KUBECONFIG": str(path), **found.alone}
-    return found
-
-
-def moved(name, secrets=""):
-    web = {"name": "web", "image": "web:1", "command": ["/web"], "envFrom": [{"secretRef": {"name": "first"}}]}
-    annotations = {"raftsafe.io/replace-secrets": "first", "raftsafe.io/secrets": secrets}
-    created = injected(pod(annotations, containers=[web], serviceAccountName="default"))
-    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": f"{name}-abc", "controller": True}
-    created["metadata"] |= {"name": f"{name}-abc-1", "namespace": "shop", "ownerReferences": [owner]}
-    created["metadata"]["labels"]["pod-template-hash"] = "abc"
-    return created | {"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Running"}}
+__all__ = ["api", "safe"]  # fixtures
 
 
 def test_granting_names_the_workload_that_never_asked(safe, api):

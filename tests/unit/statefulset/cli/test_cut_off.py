@@ -12,10 +12,12 @@ from node.canaries.consumers import ConsumerFinder
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
 from statefulset.client import census
+from statefulset.client.census import Pod
+from statefulset.client.decoding import amended
 
 from ....fakes import machines
-from ..client.test_census import NODES, Pod, accounted, amended, pod
-from .test_evidence import NAME, Kubernetes
+from ..client.answers import NODES, accounted, pod
+from .node_view import NAME, Kubernetes
 
 RECREATED = "its service account was recreated, which revoked its token"
 

@@ -10,7 +10,7 @@ import pytest
 from statefulset.cli import spellings
 from statefulset.cli.run import run
 
-from .test_parsing import EVERY
+from .every_command import EVERY
 
 COMMANDS = {path: command for path, command in EVERY.items() if not isinstance(command, click.Group)}
 MAX_OPTIONS_IN_SECTION = 8

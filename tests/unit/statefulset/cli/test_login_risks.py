@@ -21,7 +21,9 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 
 from ....fakes.installation import installation
-from .test_evidence import NAME, kubernetes  # noqa: F401
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 ADMIN = "system:serviceaccount:ops:admin"
 PASSWORD = "set by/hand@2019"
@@ -30,7 +32,7 @@ ROTATION = ("--generate", "password=[a-z]{32}", "--overlap", "1h", "--applier", 
 
 
 @pytest.fixture
-def cluster(server, kubernetes):  # noqa: F811
+def cluster(server, kubernetes):
     services = server.node.services
     census = Census(kubernetes, "", SimpleNamespace(now=lambda: 0.0), keeps_lists=False)
     vars(services)["logins"] = LoginWatch(services.store, services.decryptor, census)

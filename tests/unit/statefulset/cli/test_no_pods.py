@@ -6,13 +6,15 @@ import json
 
 import pytest
 
-from .test_evidence import NAME, kubernetes  # noqa: F401  # a fixture
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.extended
 
 
 @pytest.fixture
-def cluster(kubernetes):  # noqa: F811
+def cluster(kubernetes):
     return kubernetes
 
 

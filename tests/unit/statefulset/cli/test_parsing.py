@@ -3,30 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
 
 import click
 import pytest
 
-from statefulset.cli.group import safe
 from statefulset.cli.parsing import REPEATABLE_OPTIONS
 from statefulset.cli.run import run
 from statefulset.cli.spellings import long_name
 
+from .every_command import EVERY
+
 CANARY = "hunter2canary"
-
-
-def commands(group: click.Group, *path: str) -> Iterator[tuple[tuple[str, ...], click.Command]]:
-    context = click.Context(group)
-    for name in group.list_commands(context):
-        command = group.get_command(context, name)
-        assert command is not None
-        yield (*path, name), command
-        if isinstance(command, click.Group):
-            yield from commands(command, *path, name)
-
-
-EVERY = dict(commands(safe))
 
 
 def needed(command: click.Command) -> list[str]:

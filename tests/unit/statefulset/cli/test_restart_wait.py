@@ -14,11 +14,13 @@ from statefulset.cli.commands import rollout
 from statefulset.cli.patience import RESTART_SECONDS
 from statefulset.controller.restart_pauses import MAX_PAUSE_SECONDS
 
-from .test_evidence import NAME, kubernetes  # noqa: F401  # a fixture
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 
 @pytest.fixture
-def cluster(safe, kubernetes):  # noqa: F811
+def cluster(safe, kubernetes):
     """A cluster in which version 2 of the secret was wrong, and version 3 is its rollback."""
     assert safe("put", NAME, stdin=b"wrong").code == safe("rollback", NAME).code == 0
     return kubernetes

@@ -6,7 +6,9 @@ import json
 
 import pytest
 
-from .test_evidence import NAME, kubernetes  # noqa: F401  # a fixture
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.extended
 
@@ -15,7 +17,7 @@ FILE = f"secrets: {{{NAME}: {{value: two, canary: true}}}}".encode()
 
 
 @pytest.fixture
-def add(kubernetes):  # noqa: F811
+def add(kubernetes):
     def add(grace_seconds=600, **pod):
         kubernetes.add(notify="restart", **pod)
         spec = kubernetes.lists["pods"][-1]["spec"]

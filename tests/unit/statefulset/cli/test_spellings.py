@@ -13,7 +13,7 @@ from click.shell_completion import ShellComplete
 from statefulset.cli import group, spellings
 from statefulset.cli.run import run
 
-from .test_parsing import EVERY
+from .every_command import EVERY
 
 ROOT = Path(__file__).parents[4]
 RELEASED = json.loads((ROOT / "tests/vectors/options.json").read_text())

@@ -21,7 +21,9 @@ from statefulset.kube.endpoint import in_cluster
 
 from ....fakes.cluster import Refusal
 from ....fakes.installation import placed
-from .test_cluster_notes import api, moved, safe  # noqa: F401
+from .in_cluster import api, moved, safe
+
+__all__ = ["api", "safe"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +52,7 @@ def declared(user_key="username", **more):
 
 
 @pytest.fixture
-def run(safe):  # noqa: F811
+def run(safe):
     """Import a login, and return a function that runs a command and returns its warnings."""
 
     def said(*words, stdin=b""):
@@ -110,7 +112,7 @@ def test_pods_are_said_to_keep_only_fields_that_were_released(run, removal):
     assert "note: pods keep username until" in run(*removal, stdin=b"c")
 
 
-def test_script_with_a_terminal_is_warned_and_not_asked(run, safe, server):  # noqa: F811
+def test_script_with_a_terminal_is_warned_and_not_asked(run, safe, server):
     keyboard, terminal = pty.openpty()
     command = [sys.executable, "-m", "statefulset.cli", "patch", NAME, *settings("user")]
     env = safe.env | {"PYTHONPATH": os.pathsep.join(sys.path)}
@@ -122,7 +124,7 @@ def test_script_with_a_terminal_is_warned_and_not_asked(run, safe, server):  # n
     assert (done.returncode, server.node.store.get(NAME).version) == (0, 2)
 
 
-def test_safesecret_gets_an_event_for_each(run, api, server, tls, tmp_path):  # noqa: F811
+def test_safesecret_gets_an_event_for_each(run, api, server, tls, tmp_path):
     resource = manifest(NAME, {}, (APPLIER,), KEPT, "Delete")
     resource["spec"] |= {
         "generate": {"user": "[a-z]{20}", "password": "[a-z]{20}"},
@@ -162,7 +164,7 @@ def cron_job(name, secret):
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_schedule_and_rotation_name_the_users_of_the_kubernetes_secret(run, api, write):  # noqa: F811
+def test_schedule_and_rotation_name_the_users_of_the_kubernetes_secret(run, api, write):
     for document in (moved("web"), cron_job("report", "first"), cron_job("other", "second")):
         placed(api.cluster, document)
     warning = f"the Kubernetes Secret {NAME} is still used by CronJob shop/report, and a rotation ends that login"
@@ -172,7 +174,7 @@ def test_schedule_and_rotation_name_the_users_of_the_kubernetes_secret(run, api,
 
 
 @pytest.mark.parametrize("status", [403, 500])
-def test_failed_lookup_of_those_users_is_reported(run, api, monkeypatch, status):  # noqa: F811
+def test_failed_lookup_of_those_users_is_reported(run, api, monkeypatch, status):
     def refusing(group, plural, *rest, listed=api.cluster.list, **more):
         if plural == "cronjobs":
             raise Refusal(status, "no")
@@ -183,7 +185,7 @@ def test_failed_lookup_of_those_users_is_reported(run, api, monkeypatch, status)
 
 
 @pytest.mark.slow
-def test_lookup_of_those_users_outlasts_a_slow_cluster(run, api, monkeypatch):  # noqa: F811
+def test_lookup_of_those_users_outlasts_a_slow_cluster(run, api, monkeypatch):
     def slow(group, plural, *rest, listed=api.cluster.list, **more):
         time.sleep(6 if plural == "cronjobs" else 0)
         return listed(group, plural, *rest, **more)

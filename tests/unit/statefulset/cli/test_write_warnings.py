@@ -14,12 +14,11 @@ from statefulset.client.kept_values import kept_values
 from statefulset.client.near_misses import near_miss
 
 from ....fakes.safe_command import shell
-from . import test_evidence
-from .test_evidence import NAME
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.slow
-
-kubernetes = test_evidence.kubernetes
 
 
 @pytest.fixture

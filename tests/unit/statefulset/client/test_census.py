@@ -13,23 +13,13 @@ from statefulset.injector.annotations import read_options
 from statefulset.injector.patch import InjectorSettings, patch
 
 from ....fakes import machines
-from .test_holders import sidecar
-from .test_merge import NODES, answer, pod
+from .answers import NODES, accounted, answer, pod, sidecar
 
 LOST = {"connected": False, "version": 1, "reason": "disconnected"}
 
 
 def live(name="p", machine="m1", created_ms=1, leaving=False):
     return Pod("a", name, "x", machine, created_ms, leaving, False)
-
-
-def accounted(*pods, following=(), once=(), inits=(), nodes=NODES[:2], grants=("a/x",)):
-    """Only m2 is NotReady, and every pod that exists takes the secret."""
-    first, *others = nodes
-    found = merge.rollout([answer(first, *pods, init_pods=inits), *map(answer, others)])
-    there = {each.name: each for each in following}
-    looked_up = {("a", each.pod): there.get(each.pod) for each in pods if not each.connected}
-    return census.apply_census(found, Census(looked_up, frozenset({"m2"}), Consumers(grants, 50, following, once)))
 
 
 @pytest.mark.parametrize(

@@ -4,19 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from node.model.answers import Sidecar
 from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.client import merge
 from statefulset.client.holders import holders
 
-from ....fakes.answers import made
-from .test_merge import NODES, answer, pod
-
-
-def sidecar(name="p", told=9, unwell="", **more):
-    return made(
-        Sidecar, pod=name, namespace="a", connected=True, index=9, told=told, unwell=unwell, **{"notified": 1} | more
-    )
+from .answers import NODES, answer, pod, sidecar
 
 
 def found(*pods, nodes=NODES):

@@ -6,13 +6,14 @@ import itertools
 
 import pytest
 
-from node.model.answers import Applying, Canary, Rollout, Sidecar, Standing
+from node.model.answers import Applying, Canary, Sidecar
 from statefulset.client import merge
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer
 from statefulset.client.retries import Failure
 
 from ....fakes.answers import made
+from .answers import NODES, answer, pod
 
 
 def receipt(pod: str, node: str, since_ms: int, connected: bool):
@@ -41,21 +42,6 @@ def test_split_keeps_failures_and_raises_without_any_answer():
     with pytest.raises(ClientError) as caught:
         merge.split([failure])
     assert caught.value.exit_code == UNAVAILABLE
-
-
-NODES = ["safe-0", "safe-1", "safe-2"]
-
-
-def pod(name="p", node="safe-0", version=2, **changes):
-    base = {
-        "pod": name, "namespace": "a", "serviceaccount": "x", "node": node, "connected": True, "since_ms": 100,
-        "at_ms": 0, "version": version, "reason": "", "detail": "", "counts": True,
-    }  # fmt: skip
-    return made(Standing, **base | changes)
-
-
-def answer(node, *pods, version=2, stale=False, members=NODES, **more):
-    return made(Rollout, name="a/b", node=node, version=version, stale=stale, members=members, pods=pods, **more)
 
 
 def test_rollout_is_complete_when_all_nodes_respond_and_all_pods_are_current():

@@ -9,31 +9,11 @@ import pytest
 
 from node.store import commands
 from node.store.command_bytes import encode
-from statefulset.controller.secrets import POLL_SECONDS, SecretReconciler
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from statefulset.controller.secrets import POLL_SECONDS
 
-NAME, APPLIER = "shop/db", "shop/applier"
-KEY = ("raftsafe.io", "safesecrets", "shop", "db")
-RESOURCE = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"namespace": "shop", "name": "db"}}
+from .applier_secret import KEY, NAME, conditions, declare, events, ready, reconciler
 
-
-@pytest.fixture
-def reconciler(api, store, server):
-    return SecretReconciler(Api(in_cluster(*api.found)), store)
-
-
-def declare(api, **spec):
-    spec = {"generate": {"password": "bytes:32"}, "applier": APPLIER, "grants": [APPLIER], **spec}
-    api.cluster.put(*KEY[:2], {**(api.cluster.read(*KEY) or RESOURCE), "spec": spec})
-
-
-def conditions(api):
-    return {condition["type"]: condition for condition in api.cluster.read(*KEY)["status"]["conditions"]}
-
-
-def events(api):
-    return [(event["reason"], event["message"]) for event in api.cluster.list("", "events", "")]
+__all__ = ["reconciler"]  # fixtures
 
 
 def leader_notes(server, outcome, cause=""):
@@ -97,10 +77,6 @@ def test_delivered_counts_only_the_pods_of_a_rotations_canary(api, server, store
     server.node.sidecars.add("api-1", {NAME: 1})
     reconciler.reconcile(NAME)
     assert api.cluster.read(*KEY)["status"]["delivered"] == "1/2"
-
-
-def ready(api):
-    return conditions(api)["Ready"]["status"], conditions(api)["Ready"]["reason"]
 
 
 @pytest.fixture

@@ -10,7 +10,9 @@ import pytest
 
 from statefulset.controller import loop
 
-from ..kube.test_api_client import EXPIRED, response, scripted  # noqa: F401 - a fixture
+from ..kube.scripted_server import EXPIRED, response, scripted
+
+__all__ = ["scripted"]  # fixtures
 
 THROTTLED = response(429, b"{}", "Retry-After: 30")
 
@@ -36,7 +38,7 @@ class Stop(threading.Event):
 
 
 @pytest.fixture
-def watch(scripted):  # noqa: F811
+def watch(scripted):
     def run(*script: bytes) -> tuple[list[str], list[float]]:
         """Return the resourceVersion of each request, and the pauses."""
         scripted.script, stop = [*script, events()], Stop(scripted, len(script) + 1)
@@ -65,6 +67,6 @@ def test_watch_starts_over_after_the_resync_period(watch, monkeypatch):
     assert watch(events(("BOOKMARK", "7")))[0] == ["0", "0"]
 
 
-def test_only_a_resumed_watch_asks_for_bookmarks(watch, scripted):  # noqa: F811
+def test_only_a_resumed_watch_asks_for_bookmarks(watch, scripted):
     watch(events(("MODIFIED", "7")))
     assert ["allowWatchBookmarks" in target for target in scripted.targets] == [False, True]

@@ -6,10 +6,9 @@ import pytest
 
 from statefulset.controller import reconcile
 
-from . import test_applier_wait
-from .test_applier_wait import KEY, NAME, declare, events, ready
+from .applier_secret import KEY, NAME, declare, events, ready, reconciler
 
-reconciler = test_applier_wait.reconciler
+__all__ = ["reconciler"]  # fixtures
 
 
 @pytest.mark.parametrize("change", [{"deletionPolicy": "Retain"}, {"canary": True}])

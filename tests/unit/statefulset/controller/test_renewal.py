@@ -24,8 +24,8 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import UnavailableError
 
-from ...node.crypto.test_certs import handshake
-from .conftest import until
+from ...node.crypto.handshakes import handshake
+from .control_process import until
 
 pytestmark = pytest.mark.slow
 

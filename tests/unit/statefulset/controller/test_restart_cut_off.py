@@ -12,7 +12,7 @@ from statefulset.controller.restart_cut_off import RECONNECT_SECONDS, SCAN_SECON
 
 from ....fakes import machines
 from ....fakes.installation import placed
-from .test_restarts import ASKS, Workload, clock, restarts, server
+from .plain_restarts import ASKS, Workload, clock, restarts, server
 
 __all__ = ["clock", "restarts", "server"]  # fixtures
 

@@ -10,11 +10,11 @@ from sidecar.wire import names
 from sidecar.wire.messages import Report
 from statefulset.controller.restart_foreign import ForeignSteps
 
-from . import test_restart_canary as canaries
-from .test_restart_canary import SECRET, Workload
+from .canary_restarts import SECRET, Workload, server, start_control
+
+__all__ = ["server", "start_control"]  # fixtures
 
 pytestmark = pytest.mark.slow
-server, start_control = canaries.server, canaries.start_control
 
 
 class Bank(Workload):

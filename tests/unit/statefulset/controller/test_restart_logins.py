@@ -4,66 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings.notify_rule import RESTART_DUE
-from sidecar.wire import names
-from sidecar.wire.messages import Report
+from .canary_restarts import OTHER, SECRET, SECRETS, server, shop, start_control
 
-from . import test_restart_canary as canaries
-from .test_restart_canary import SECRET, Workload
+__all__ = ["server", "shop", "start_control"]  # fixtures
+
 
 pytestmark = pytest.mark.slow
-server, start_control = canaries.server, canaries.start_control
-
-SECRETS = [SECRET, *(f"shop/login-{number}" for number in range(4))]
-OTHER = "shop/other"
-
-
-class Shop:
-    """A workload with five logins and another secret, which has just been restarted for the latter."""
-
-    def __init__(self, api, server, store, control, kind):
-        self.store, self.node, self.control = store, server.node, control
-        for name in SECRETS:
-            self.write("PUT", name, grants=["shop/*"], generate={"password": "bytes:16"}, overlap="1h")
-            self.write("PATCH", name, applier="shop/applier")
-        self.write("PUT", OTHER, grants=["shop/*"], fields={"value": "b25l"})
-        self.web, self.started = Workload(api, server, kind), {}
-        self.start(0, 1)
-        self.write("PUT", OTHER, fields={"value": "dHdv"})
-        assert self.restarts()
-        self.start(0, 1)
-
-    def write(self, method, path, **body):
-        self.store.change(method, f"/v1/secrets/{path}", body or None)
-
-    def released(self):
-        return {name: self.node.store.get(name).released().version for name in (*SECRETS, OTHER)}
-
-    def start(self, *numbers, ready=True):
-        for number in numbers:
-            self.web.create_pod(number, 1, ready)
-            self.started[f"web-{number}"] = self.released()
-
-    def end_login(self, name=SECRET):
-        self.write("POST", f"{name}/rotate", now=True)
-        self.write("POST", f"{name}/rotate", force=True)
-
-    def restarts(self):
-        """Deliver the released versions, and return whether the workload is then restarted."""
-        self.node.sidecars.all.clear()
-        placed, before = self.released(), self.web.restarted
-        sidecar = {"namespace": "shop", "serviceaccount": "web", "pinned": frozenset(names.ALL_PINNED)}
-        for pod, versions in self.started.items():
-            started = dict(versions.items() - placed.items())
-            report = Report(notify=RESTART_DUE if started else "", started=started)
-            self.node.sidecars.add(pod, placed, report=report, tries_at_startup=True, **sidecar)
-        self.control.reconcile()
-        return self.web.restarted != before
-
-
-@pytest.fixture
-def shop(api, server, store, start_control, request):
-    return Shop(api, server, store, start_control(), getattr(request, "param", "Deployment"))
 
 
 def test_ended_login_waits_for_no_pause_rollout_or_canary(shop):

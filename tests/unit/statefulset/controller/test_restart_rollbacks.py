@@ -6,11 +6,11 @@ import pytest
 
 from statefulset.controller.restart_pauses import MAX_ROLLBACKS
 
-from . import test_restart_logins as logins
-from .test_restart_logins import OTHER
+from .canary_restarts import OTHER, server, shop, start_control
+
+__all__ = ["server", "shop", "start_control"]  # fixtures
 
 pytestmark = pytest.mark.slow
-server, start_control, shop = logins.server, logins.start_control, logins.shop
 
 
 def roll_back(shop):

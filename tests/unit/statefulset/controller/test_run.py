@@ -17,8 +17,8 @@ from statefulset import manifests
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 
-from .conftest import until
-from .test_restarts import Workload
+from .control_process import until
+from .plain_restarts import Workload
 
 pytestmark = pytest.mark.slow
 

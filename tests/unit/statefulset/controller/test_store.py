@@ -16,7 +16,7 @@ from statefulset.installation import NODE_LABELS, pod_admin_url
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 
-from ...node.api.conftest import Tls
+from ...node.api.rig import Tls
 
 
 @pytest.fixture

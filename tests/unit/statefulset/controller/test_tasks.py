@@ -22,7 +22,7 @@ from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 from ....fakes.cluster import Refusal
-from .conftest import until
+from .control_process import until
 
 PODS = ("", "pods")
 WEB = {"metadata": {"name": "web", "namespace": "leaving", "labels": {"raftsafe.io/injected": "true"}}}

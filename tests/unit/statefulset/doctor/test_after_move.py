@@ -16,8 +16,8 @@ from statefulset.doctor.findings import examine
 from statefulset.doctor.moves.scene import LiveSecret
 from statefulset.kube.secret_writers import Writer
 
+from .documents import WEB, manifest, problems, secret
 from .healthy import facts, installed
-from .test_moves import WEB, manifest, problems, secret
 
 
 def of_live_secret(writer):

@@ -11,8 +11,6 @@ import socket
 import ssl
 import struct
 import threading
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,19 +20,10 @@ from sidecar.wire.messages import Report
 from statefulset.doctor.gather_webhook import handshake_problem
 
 from ....fakes.apiserver import ApiServer
-from ....fakes.installation import Webhook, installation, placed
+from ....fakes.installation import Webhook, placed
+from .one_node import api
 
-
-@pytest.fixture
-def api(tmp_path: Path, tls: Any, make_server: Any) -> Iterator[ApiServer]:
-    """With one node."""
-    store = make_server()
-    store.node.raft.voters = ("safe-0",)
-    port = int(store.url.rpartition(":")[2])
-    with installation(tmp_path, {"safe-0": port}, tls.ca.cert_pem.bytes().decode()) as running:
-        running.tokens["good-token"] = "ops/admin"
-        running.store = store
-        yield running
+__all__ = ["api"]  # fixtures
 
 
 @pytest.fixture

@@ -8,8 +8,7 @@ import pytest
 
 from statefulset.doctor.moves.scene import LiveSecret
 
-from .test_move_counts import quota, workload
-from .test_moves import DECLARED, DENY, HOOK, NIGHTLY, WEB, annotated, examine, manifest, problems
+from .documents import DECLARED, DENY, HOOK, NIGHTLY, WEB, annotated, examine, manifest, problems, quota, workload
 
 JOB = "---\n" + HOOK.replace("name: web,", "name: job,").replace("{app: web}", "{app: job}")
 MISTAKES = {

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from statefulset.cli.input.manifest_files import parse, read_objects
 from statefulset.client.errors import ClientError
-from tests.unit.statefulset.doctor.test_moves import ALLOW, DECLARED, NIGHTLY, SUB_PATH, WEB, examine, manifest
+
+from .documents import ALLOW, DECLARED, NIGHTLY, SUB_PATH, WEB, examine, manifest
 
 pytestmark = pytest.mark.slow
 

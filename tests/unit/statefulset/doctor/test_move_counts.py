@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 
 import pytest
@@ -14,29 +13,9 @@ from statefulset.doctor.facts import Unknown
 from statefulset.doctor.moves import charges
 from tests.fakes.answers import made
 
-from .test_moves import SUB_PATH, WEB, annotated, examine, problems
+from .documents import SPEC, SUB_PATH, WEB, annotated, document, examine, problems, quota, workload
 
-SPEC = {"containers": [{"name": "app", "resources": {"limits": {"memory": "100Mi"}}}]}
-"""The sidecar adds 104Mi."""
 RECREATE = {"strategy": {"type": "Recreate"}}
-
-
-def document(kind, name, spec, **metadata):
-    return (
-        "---\n"
-        + json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, **metadata}, "spec": spec})
-        + "\n"
-    )
-
-
-def workload(kind="Deployment", name="web", pod=(), own=(), mode="native", **spec):
-    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/mode": mode}
-    spec["template"] = {"metadata": {"annotations": annotations}, "spec": SPEC | dict(pod)}
-    return document(kind, name, {"jobTemplate": {"spec": spec}} if kind == "CronJob" else spec, annotations=dict(own))
-
-
-def quota(mebibytes, **spec):
-    return document("ResourceQuota", "team", {"hard": {"limits.memory": f"{mebibytes}Mi"}, **spec})
 
 
 def pods(count, name="web", phase="Running"):

@@ -13,7 +13,7 @@ from statefulset.cli.input.manifest_files import parse
 from statefulset.doctor.moves import renderings
 from statefulset.doctor.moves.scene import LiveSecret
 
-from .test_moves import ALL_KEYS, DECLARED, HOOK, NIGHTLY, OPTIONAL, WEB, manifest, problems, secret
+from .documents import ALL_KEYS, DECLARED, HOOK, NIGHTLY, OPTIONAL, WEB, manifest, problems, secret
 
 KEPT = {"live_secrets": {"shop/db": LiveSecret(1)}}
 MOVED = 'metadata: {annotations: {raftsafe.io/inject: "true", raftsafe.io/replace-secrets: db}}, '

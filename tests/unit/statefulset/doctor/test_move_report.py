@@ -12,7 +12,7 @@ from statefulset.doctor.moves._report import report
 from statefulset.doctor.moves.scene import Answer, LiveSecret, Scene, Trial
 from tests.fakes.object_readers import INJECTOR
 
-from .test_moves import ALL_KEYS, DENY, ENTRYPOINT, NIGHTLY, NO_COMMAND, WEB, annotated, examine, secret
+from .documents import ALL_KEYS, DENY, ENTRYPOINT, NIGHTLY, NO_COMMAND, WEB, annotated, examine, secret
 
 NAMES = ("web", "api", "worker", "mailer", "search")
 READY = [

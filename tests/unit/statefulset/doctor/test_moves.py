@@ -2,86 +2,40 @@
 
 from __future__ import annotations
 
-import dataclasses
 import subprocess
 import sys
 
 import pytest
 
-from node.model.answers import Secret
-from statefulset.cli.input.manifest_files import parse
-from statefulset.doctor.egress import Destination
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding
-from statefulset.doctor.moves import checks, prediction
-from statefulset.doctor.moves.scene import LiveSecret, Scene
-from statefulset.injector.patch import InjectorSettings
+from statefulset.doctor.moves import checks
+from statefulset.doctor.moves.scene import LiveSecret
 from statefulset.kube.secret_writers import Writer
-from tests.fakes.answers import made
 
-WEB = """\
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  template:
-    metadata:
-      labels: {app: web}
-      annotations:
-        raftsafe.io/inject: "true"
-        raftsafe.io/replace-secrets: db
-    spec:
-      containers:
-        - name: app
-          image: web:1
-          command: [/serve]
-          resources: {limits: {cpu: 1}, requests: null}
-          env: [{name: P, valueFrom: {secretKeyRef: {name: db, key: password}}}]
-"""
-OPTIONAL = WEB.replace("key: password", "key: password, optional: true")
-ALL_KEYS = WEB + "          envFrom: [{secretRef: {name: db}}]\n"
-NO_COMMAND = WEB.replace("command: [/serve]", "args: []")
-HOOK = WEB.replace("Deployment", "Job").replace("{name: web}", "{name: web, annotations: {helm.sh/hook: pre-upgrade}}")
-PLAIN_POD = "{containers: [{name: job, envFrom: [{secretRef: {name: db}}]}]}"
+from .documents import (
+    ALL_KEYS,
+    ALLOW,
+    DECLARED,
+    DENY,
+    ENTRYPOINT,
+    HOOK,
+    NIGHTLY,
+    NO_COMMAND,
+    OPTIONAL,
+    PLAIN_POD,
+    SUB_PATH,
+    WEB,
+    annotated,
+    examine,
+    live_objects,
+    manifest,
+    problems,
+    secret,
+)
 
-
-def manifest(kind, name, rest="", api="v1"):
-    return f"---\n{{apiVersion: {api}, kind: {kind}, metadata: {{name: {name}}}, {rest}}}\n"
-
-
-def annotated(text, annotation):
-    return text.replace("secrets: db\n", f"secrets: db\n        raftsafe.io/{annotation}\n")
-
-
-NIGHTLY = manifest("CronJob", "nightly", "spec: {jobTemplate: {spec: {template: {spec: " + PLAIN_POD + "}}}}")
-DENY = manifest("NetworkPolicy", "egress", "spec: {policyTypes: [Egress]}")
-ALLOW = manifest("NetworkPolicy", "egress", "spec: {egress: [{}]}")
-DECLARED = manifest("SafeSecret", "db", "spec: {generate: {password: x}, grants: [shop/default]}")
 NO_REFERENCE = WEB[: WEB.index("          env:")]
 RENDERED = """render: '[{"path": "url", "format": "template", "secrets": ["db"], "template": "x"}]'"""
-ENTRYPOINT = annotated(NO_COMMAND, "entrypoint: /serve")
-
-
-def secret(name="shop/db", keys=("password",), grants=("shop/default",), **more):
-    return made(Secret, name=name, fields=[{"name": key} for key in keys], grants=grants, **more)
-
-
-def live_objects(text):
-    return [dataclasses.replace(each, locate=None) for each in parse(text, "live", "shop")]
-
-
-def examine(text="", live="", secrets=None, **more):
-    more.setdefault("stored", {"shop": {each.name: each for each in ([secret()] if secrets is None else secrets)}})
-    more.setdefault("control", Unknown("not listed"))
-    injector = InjectorSettings("sidecar", "store:8400", pull_secrets=more.pop("pull_secrets", ()))
-    objects = parse(text, "in.yaml", "shop"), live_objects(live) if isinstance(live, str) else live
-    scene = Scene(Destination("raftsafe"), injector, 5000, *objects, **more)
-    return checks.examine(scene, prediction.predict(scene))
-
-
-def problems(*args, **more):
-    found = (each for each in examine(*args, **more) if each.level in ("FAIL", "warn"))
-    return "\n".join(f"{each.level} {each.check}: {each.what} -> {each.remedy}" for each in found)
 
 
 CORRECT = {
@@ -125,10 +79,6 @@ def test_newest_version_proves_nothing_while_new_pods_get_an_older_one(newest, l
     assert {each.level for each in found if each.check == "secrets"} == levels
 
 
-SUB_PATH = """\
-          volumeMounts: [{name: v, mountPath: /ca, subPath: ca.crt}]
-      volumes: [{name: v, secret: {secretName: db}}]
-"""
 ORIGINAL = {"live_secrets": {"shop/db": LiveSecret(2)}}
 MISTAKES = [
     (NO_COMMAND, {}, "FAIL admission", "raftsafe.io/entrypoint"),
@@ -292,7 +242,7 @@ def test_only_templates_are_skipped_without_the_servers_packages():
 import sys
 sys.modules.update(dict.fromkeys(["jinja2", "aiohttp", "jwt", "pysyncobj", "jsonpatch"]))
 import statefulset.doctor.moves.gather
-from tests.unit.statefulset.doctor.test_moves import examine
+from tests.unit.statefulset.doctor.documents import examine
 print(examine({text!r}, secrets=[]))
 """
     said = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=True).stdout

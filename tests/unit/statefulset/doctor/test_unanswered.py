@@ -20,8 +20,10 @@ from statefulset.kube import session
 
 from ....fakes.apiserver import Refusal
 from ....fakes.installation import placed
-from .test_gather import api  # noqa: F401
-from .test_moves import WEB, manifest
+from .documents import WEB, manifest
+from .one_node import api
+
+__all__ = ["api"]  # fixtures
 
 pytestmark = pytest.mark.slow
 DRY_RUN = "POST /api/v1/namespaces/shop/pods"
@@ -65,7 +67,7 @@ def refusing(status, message=""):
 
 
 @pytest.fixture
-def cluster(api, make_safe):  # noqa: F811
+def cluster(api, make_safe):
     placed(api.cluster, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
     for pod in api.cluster.list("", "pods", "raftsafe", CONTROL_SELECTOR, ""):
         spec = {"containers": [{"name": "control", "image": "control"}]} | pod["spec"]

@@ -13,7 +13,7 @@ import pytest
 from statefulset.cli.run import run
 from statefulset.exposure import scanner
 
-from .conftest import Start
+from .logs import Start
 
 TIME = "2027-01-31T12:00:00.123Z"
 QUESTION = ("--service-account", "shop/web")

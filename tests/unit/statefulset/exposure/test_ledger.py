@@ -10,7 +10,7 @@ import pytest
 
 from statefulset.cli.run import run
 
-from .conftest import T0, Start, when
+from .logs import T0, Start, when
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from statefulset.exposure.entries import AuditLine
 from statefulset.exposure.extractor import Extractor
 from statefulset.exposure.scanner import Scanner
 
-from .conftest import Start
+from .logs import Start
 
 TIME = "2027-01-31T12:00:00.123456789Z"
 NOISE = "2027-01-31 12:00:00,123 INFO node serving: {peers}"

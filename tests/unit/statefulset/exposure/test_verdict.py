@@ -8,7 +8,7 @@ import pytest
 
 from statefulset.cli.run import run
 
-from ....fakes.admin_api import admin
+from ...node.api.rig import ADMIN
 
 pytestmark = pytest.mark.slow
 
@@ -41,9 +41,9 @@ def store(safe, server, audited, tmp_path, monkeypatch, capsys):
             lines = [json.dumps(line) for line in audited if only in line["event"]]
             (tmp_path / "log").write_text("\n".join(lines))
             rights, before = server.node.authorizer.rights, len(audited)
-            own, rights[admin.ADMIN] = rights[admin.ADMIN], VIEWER if viewer else rights[admin.ADMIN]
+            own, rights[ADMIN] = rights[ADMIN], VIEWER if viewer else rights[ADMIN]
             found = json.loads(self.do(f"audit exposure {tmp_path / 'log'} --json {options}"))
-            rights[admin.ADMIN] = own
+            rights[ADMIN] = own
             assert not [line for line in audited[before:] if line["result"] == "ok"], "it read no value"
             return [(row["version"], row["state"], *row["current_fields"]) for row in found["exposures"]]
 
@@ -158,7 +158,7 @@ def test_a_generated_value_is_current_until_no_field_holds_it(store, tmp_path):
     assert store.states()[:2] == ("current", "unknown")
     store.do("rotate a/b --now")
     assert store.states()[:2] == ("replaced", "overwritten")
-    assert [row for row in store.ask(f"--user {admin.ADMIN}") if row[0] > 1] == [], "nobody has seen the new values"
+    assert [row for row in store.ask(f"--user {ADMIN}") if row[0] > 1] == [], "nobody has seen the new values"
 
 
 def test_a_value_of_a_lost_store_may_have_been_applied_again(store):

@@ -4,7 +4,7 @@ import pytest
 
 from statefulset.injector.admission import review
 
-from .conftest import INJECTOR, ask, denial, injected, pod
+from .webhook import INJECTOR, ask, denial, injected, pod
 
 
 def user(number):

@@ -12,7 +12,7 @@ from statefulset.injector.annotations import (
     read_options,
 )
 
-from .conftest import denial, pod
+from .webhook import denial, pod
 
 
 @pytest.mark.parametrize(

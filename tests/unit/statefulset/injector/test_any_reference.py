@@ -12,9 +12,8 @@ from sidecar.settings import render_rules, replacement
 from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
 from ....fakes import kube_names
 from ....fakes.programs import build, variables
-from .conftest import ask, container, denial, env, injected, pod
-from .test_replacement import web
-from .test_replacement_launcher import expand, kubelet, launch, write_values
+from .launcher import expand, kubelet, launch, web, write_values
+from .webhook import ask, container, denial, env, injected, pod
 
 
 @pytest.fixture(scope="module")

@@ -10,8 +10,8 @@ import pytest
 
 from ....e2e.charts.manifests import from_key, mount, replacing
 from ....fakes import velero
-from . import conftest
-from .conftest import ask, container, env, injected, patched, pod
+from . import webhook
+from .webhook import ask, container, env, injected, patched, pod
 
 WEB = {
     "name": "web",
@@ -65,7 +65,7 @@ def test_asking_for_a_copy_of_the_files_gets_a_warning():
 def test_a_pod_restored_for_another_namespace_and_store_equals_a_new_pod_there(annotations, monkeypatch):
     def use_store(namespace):
         nodes = f"safe-delivery.{namespace}.svc:8400"
-        monkeypatch.setattr(conftest, "INJECTOR", dataclasses.replace(conftest.INJECTOR, nodes=nodes))
+        monkeypatch.setattr(webhook, "INJECTOR", dataclasses.replace(webhook.INJECTOR, nodes=nodes))
 
     use_store("first")
     saved = velero.restored(injected(web(annotations)))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint, parse, warnings
 
-from .conftest import ask, container, denial, injected, pod
+from .webhook import ask, container, denial, injected, pod
 
 WORDS = st.lists(st.text(st.characters(exclude_characters="\0", codec="utf-8"), min_size=1), min_size=1, max_size=4)
 NAMES = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,5}[a-z0-9])?", fullmatch=True)

@@ -20,7 +20,7 @@ from sidecar.files.inventory import FilesUpdate
 from sidecar.settings.environment import load
 from statefulset.doctor.moves import charges
 
-from .conftest import container, env, injected, pod
+from .webhook import container, env, injected, pod
 
 IMAGE_PROGRAMS = Path(__file__).parents[4] / "statefulset" / "images"
 REPLACING = {

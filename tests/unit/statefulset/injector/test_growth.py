@@ -19,7 +19,7 @@ from statefulset.injector.server import application
 
 from ....fakes import object_readers
 from ....fakes.large_pods import SHAPES, review_of
-from .conftest import INJECTOR, ask, denial, injected, pod
+from .webhook import INJECTOR, ask, denial, injected, pod
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ import pytest
 from statefulset.injector import pods
 from statefulset.injector.annotations import MODES, parse_quantity
 
-from .conftest import ask, container, patched, pod
+from .webhook import ask, container, patched, pod
 
 REQUESTS = {"requests": {"cpu": "25m", "memory": "64Mi"}}
 BOTH = REQUESTS | {"limits": {"cpu": "1", "memory": "128Mi"}}

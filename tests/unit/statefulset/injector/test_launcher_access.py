@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ....e2e.charts.manifests import from_key, replacing
-from .conftest import ask, env, injected, pod
+from .webhook import ask, env, injected, pod
 
 HARDENED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}}
 

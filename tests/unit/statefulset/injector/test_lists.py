@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ....e2e.charts.manifests import from_key, replacing
-from .conftest import ask, denial, injected, pod
+from .webhook import ask, denial, injected, pod
 
 APPS = [{"name": name, "image": "i", "command": ["/a"], "env": [from_key("A", name, "a")]} for name in ("db", "tls")]
 

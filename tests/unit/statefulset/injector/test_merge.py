@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from .conftest import ask, container, env, injected, pod
+from .webhook import ask, container, env, injected, pod
 
 V = "vault.hashicorp.com/"
 

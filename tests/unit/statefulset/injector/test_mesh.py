@@ -7,7 +7,7 @@ import copy
 import pytest
 
 from ....fakes.velero import EXCLUDED
-from .conftest import container, denial, injected, pod
+from .webhook import container, denial, injected, pod
 
 ISTIO, LINKERD = "traffic.sidecar.istio.io/excludeOutboundPorts", "config.linkerd.io/skip-outbound-ports"
 SKIP = "--outbound-ports-to-ignore"

@@ -15,9 +15,8 @@ from sidecar.settings import render_rules, replacement
 from ....e2e.charts import mutations
 from ....e2e.charts.manifests import from_key, mount, replacing
 from ....fakes.programs import build, variables
-from .conftest import ask, container, env, injected, pod
-from .test_replacement import secret_references
-from .test_replacement_launcher import as_text, expand, kubelet, launch, write_values
+from .launcher import as_text, expand, kubelet, launch, secret_references, write_values
+from .webhook import ask, container, env, injected, pod
 
 CONFIG_MAPS = {"defaults": mutations.DEFAULTS, "raftsafe-ca": {"ca.crt": "certificate"}}
 OBJECTS = CONFIG_MAPS | {name: as_text(fields) for name, fields in mutations.SECRETS.items()}

@@ -15,8 +15,8 @@ from sidecar.settings.environment import load
 from sidecar.wire.messages import Secret
 from statefulset.injector.annotations import parse_bytes
 
-from . import conftest
-from .conftest import container, denial, env, injected, pod
+from . import webhook
+from .webhook import container, denial, env, injected, pod
 
 
 def mounts(of):
@@ -215,7 +215,7 @@ def test_sidecar_user_follows_the_annotation_and_the_pod(annotation, of_pod, of_
 
 
 def test_custom_image_gets_an_explicit_user(monkeypatch):
-    monkeypatch.setattr(conftest, "INJECTOR", replace(conftest.INJECTOR, custom_image=True))
+    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, custom_image=True))
     assert container(injected(pod()), "raftsafe-sidecar")["securityContext"]["runAsUser"] == 65532
 
 
@@ -223,7 +223,7 @@ def test_custom_image_gets_an_explicit_user(monkeypatch):
     ("own", "expected"), [([], ["mirror"]), (["app"], ["app", "mirror"]), (["mirror"], ["mirror"])]
 )
 def test_pull_secrets_are_added_to_those_of_the_pod(monkeypatch, own, expected):
-    monkeypatch.setattr(conftest, "INJECTOR", replace(conftest.INJECTOR, pull_secrets=("mirror",)))
+    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, pull_secrets=("mirror",)))
     done = injected(injected(pod(imagePullSecrets=[{"name": name} for name in own])))
     assert [each["name"] for each in done["spec"]["imagePullSecrets"]] == expected
 

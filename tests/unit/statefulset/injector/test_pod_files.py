@@ -7,8 +7,8 @@ import json
 
 import pytest
 
-from . import conftest
-from .conftest import ask, container, denial, env, injected, pod
+from . import webhook
+from .webhook import ask, container, denial, env, injected, pod
 
 MAP, EMPTY = {"configMap": {"name": "t"}}, {"emptyDir": {}}
 RENDER = {"raftsafe.io/render": "x=template:/t/x.j2"}
@@ -85,7 +85,7 @@ def test_path_above_the_service_account_token_causes_a_warning():
 
 def test_a_template_may_be_in_a_custom_sidecar_image(monkeypatch):
     assert "is not in a volume" in denial(pod(RENDER))
-    monkeypatch.setattr(conftest, "INJECTOR", dataclasses.replace(conftest.INJECTOR, custom_image=True))
+    monkeypatch.setattr(webhook, "INJECTOR", dataclasses.replace(webhook.INJECTOR, custom_image=True))
     assert "the sidecar's own container" in ask(pod(RENDER))["warnings"][0]
 
 

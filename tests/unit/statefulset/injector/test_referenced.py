@@ -11,7 +11,7 @@ from sidecar.settings.environment import load
 from statefulset.controller import trouble
 
 from ....e2e.charts.manifests import from_key, mount, secret_volume
-from .conftest import ask, container, denial, env, injected, pod
+from .webhook import ask, container, denial, env, injected, pod
 
 ONLY = {"raftsafe.io/secrets": "(referenced)", "raftsafe.io/replace-secrets": "db, unused"}
 PASSWORD = from_key("PASSWORD", "db", "password")

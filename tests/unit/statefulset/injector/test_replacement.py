@@ -13,29 +13,17 @@ from statefulset.injector.pods import START_LAUNCHER
 
 from ....e2e.charts.generator import Generator
 from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
-from .conftest import ask, container, denial, env, injected, pod
+from .launcher import secret_references, web
+from .webhook import ask, container, denial, env, injected, pod
 
 PASSWORD = from_key("PASSWORD", "db", "password")
 WHOLE = {"secretRef": {"name": "db"}}
 BY_VARIABLE = mount("data", "/data", subPathExpr="$(A)")
 
 
-def web(name="web", **fields):
-    return {"name": name, "image": "web:1", "command": ["/web"], **fields}
-
-
 def random_pod(seed):
     case = Generator(seed).case()
     return case, json.loads(json.dumps({"metadata": {"annotations": case.annotations}, "spec": case.spec}))
-
-
-def secret_references(part):
-    if isinstance(part, list):
-        return {name for item in part for name in secret_references(item)}
-    if not isinstance(part, dict):
-        return set()
-    bodies = [part[key] for key in ("secret", "secretRef", "secretKeyRef") if key in part]
-    return {body.get("name") or body["secretName"] for body in bodies} | secret_references(list(part.values()))
 
 
 @pytest.mark.parametrize("seed", range(25))

@@ -19,7 +19,8 @@ from statefulset.injector.pods import INJECTED_CONTAINERS, LAUNCHER_DIRECTORY, S
 
 from ....e2e.charts.generator import Generator
 from ....fakes.programs import build, variables
-from .conftest import env, injected, pod
+from .launcher import as_text, expand, kubelet, launch, write_values
+from .webhook import env, injected, pod
 
 pytestmark = pytest.mark.slow
 
@@ -27,39 +28,6 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
     return build(tmp_path_factory.mktemp("launcher") / "built")
-
-
-def expand(text, values):
-    result, position = "", 0
-    while position < len(text):
-        if text.startswith("$$", position):
-            result, position = result + "$", position + 2
-        elif text.startswith("$(", position) and (end := text.find(")", position)) > 0:
-            result, position = result + values.get(text[position + 2 : end], text[position : end + 1]), end + 1
-        else:
-            result, position = result + text[position], position + 1
-    return result
-
-
-def kubelet(container, objects):
-    """Return the container's variables and its expanded command. `objects` are the Secrets and ConfigMaps by name."""
-    values = {}
-    for source in container.get("envFrom", ()):
-        fields = objects.get((source.get("secretRef") or source["configMapRef"])["name"], {})
-        values |= {source.get("prefix", "") + key: value for key, value in fields.items()}
-    for entry in container.get("env", ()):
-        (reference,) = entry.get("valueFrom", {"": None}).values()
-        if reference is None:
-            values[entry["name"]] = expand(entry.get("value", ""), values)
-        elif "fieldPath" in reference:
-            values[entry["name"]] = "pod"
-        elif reference["key"] in objects.get(reference["name"], {}):
-            values[entry["name"]] = objects[reference["name"]][reference["key"]]
-    return values, [expand(word, values) for word in (*container.get("command", ()), *container.get("args", ()))]
-
-
-def as_text(fields):
-    return {key: value.decode(errors="replace") for key, value in fields.items()}
 
 
 def add_variables(spec):
@@ -94,18 +62,6 @@ def launched_containers(seed):
         if rule := rules.get(render_rules.variables_path(original["name"])):
             records = unpack(replaced.render(rule, secrets))[replacement.VALUES_FILE].data
             yield records, kubelet(original, everything), kubelet(created[original["name"]], others)
-
-
-def launch(programs, directory, mode, command, values):
-    done = subprocess.run([programs[0], mode, directory, *command], env=values, capture_output=True, check=False)
-    assert (done.returncode, done.stderr) == (0, b"")
-    return done.stdout
-
-
-def write_values(directory, records):
-    for part in (replacement.VARIABLES, replacement.STARTED):
-        (directory / part).mkdir(exist_ok=True)
-    (directory / replacement.VARIABLES / replacement.VALUES_FILE).write_bytes(records)
 
 
 @pytest.mark.parametrize("first_seed", [0, 20, 40])

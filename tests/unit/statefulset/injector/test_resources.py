@@ -12,7 +12,7 @@ from statefulset.injector.annotations import MODES, Options
 from statefulset.injector.constraints import Constraints
 from statefulset.kube import scheduling
 
-from .conftest import ask, container, denial, patched, pod
+from .webhook import ask, container, denial, patched, pod
 
 MEMORY = str(104 << 20)
 SOME = {"requests": {"cpu": "100m", "memory": "256Mi"}}

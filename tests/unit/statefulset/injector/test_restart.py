@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from .conftest import ask, denial, pod
+from .webhook import ask, denial, pod
 
 ASKED = {"raftsafe.io/notify": "restart"}
 

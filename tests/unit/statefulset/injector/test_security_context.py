@@ -6,7 +6,7 @@ import pytest
 
 from statefulset.injector.annotations import MODES
 
-from .conftest import ask, injected, pod
+from .webhook import ask, injected, pod
 
 GROUP = {"runAsUser": 1000, "runAsGroup": 2000}
 APPARMOR = {"appArmorProfile": {"type": "RuntimeDefault"}}

@@ -21,7 +21,7 @@ from statefulset.injector.server import WebhookServer, application
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 from ....fakes.reserved_port import reserved_port
-from .conftest import INJECTOR, pod
+from .webhook import INJECTOR, pod
 
 IDLE = 90
 """Seconds after which an API server closes a connection that it does not use (IdleConnTimeout)."""

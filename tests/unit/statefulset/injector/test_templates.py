@@ -10,7 +10,7 @@ import pytest
 from sidecar.render.template import render_all
 from statefulset.injector.templates import find_secrets
 
-from .conftest import ask, denial, pod
+from .webhook import ask, denial, pod
 
 SECRETS = {"shop/a": {"value": b"1"}, "shop/b": {"value": b"2"}}
 VALUES = ["secret('a')", "secret(name='b')", "secrets['shop/a'].value", "secrets['shop/b']", "x", "x.y", "1", "0", "range(2)", "loop"]  # fmt: skip

@@ -9,8 +9,7 @@ import pytest
 from statefulset.injector.admission import MAX_WARNING_CHARS, review_workload
 
 from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
-from .conftest import INJECTOR, ask, denial, pod
-from .test_workloads import review_of
+from .webhook import INJECTOR, ask, denial, pod, review_of
 
 PREFIX = "/.raftsafe/variables/..safe-env --exec /.raftsafe"
 DB = {"name": "db", "image": "db:1", "command": ["/db"], "env": [from_key("PGPASSWORD", "db", "password")]}

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from . import conftest
-from .conftest import ask, container, denial, env, injected, pod
+from . import webhook
+from .webhook import ask, container, denial, env, injected, pod
 
 PROGRAM, FILE = "/run/secrets/raftsafe/..safe-env", "/run/secrets/raftsafe/.environ"
 
@@ -121,7 +121,7 @@ def test_a_container_that_cannot_read_its_variables_is_denied():
 
 
 def test_sidecar_image_without_field_selection_is_named_in_the_denial(monkeypatch):
-    monkeypatch.setattr(conftest, "INJECTOR", replace(conftest.INJECTOR, image="mirror/raftsafe/sidecar:0.2.0"))
+    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, image="mirror/raftsafe/sidecar:0.2.0"))
     assert "require sidecar 0.3.0" in denial(pod({"raftsafe.io/env": "db:*"}, containers=[app()]))
     assert injected(pod({"raftsafe.io/env": "db"}, containers=[app()]))
 

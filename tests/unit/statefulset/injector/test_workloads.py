@@ -8,17 +8,10 @@ from aiohttp.test_utils import TestClient, TestServer
 from statefulset.injector.admission import review_workload
 from statefulset.injector.server import application
 
-from .conftest import INJECTOR, ask, denial, pod
+from .webhook import INJECTOR, ask, denial, pod, review_of
 
 KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"]
 SIGNAL = {"raftsafe.io/notify": "signal HUP nginx"}
-
-
-def review_of(kind, template, namespace="shop", **more):
-    spec = {"template": template, **more}
-    workload = {"metadata": {"name": "web"}, "spec": {"jobTemplate": {"spec": spec}} if kind == "CronJob" else spec}
-    request = {"uid": "u", "kind": {"kind": kind}, "operation": "UPDATE", "namespace": namespace, "object": workload}
-    return {"apiVersion": "admission.k8s.io/v1", "request": request}
 
 
 def warnings(kind, template, policies=(), **more):

@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 from statefulset.kube import _status
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
-from .test_api_client import response, scripted  # noqa: F401
+from .scripted_server import response, scripted
+
+__all__ = ["scripted"]  # fixtures
 
 WEB = "/apis/apps/v1/namespaces/secrets/deployments/web"
 
@@ -21,7 +23,7 @@ def status(message, **more):
 
 
 @pytest.mark.parametrize("code", [400, 401, 403, 404, 409, 413, 422, 429, 500])
-def test_a_denied_write_raises_with_the_reason_whatever_its_status(scripted, code):  # noqa: F811
+def test_a_denied_write_raises_with_the_reason_whatever_its_status(scripted, code):
     scripted.script = [response(code, status("a freeze\nuntil Monday"))]
     api = scripted.api
     for write in (api.patch, api.replace, api.create, api.create_on, lambda path, _: api.delete(path)):
@@ -30,7 +32,7 @@ def test_a_denied_write_raises_with_the_reason_whatever_its_status(scripted, cod
 
 
 @pytest.mark.parametrize(("code", "reason"), [(404, "NotFound"), (409, "Conflict")])
-def test_a_missing_or_changed_object_is_no_denial(scripted, code, reason):  # noqa: F811
+def test_a_missing_or_changed_object_is_no_denial(scripted, code, reason):
     scripted.script = [response(code, status("it has changed", reason=reason))]
     assert scripted.api.patch(WEB, {}) is None
     scripted.script = [response(code, status('admission webhook "w" denied the request: frozen', reason=reason))]
@@ -40,13 +42,13 @@ def test_a_missing_or_changed_object_is_no_denial(scripted, code, reason):  # no
 
 @pytest.mark.parametrize("code", [400, 403, 422, 500])
 @pytest.mark.parametrize("path", ["/secrets?limit=1", "/namespaces/a/secrets", "/namespaces/a/secrets/b"])
-def test_the_reason_for_a_secret_is_never_quoted(scripted, code, path):  # noqa: F811
+def test_the_reason_for_a_secret_is_never_quoted(scripted, code, path):
     scripted.script = [response(code, status("invalid value: hunter2"))]
     with pytest.raises((ForbiddenError, UnavailableError), match=f"status {code}$"):
         scripted.api.create(f"/api/v1{path}", {})
 
 
-def test_a_refusal_holds_if_its_body_is_cut_off(scripted):  # noqa: F811
+def test_a_refusal_holds_if_its_body_is_cut_off(scripted):
     scripted.script = [response(403, status("a freeze"))[:-5]]
     with pytest.raises(ForbiddenError, match=r"status 403$"):
         scripted.api.get(WEB)

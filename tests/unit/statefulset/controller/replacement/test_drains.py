@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from .test_decide import BOTH, OBSTACLES, is_replaced
-from .test_safety import Judged
+from .judge import Judged
+from .obstacles import BOTH, OBSTACLES, is_replaced
 from .world import WAIT, World
 
 

@@ -68,3 +68,10 @@ def container(of: dict[str, Any], name: str) -> dict[str, Any]:
 
 def env(of: dict[str, Any]) -> dict[str, str]:
     return {each["name"]: each.get("value", "") for each in of["env"]}
+
+
+def review_of(kind, template, namespace="shop", **more):
+    spec = {"template": template, **more}
+    workload = {"metadata": {"name": "web"}, "spec": {"jobTemplate": {"spec": spec}} if kind == "CronJob" else spec}
+    request = {"uid": "u", "kind": {"kind": kind}, "operation": "UPDATE", "namespace": namespace, "object": workload}
+    return {"apiVersion": "admission.k8s.io/v1", "request": request}

@@ -1,0 +1,10 @@
+"""How long the tests wait for real processes."""
+
+from __future__ import annotations
+
+import functools
+
+from ... import waiting
+
+PATIENCE = 90.0
+poll = functools.partial(waiting.poll, seconds=PATIENCE)

@@ -1,0 +1,42 @@
+"""A real store with generated secrets, and the sidecars that receive them."""
+
+from __future__ import annotations
+
+import contextlib
+
+from node.model import routes
+from statefulset.chaos.links import LinkedCluster
+
+
+class Cluster(LinkedCluster):
+    """`first`: the only node that new sidecars know, if any."""
+
+    first = ""
+
+    def _marked(self, env):
+        if "SAFE_NODES" in env and self.first:
+            env = env | {"SAFE_NODES": env["SAFE_NODES"].split(",")[self.names.index(self.first)]}
+        return super()._marked(env)
+
+    def run(self, *words, stdin=b""):
+        done = self.safe(*words, stdin=stdin)
+        assert done.code == 0, done
+        return done.out
+
+    def rotation(self, name):
+        with self.client(20.0) as client:
+            return client.get(routes.GET_SECRET, f"demo/{name}", patient=True).data.rotation
+
+    def value(self, name):
+        with self.client(20.0) as client:
+            return client.get(routes.VALUE, f"demo/{name}", patient=True).data.fields
+
+    def held(self, name, pod="web"):
+        """The fields of one version. They are read again if the sidecar replaces their directory meanwhile."""
+        link = self.workloads[pod].mount / "..data"
+        while True:
+            folder, found = link.resolve(), {}
+            with contextlib.suppress(FileNotFoundError):
+                found = {path.name: path.read_bytes() for path in (folder / name).iterdir()}
+            if link.resolve() == folder:
+                return found
