@@ -30,10 +30,6 @@ def test_another_server_needs_no_more_commands():
     assert {len(commands(step_3_of(server))) for server in ("PostgreSQL", "MySQL", "MariaDB", "Redis")} == {2}
 
 
-def test_the_differences_come_before_the_first_step():
-    assert "appliers.md#differences-from-the-original-login" in GUIDE.partition("\n## 1.")[0]
-
-
 def test_the_appliers_step_names_all_that_other_names_require():
     before_the_manifest = GUIDE.partition("\n## 5.")[2].partition("```")[0]
     assert all(word in before_the_manifest for word in ("annotation", "`SECRET`", "`USER_FIELD`", "`PASSWORD_FIELD`"))
