@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import configparser
 import functools
 import re
 from collections.abc import Iterator
@@ -74,3 +75,19 @@ def wrong_links(page: Path, text: str) -> list[str]:
 def steps_of(page: Path) -> str:
     """Return a page without the section on releases, which follows the steps in install.md and installs anew."""
     return page.read_text("utf-8").partition("\n## Install a release\n")[0]
+
+
+@functools.cache
+def environments() -> dict[str, dict[str, str]]:
+    """Return the settings of each tox environment. In a section such as `bench-{a,b}`, a line for `a` starts `a: `."""
+    tox = configparser.ConfigParser(interpolation=None)
+    tox.read(ROOT / "tox.ini", "utf-8")
+    found = {}
+    for section in tox.sections():
+        if shared := re.fullmatch(r"testenv:(.*)\{(.*)\}", section):
+            for name in shared[2].split(","):
+                lines = {key: re.findall(rf"(?m)^{name}: (.*)", value) for key, value in tox[section].items()}
+                found[shared[1] + name] = {key: "\n".join(own) for key, own in lines.items() if own}
+        elif section.startswith("testenv:"):
+            found[section.removeprefix("testenv:")] = dict(tox[section])
+    return found

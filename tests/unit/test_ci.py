@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import configparser
 import json
 import os
 import re
@@ -15,11 +14,9 @@ import yaml
 from ..checkout import ROOT
 from ..long.suites import RELEASES, SUITES
 from ..process.upgrade.builds import LAST_RELEASE
-from .manual import wrong_links, wrong_names
+from .manual import environments, wrong_links, wrong_names
 
-TOX = configparser.ConfigParser(interpolation=None)
-TOX.read(ROOT / "tox.ini", "utf-8")
-ENVIRONMENTS = {name.removeprefix("testenv:"): TOX[name] for name in TOX.sections() if name.startswith("testenv:")}
+ENVIRONMENTS = environments()
 
 SUITE = re.compile(r"\btests[./][\w./]*\w")
 """A test program's module, or a folder for pytest."""

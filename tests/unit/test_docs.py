@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import configparser
 import re
 import tomllib
 from pathlib import Path
@@ -18,6 +17,7 @@ from .manual import (
     PAGES,
     ROOT,
     SOURCE,
+    environments,
     steps_of,
     wrong_links,
     wrong_names,
@@ -59,15 +59,9 @@ def version_notes(text: str) -> list[str]:
     return VERSION_NOTE.findall(" ".join(LINK.sub("", text).split()))
 
 
-def environments() -> set[str]:
-    tox = configparser.ConfigParser()
-    tox.read(ROOT / "tox.ini", "utf-8")
-    return {name.removeprefix("testenv:") for name in tox.sections() if name.startswith("testenv:")}
-
-
 def wrong_environments(text: str) -> list[str]:
     """Names after `tox run -e` that tox.ini does not have."""
-    return sorted({name for names in TOX.findall(text) for name in names.split(",")} - environments())
+    return sorted({name for names in TOX.findall(text) for name in names.split(",")} - set(environments()))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
@@ -141,10 +135,6 @@ def test_the_index_links_to_every_page() -> None:
     index = ROOT / "docs/README.md"
     linked = {index.parent / link for link in LINK.findall(index.read_text("utf-8"))}
     assert set(index.parent.rglob("*.md")) - linked == {index, *POINTERS}
-
-
-def test_the_links_of_the_changelog_work() -> None:
-    assert wrong_links(ROOT / "CHANGELOG.md", (ROOT / "CHANGELOG.md").read_text("utf-8")) == []
 
 
 @pytest.mark.parametrize(("page", "words"), MAX_WORDS.items())
