@@ -16,8 +16,8 @@ from click.shell_completion import CompletionItem
 
 from sidecar.wire import names
 from statefulset import DOCS, VERSION
-from statefulset.cli import global_options, spellings
-from statefulset.cli.arguments import Context, is_workload
+from statefulset.cli import global_options, habits, spellings
+from statefulset.cli.arguments import EARLY_NAMESPACE_KEY, Context, is_workload
 from statefulset.cli.in_image import refuse_in_image
 from statefulset.cli.parsing import Group
 from statefulset.client.connection import ClusterOptions
@@ -107,6 +107,13 @@ Exit codes: 0 done, 1 refused, 2 wrong usage or setting, 3 try again later.
 
 class LazyGroup(Group):
     """A group that lists its commands by name, and imports one only to run it."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the options before the command, and remember an -n among them for a later error."""
+        rest = super().parse_args(ctx, args)
+        if habits.names_namespace(args[: len(args) - len(rest)]):
+            ctx.meta[EARLY_NAMESPACE_KEY] = ctx.params.get("namespace")
+        return rest
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(COMMANDS)

@@ -20,6 +20,7 @@ SUGGESTIONS: Final = {
     "set": "put",
     "add": "put",
     "write": "put",
+    "read": "get",
     "edit": "patch",
     "update": "patch",
     "restore": "undelete",
@@ -27,6 +28,21 @@ SUGGESTIONS: Final = {
     "pods": "sidecars",
 }
 """Names that other tools use, and the command to suggest. A command that changes something never runs on a guess."""
+_NO_UNSEALING: Final = "store nodes need no unsealing, and `safe doctor` says why one is not ready"
+ADVICE: Final = {
+    "safe kv": "use `safe get`, `safe put`, `safe patch` or `safe list` directly",
+    "safe login": "`safe` uses your kubeconfig, as kubectl does",
+    "safe unseal": _NO_UNSEALING,
+    "safe operator": _NO_UNSEALING,
+    "safe completion": 'run eval "$(_SAFE_COMPLETE=bash_source safe)", or use zsh_source or fish_source',
+    "safe undo": "`safe rollout undo` ends a running canary, and `safe rollback` restores an earlier version",
+    "safe promote": "did you mean `safe rollout promote`?",
+    "safe rollout history": "did you mean `safe history`?",
+    "safe rollout restart": "`kubectl rollout restart` restarts a workload",
+}
+"""Commands that users know from Vault or kubectl, and for which no command of the same group can be suggested."""
+DELIVERING_COMMANDS: Final = ("put", "patch", "apply", "rotate", "rollback", "undelete", "grant", "promote", "undo")
+"""The commands after which a user may want to wait for the pods."""
 _RESOURCE_KINDS: Final = ("secret", "secrets")
 _ATTACHED_FORMAT: Final = re.compile(r"(?:-o=?|--output=)(\w+)")
 
@@ -47,7 +63,7 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
     Raises click.UsageError for an unsupported output format, and for a `get` of several secrets.
     """
     options = [param for param in command.params if isinstance(param, click.Option)]
-    has_namespace = any(re.match(r"-n|--namespace", word) for word in args)
+    has_namespace = names_namespace(args)
     words, positionals = _translate_options(command.name, options, args, has_namespace)
     if command.name == "get":
         return _translate_get(words, positionals, has_namespace)
@@ -55,6 +71,11 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
     if takes_names and len(positionals) > 1 and words[positionals[0]] in _RESOURCE_KINDS:
         del words[positionals[0]]  # `delete secret db -n shop` must not delete shop/secret
     return words
+
+
+def names_namespace(args: Sequence[str]) -> bool:
+    """Return whether a command line has -n or --namespace."""
+    return any(re.match(r"-n|--namespace", word) for word in args)
 
 
 def _translate_options(

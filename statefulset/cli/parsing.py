@@ -1,7 +1,8 @@
-"""Subclasses of click's commands and groups whose errors never quote the arguments.
+"""Subclasses of click's commands and groups whose errors never quote a possible value.
 
 click quotes every word that it refuses. A secret value that was typed in the wrong place would then appear on the
-screen, in the log of a pipeline, and wherever else standard error goes.
+screen, in the log of a pipeline, and wherever else standard error goes. An unknown option is named only if another
+command of `safe` has it.
 
 click sets `resilient_parsing` during shell completion, when the command line is incomplete and nothing may be printed.
 """
@@ -28,17 +29,13 @@ def _parse_without_quoting(parse: Parse, ctx: click.Context, args: list[str], re
     """Call `parse`, and replace click's errors with ones that quote no argument. Raises click.UsageError.
 
     The new errors are raised outside the `except` blocks, so that click's exception is not chained to them. `reminder`
-    is appended to the error for an unknown option.
+    is appended to the error for an unknown option that may be a value.
     """
-    unknown_option, suggestion, invalid_param, reason = "", "", None, ""
+    unknown_option, invalid_param, reason = "", None, ""
     try:
         return parse(ctx, list(args))  # a copy, because click consumes the list
     except click.NoSuchOption as error:
-        unknown_option = _describe_position(args, error.option_name, "the command" if ctx.parent else "`safe`")
-        if global_option := _misplaced_global_option(ctx, error.option_name):
-            reminder = f"; an option that selects the store goes first: safe {global_option} VALUE COMMAND"
-        else:
-            suggestion = " or ".join(_similar_options(ctx.command, error))
+        unknown_option = _describe_unknown_option(ctx, args, error, reminder)
     except click.MissingParameter:
         raise
     except click.BadParameter as error:
@@ -47,10 +44,38 @@ def _parse_without_quoting(parse: Parse, ctx: click.Context, args: list[str], re
             raise
         invalid_param = error.param
     if unknown_option:
-        raise click.UsageError(
-            f"there is no such option: {unknown_option}{suggestion and f' (did you mean {suggestion}?)'}{reminder}", ctx
-        )
+        raise click.UsageError(unknown_option, ctx)
     raise click.BadParameter(reason, ctx, invalid_param)
+
+
+def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.NoSuchOption, reminder: str) -> str:
+    """Say which option is unknown, and what to type instead."""
+    option = error.option_name
+    is_whole_word = any(word.partition("=")[0] == option for word in args)  # and not the first letter of -VALUE
+    is_named = is_whole_word and _has_option(ctx.find_root(), ctx.find_root().command, option)
+    if is_named:
+        problem, reminder = f"`{ctx.command_path}` has no option {option}", ""
+    else:
+        position = _describe_position(args, option, "the command" if ctx.parent else "`safe`")
+        problem = f"{position} is an unknown option, not shown in case it is a secret"
+    if global_option := _misplaced_global_option(ctx, option):
+        return f"{problem}; an option that selects the store goes first: safe {global_option} VALUE COMMAND"
+    if is_named and _has_option(ctx, ctx.command, option):
+        return f"{problem}; put it after the command"
+    if option == "--wait" and ctx.command.name in habits.DELIVERING_COMMANDS:
+        return f"{problem}; run `safe rollout status NAME --wait` afterward"
+    similar = " or ".join(_similar_options(ctx.command, error))
+    return f"{problem}{similar and f' (did you mean {similar}?)'}{reminder}"
+
+
+def _has_option(ctx: click.Context, command: click.Command, option: str) -> bool:
+    """Return whether a command or any of its subcommands has this option. It may import them all."""
+    if any(option in (*param.opts, *param.secondary_opts) for param in command.params):
+        return True
+    if not isinstance(command, click.Group):
+        return False
+    subcommands = (command.get_command(ctx, name) for name in command.list_commands(ctx))
+    return any(_has_option(ctx, each, option) for each in subcommands if each is not None)
 
 
 _ORDINALS = ("first", "second", "third")
@@ -202,6 +227,8 @@ class Group(click.Group):
         if args and habits.ALIASES.get(args[0]) in known and args[0] not in known:
             args = [habits.ALIASES[args[0]], *args[1:]]
         if args and args[0] not in known and not ctx.resilient_parsing:
+            if advice := habits.ADVICE.get(f"{ctx.command_path} {args[0]}"):
+                raise click.UsageError(f"there is no such command; {advice}", ctx)
             import difflib  # only a mistake needs it
 
             suggestion = habits.SUGGESTIONS.get(args[0])

@@ -79,7 +79,7 @@ def test_old_and_new_spelling_give_the_same_parameters_output_and_exit_code(capf
 
     with_old = outcome(old)
     assert with_old == outcome(new)
-    assert not re.search("no such option|-o takes|internal", with_old[-1])
+    assert not re.search("has no option|unknown option|-o takes|internal", with_old[-1])
 
 
 @each_rename
