@@ -147,6 +147,36 @@ def describe_files(report: Sidecar | None, join: Callable[[Sequence[str]], str] 
     return printable(placed + (f" ({', '.join(notes)})" if notes else ""))
 
 
+def describe_health(report: Sidecar | None, secrets: Sequence[Secret]) -> str:
+    """Describe the health check of a sidecar's application; "" if it has none.
+
+    An undo follows a failure at once, so the pod that caused one stays marked until the secret is written again.
+    """
+    if report is None or not report.verifies:
+        return ""
+    if report.unwell:
+        return "FAILING"
+    if (report.told or 0) < report.index:
+        return "being checked"
+    failed_with = [
+        f"{shorten(record.name)}@{record.canary.version}"
+        for record in secrets
+        if record.canary and record.canary.why.startswith(f"{report.namespace}/{report.pod}: ")
+    ]
+    return f"healthy again; FAILED with {', '.join(failed_with)}" if failed_with else "healthy"
+
+
+def describe_version(record: Secret) -> str:
+    """Describe a secret's version, and its canary or the undo of its last one."""
+    if record.deleted:
+        return f"{record.version} deleted"
+    if record.canary is None:
+        return str(record.version)
+    if record.canary.state == "undone":
+        return f"{record.version} (the canary of {record.canary.version} was UNDONE)"
+    return f"{record.version} (canary, wave {record.canary.wave} of {record.canary.waves})"
+
+
 def shorten(text: str, width: int = MAX_NAME_LENGTH) -> str:
     """Shorten text with an ellipsis in the middle, because names differ at the end as often as at the start."""
     if len(text) <= width:
@@ -172,14 +202,14 @@ def render(snapshot: Snapshot, safe: str = "safe") -> RenderableType:
         row = node_row(name, status, snapshot.processes.get(name, ""))
         style = "red" if status is None else "bold" if status is snapshot.leader else ""
         nodes.add_row(*(Text(cell) for cell in row), style=style)
-    pods = _table("workload", "node", "holds")
+    health = {name: describe_health(report, snapshot.secrets) for name, report in snapshot.sidecars.items()}
+    pods = _table("workload", "node", "holds", "application" if any(health.values()) else "")
     for name, report in snapshot.sidecars.items():
-        pods.add_row(Text(name), Text(report.node if report else "-"), Text(describe_files(report, join_first_names)))
+        row = (name, report.node if report else "-", describe_files(report, join_first_names), health[name])
+        pods.add_row(*(Text(cell) for cell in row), style="red" if report and report.unwell else "")
     secrets = _table("secret", "version", "granted to")
     for record in snapshot.secrets:
-        row = (shorten(record.name), str(record.version), join_first_names(record.grants) or "nobody yet")
-        if record.deleted:
-            row = (row[0], f"{row[1]} deleted", row[2])
+        row = (shorten(record.name), describe_version(record), join_first_names(record.grants) or "nobody yet")
         cells = (Text(printable(cell), no_wrap=True, overflow="ellipsis") for cell in row)
         secrets.add_row(*cells, style="dim" if record.deleted else "")
     parts: list[RenderableType] = [Text(headline(snapshot), style="bold"), Text(), nodes, Text(), pods]
@@ -189,8 +219,8 @@ def render(snapshot: Snapshot, safe: str = "safe") -> RenderableType:
 
 
 def changes(before: Snapshot | None, after: Snapshot) -> list[str]:
-    """Return a line for each change of the leader or of a sidecar. The first call also lists the processes;
-    the supervisor reports their exits and restarts.
+    """Return a line for each change of the leader or of a sidecar, and for each undo. The first call also lists the
+    processes; the supervisor reports their exits and restarts.
     """
     lines = []
     if before is None or headline(before) != headline(after):
@@ -204,7 +234,17 @@ def changes(before: Snapshot | None, after: Snapshot) -> list[str]:
             lines.append(
                 f"{name} holds {describe_files(report)}{at}" if report else f"{name} is {describe_files(None)}"
             )
-    return lines
+    known = _undos(before) if before else []
+    return lines + [line for line in _undos(after) if line not in known]
+
+
+def _undos(snapshot: Snapshot) -> list[str]:
+    """Describe each canary that was undone, if its secret has not been written since."""
+    return [
+        printable(f"{record.name}: the canary of version {record.canary.version} was undone: {record.canary.why}")
+        for record in snapshot.secrets
+        if record.canary and record.canary.state == "undone"
+    ]
 
 
 def _comparable(report: Sidecar | None) -> tuple[object, ...]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from rich.console import Console
 
-from node.model.answers import Secret, Sidecar
+from node.model.answers import Canary, Secret, Sidecar
 from node.model.answers_cluster import Status
 from statefulset.dev import view
 
@@ -75,6 +75,47 @@ def test_a_deleted_secret_is_marked() -> None:
     gone = made(Secret, name="x/y", version=2, grants=["demo/web"], deleted=True)
     text = drawn(dataclasses.replace(SNAPSHOT, secrets=(*SNAPSHOT.secrets, gone)))
     assert [line.split() for line in text.splitlines() if "deleted" in line] == [["x/y", "2", "deleted", "demo/web"]]
+
+
+def with_canary(state: str, version: int, **second_pod: Any) -> view.Snapshot:
+    """Return two pods with a health check, of which web-2 is or was in the canary of version 2."""
+    checked = {"namespace": "demo", "verifies": True, "index": 9, "told": 9, "unwell": "", "placed": {"demo/key": 1}}
+    why = "demo/web-2: the answer was 503" if state == "undone" else ""
+    canary = made(Canary, version=2, wave=1, waves=3, state=state, why=why)
+    secret = made(Secret, name="demo/key", version=version, grants=["demo/web"], deleted=False, canary=canary)
+    pods = {"web": report(pod="web", **checked), "web-2": report(pod="web-2", **checked | second_pod)}
+    return dataclasses.replace(SNAPSHOT, sidecars=pods, secrets=(secret,), more=False)
+
+
+def last_rows(snapshot: view.Snapshot) -> list[str]:
+    return [" ".join(line.split()) for line in drawn(snapshot, 80).splitlines() if line.startswith(("web", "demo/"))]
+
+
+def test_the_picture_shows_a_pod_that_fails_its_canary() -> None:
+    on_trial = {"placed": {"demo/key": 2}, "index": 10}
+    assert last_rows(with_canary("running", 2, **on_trial))[1] == "web-2 safe-1 demo/key@2 being checked"
+    assert last_rows(with_canary("running", 2, unwell="the answer was 503", **on_trial)) == [
+        "web safe-1 demo/key@1 healthy",
+        "web-2 safe-1 demo/key@2 FAILING",
+        "demo/key 2 (canary, wave 1 of 3) demo/web",
+    ]
+
+
+def test_an_undo_and_its_pod_stay_in_the_picture_and_get_one_line() -> None:
+    undone = with_canary("undone", 3)
+    assert last_rows(undone) == [
+        "web safe-1 demo/key@1 healthy",
+        "web-2 safe-1 demo/key@1 healthy again; FAILED with demo/key@2",
+        "demo/key 3 (the canary of 2 was UNDONE) demo/web",
+    ]
+    assert view.changes(with_canary("running", 2), undone) == [
+        "demo/key: the canary of version 2 was undone: demo/web-2: the answer was 503"
+    ]
+    assert view.changes(undone, undone) == []
+
+
+def test_a_pod_without_a_health_check_is_not_called_healthy() -> None:
+    assert "healthy" not in drawn(SNAPSHOT) and "application" not in drawn(SNAPSHOT)
 
 
 def test_long_names_hide_nothing_on_a_small_terminal() -> None:
