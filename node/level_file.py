@@ -3,8 +3,7 @@
 The file is read before anything else on the volume. The log and the snapshot have the level too, but without this file
 the node would exit slightly later, after starting a new log segment at every attempt.
 
-The *storage level* is the version of the store's format. The file has one line: the level, and the first release that
-can read it.
+The file has one line: the level, and the first release that can read it.
 """
 
 from __future__ import annotations

@@ -6,13 +6,10 @@ saves.
 
 Other terms:
 
-- A *rendered file* is built from secrets by a rule in the annotation `render` or `env`. A *plan* holds the rendered
-  files of the next generation.
+- A *plan* holds the rendered files of the next generation.
 - A *swap* is the rename that makes a generation current. The previous generation is then *superseded*.
 - The *first set* is complete once the pod has every secret that it requires. The application starts only then.
-- A *foreign* secret is from another namespace, and the pod does not name it.
 - A *partial* update has only removals, so that they need not wait for a write that is slow or fails.
-- A *receipt* tells the store node which versions the pod has.
 """
 
 from __future__ import annotations

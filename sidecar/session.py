@@ -11,9 +11,9 @@ init_run.py how a run in init mode ends.
 
 A *stream* is one connection to a store node. The sidecar opens it with HELLO, and the node answers with WELCOME. The
 node then sends changes, which are *staged* until a SYNC *commits* them at an *index* of the store's log. The sidecar
-writes them, and answers with a *receipt* that lists the versions in its files. A node is *stale* if it has no quorum or
-is lagging. If the node belongs to a recreated or restored store, that store is *awaited* until its first SYNC, and its
-indexes and versions cannot be compared with those of the files.
+writes them, and answers with a *receipt* that lists the versions in its files. If the node belongs to a recreated or
+restored store, that store is *awaited* until its first SYNC, and its indexes and versions cannot be compared with those
+of the files.
 """
 
 from __future__ import annotations

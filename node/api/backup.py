@@ -1,9 +1,6 @@
 """Streams a backup to the caller, or receives one and verifies it.
 
 These requests have no overall deadline. They fail only if the transfer stalls.
-
-A *recovery key* is a key pair whose private half is kept outside the cluster. It can decrypt a backup after the store
-and its keys are lost.
 """
 
 from __future__ import annotations

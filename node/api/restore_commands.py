@@ -1,9 +1,7 @@
 """Builds the log commands for the steps of a restore (node/backup/plan.py), with values encrypted for this store.
 
-`saved` is a secret in the backup, and `existing` is the secret of that name in the store. During a canary, the *trial*
-version is the one in the canary pods, and the *settled* version is the one that all other pods have. A secret is
-*recreated* if it was created again, usually from Git, in a store that replaces a lost one. The store's *level* is the
-version of its storage format, which decides what a command can contain.
+`saved` is a secret in the backup, and `existing` is the secret of that name in the store. A secret is *recreated* if it
+was created again, usually from Git, in a store that replaces a lost one.
 """
 
 from __future__ import annotations

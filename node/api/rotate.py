@@ -1,11 +1,7 @@
 """Handles POST /v1/secrets/NAME/rotate: starts a rotation, forces its next step, or replaces all generated values at
 once.
 
-An *applier* is the workload that must confirm a new value, for example by setting it in a database, before other pods
-get it.
-
-With *overlap*, a rotation has several *steps*, so that pods accept both the old and the new value for a time. Generated
-values are *provisional* if an apply generated them and a restore may still replace them.
+With *overlap*, a rotation has several *steps*, so that pods accept both the old and the new value for a time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Converts a record of a backup into what a restore writes. Verification, dry runs and restores all use this.
-
-During a canary, a secret has two versions: the one on *trial* in the canary pods, and the *settled* one that all other
-pods have.
-"""
+"""Converts a record of a backup into what a restore writes. Verification, dry runs and restores all use this."""
 
 from __future__ import annotations
 

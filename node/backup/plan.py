@@ -1,8 +1,7 @@
 """Decides what a restore does with each secret, from the backup's entry and the store's record. Does no I/O.
 
-During a canary, the *trial* version is the one in the canary pods, and the *settled* version is the one that all other
-pods have. A secret's *access* is its grants and its attributes, such as its validity window. A secret is *recreated* if
-it was created again, usually from Git, in a store that replaces a lost one.
+A secret's *access* is its grants and its attributes, such as its validity window. A secret is *recreated* if it was
+created again, usually from Git, in a store that replaces a lost one.
 
 A record's `trying` is its running canary, and `edited` is the log index of its last change other than the progress of a
 canary or rotation. A trial version from a backup is restored as *held back*: it is marked SUPERSEDED, and no pod gets

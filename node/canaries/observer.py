@@ -1,7 +1,6 @@
 """Asks the API server about the pods of each canary, in the background, so that a slow server delays no decision.
 
-A canary tries a new version of a secret on a few pods first. Pods that read the secret only at startup can try it only
-if safe-control, the controller, restarts their workload.
+Pods that read the secret only at startup can try a version only if safe-control restarts their workload.
 """
 
 from __future__ import annotations

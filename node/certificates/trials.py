@@ -3,8 +3,7 @@
 From level APPLICATIONS the write itself undoes a defective canary (node/store/defect_transitions.py). This covers
 canaries that began below that level, or through a node of an older release, and those whose validity window was moved.
 
-The version *on trial* is the one in the canary pods, and the *settled* version is the one that all other pods have. A
-*defect* makes the fields unusable, such as a key that does not match its certificate.
+A *defect* makes the fields unusable, such as a key that does not match its certificate.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The operation that encrypts secret values, for callers that write them.
-
-A value is encrypted with a data key. Data keys are numbered, and the number of a key is its *generation*.
-"""
+"""The operation that encrypts secret values, for callers that write them."""
 
 from __future__ import annotations
 

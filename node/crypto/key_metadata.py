@@ -1,7 +1,6 @@
 """Facts about the data keys, for callers that neither encrypt nor decrypt.
 
-A *data key* encrypts secret values. It is stored under a number, its *generation*, and is *wrapped* (encrypted) by the
-root key. A *retired* data key has been erased, and only an ID that was derived from it remains.
+A *retired* data key has been erased, and only an ID that was derived from it remains.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The operations that copy data keys into a backup, and from a backup into the store.
 
-A *data key* encrypts secret values. It is stored under a number, its *generation*, and is *wrapped* (encrypted) by the
-root key or by the key of a backup.
+A data key is *wrapped* (encrypted) by the root key or by the key of a backup.
 """
 
 from __future__ import annotations

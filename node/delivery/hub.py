@@ -4,8 +4,8 @@ Events (`subscribe`, `changed`, `tick`, `drained`, ...) only record what must be
 amount at a time and returns the actions to perform. So one change for 10 000 sidecars never stalls the event loop,
 which Raft's heartbeats share, and several changes before a sidecar's turn become one SYNC.
 
-A subscriber is one sidecar's stream. `work` alternates between a round, which indexes the recorded changes, and a turn
-for each affected subscriber. In its turn, a pass of SubscriberSync decides what the subscriber is sent.
+`work` alternates between a round, which indexes the recorded changes, and a turn for each affected subscriber. In its
+turn, a pass of SubscriberSync decides what the subscriber is sent.
 
 A SYNC ends a batch of frames, and makes the sidecar write its files. The sidecar answers with a receipt, which lists
 the versions in those files. A secret is foreign to a pod if it belongs to another namespace and the pod does not name

@@ -3,8 +3,7 @@
 With 100 000 secrets and 10 000 sidecars, neither a new sidecar, a change nor the passing of time may cost a scan. The
 indexes only find what may be affected. They decide nothing, because they may lag behind the store.
 
-A grant is `namespace/serviceaccount`, where either part may be `*`. A validity window is the time between a secret's
-`not_before` and `expires`. The hub is the part of the node that decides what each sidecar is sent.
+A grant is `namespace/serviceaccount`, where either part may be `*`.
 """
 
 from __future__ import annotations

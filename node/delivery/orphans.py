@@ -2,8 +2,6 @@
 
 Each member announces the names of its pods. When it is lost, the others can therefore tell whether all of them have
 reconnected elsewhere. They cannot know about a pod that connected after its last announcement.
-
-A member is a store node. A receipt is the record that a node keeps about one pod and the versions in its files.
 """
 
 from __future__ import annotations

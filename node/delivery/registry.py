@@ -1,7 +1,6 @@
 """Lists this node's subscribers, finds those that a secret concerns, and keeps the receipts of those that left. Pure.
 
-A subscriber is one sidecar's stream, and a receipt is its report of the versions in its files. A kept secret is one
-whose file the pod still has from a store that was lost.
+A kept secret is one whose file the pod still has from a store that was lost.
 """
 
 from __future__ import annotations

@@ -6,9 +6,7 @@ of foreign secrets that fit (shares.py). A swap is the moment in which the old a
 A sidecar states the size of its volume in HELLO. Those of 0.1.0 and 0.2.0 do not, and a volume may be shared with other
 files. So after a receipt with `no_space`, the node assumes a smaller volume, until the files fit.
 
-A pass is one comparison of what the pod holds with what it may have, and a full pass checks every secret. A SYNC makes
-the sidecar write what it was sent, and a receipt reports the result. During a canary, only some pods get the version
-"on trial".
+A full pass checks every secret. A SYNC makes the sidecar write what it was sent, and a receipt reports the result.
 """
 
 from __future__ import annotations

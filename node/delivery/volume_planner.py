@@ -1,12 +1,11 @@
 """Plans which foreign secrets a pod loses and gets in its next pass, so that its own secrets always fit. Pure.
 
-A pass is one comparison of what a pod holds with what it may have, and a SYNC makes the pod write what it was sent. A
-secret is foreign to a pod if it belongs to another namespace and the pod does not name it. The pod's share is the set
-of foreign secrets that fit into its volume; those are "admitted". Planning only withholds secrets, and grants none.
+A SYNC makes the pod write what it was sent. The pod's share is the set of foreign secrets that fit into its volume;
+those are "admitted". Planning only withholds secrets, and grants none.
 
 A full pass checks every secret, and sends a "full set". A swap is the moment in which the old and the new files of a
-secret both exist. A receipt is the sidecar's report of the versions in its files (`placed`), whereas `held` is what it
-was sent. The hub schedules the passes, and limits their effort in each iteration of the event loop.
+secret both exist. `placed` is what the pod's receipt reports, whereas `held` is what it was sent. The hub schedules the
+passes, and limits their effort in each iteration of the event loop.
 """
 
 from __future__ import annotations

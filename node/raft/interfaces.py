@@ -2,8 +2,7 @@
 
 The driver of the core supplies them. The driver is either the store node (node.py) or the simulator.
 
-A storage level is a version of the format of commands and snapshots. To wrap a file's key is to encrypt it with the
-root key.
+To wrap a file's key is to encrypt it with the root key.
 """
 
 from __future__ import annotations

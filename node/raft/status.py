@@ -1,7 +1,7 @@
 """Report Raft's state to operators: the status of a node, and a log line when the leader changes.
 
-A disk is blank if it belongs to no cluster yet. A learner receives the log but does not vote. A level is a version of
-the storage format, and `level_waits_for` has the reasons why the store does not move to the next one.
+A disk is blank if it belongs to no cluster yet. `level_waits_for` has the reasons why the store does not move to the
+next storage level.
 """
 
 from __future__ import annotations

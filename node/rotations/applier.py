@@ -1,8 +1,7 @@
 """Decides whether a secret's applier has confirmed a version, and whether applications must wait for that. Pure.
 
-The applier is the workload that gets each new version first and puts it into effect, for example by setting a
-database's password. It confirms a version when all its pods have passed their `verify` check with it. `record.applying`
-has the last version that was `confirmed`, and the last that was `released` to the applications.
+The applier confirms a version when all its pods have passed their `verify` check with it. `record.applying` has the
+last version that was `confirmed`, and the last that was `released` to the applications.
 
 `verify` should itself apply the values, because a pod that has missed a version is verified, but not notified.
 """

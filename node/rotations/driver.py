@@ -3,9 +3,8 @@
 The wait for an applier is tracked in the same way as a step: both wait until a set of pods has confirmed a version.
 Reports travel as Raft announcements, outside the log.
 
-A rotation replaces a secret's generated values in steps, each of which is a new version. An applier is the workload
-that must confirm each version before other pods get it. A pass is one iteration of the driver's loop. A "note" is a
-command that records progress and changes no value. A node is stale while it has no quorum or is lagging.
+A rotation replaces a secret's generated values in steps, each of which is a new version. A pass is one iteration of the
+driver's loop. A "note" is a command that records progress and changes no value.
 """
 
 from __future__ import annotations

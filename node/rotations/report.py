@@ -1,10 +1,9 @@
 """Builds a store node's report on one rotation step: which of its pods use the version, and why others do not. Pure.
 
-A pod that does not use the version yet "holds up" the step. A receipt is what a sidecar last acknowledged.
+A pod that does not use the version yet "holds up" the step.
 
 A step is one version in the rotation of a generated secret. A standing is the status of that secret in one pod. A
-pinned pod reads the secret only at startup, and `in_use` is the version that it started with. The applier is the
-workload that must put each version into effect first.
+pinned pod reads the secret only at startup, and `in_use` is the version that it started with.
 """
 
 from __future__ import annotations

@@ -2,10 +2,9 @@
 
 During a canary, the newest version is "on trial", and pods outside the canary keep the "settled" version.
 
-`Record.trying` is the running canary, or None. A mark records how a version reached the pods, or how it ended. An
-applier is the workload that makes another system accept each new version. NONE stands for a secret without attributes,
-and for a put that clears all of them. `level` is the store's storage level; below MARKS and CHANGE_RULES, the rules of
-older releases apply.
+`Record.trying` is the running canary, or None. A mark records how a version reached the pods, or how it ended. NONE
+stands for a secret without attributes, and for a put that clears all of them. `level` is the store's storage level;
+below MARKS and CHANGE_RULES, the rules of older releases apply.
 """
 
 from __future__ import annotations

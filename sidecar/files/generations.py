@@ -22,9 +22,7 @@ tests simulate a crash.
 Other terms:
 
 - A *swap* is the rename that makes a generation current. The *manifest* lists a generation's files and versions.
-- A *rendered file* is built from secrets by a template or a built-in format.
 - A set is *complete* once it has every secret that the pod requires. The application starts only then.
-- A *foreign* secret is from another namespace, and the pod does not name it.
 """
 
 from __future__ import annotations

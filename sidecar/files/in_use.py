@@ -16,8 +16,7 @@ Other terms:
   is None if those versions are unknown.
 - A *former* secret has its value from a store that has since been recreated or restored, so its version cannot be
   compared with those of the current store.
-- A *foreign* secret is from another namespace, and the pod does not name it. It is *omitted* if a rendered
-  file, which combines several secrets, cannot hold it.
+- A foreign secret is *omitted* if a rendered file, which combines several secrets, cannot hold it.
 - The *overlap fields* hold the previous and the next value of a field during a rotation.
 """
 

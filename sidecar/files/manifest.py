@@ -3,8 +3,7 @@
 A restarted sidecar reads it to report what it has, and to refuse older versions. Names become paths, so each is
 validated again on reading. A manifest with any invalid entry is ignored, and all secrets are then fetched again.
 
-A *rendered file* is built from secrets by a template or a built-in format. A *foreign* secret is from another
-namespace, and the pod does not name it. A rendered file *omits* foreign secrets that it cannot hold.
+A rendered file *omits* foreign secrets that it cannot hold.
 """
 
 import json

@@ -1,8 +1,8 @@
 """Maintains the directories that containers mount in a pod with replaced Secrets (settings/replacement.py).
 
-No application can see such a pod's *generations*, the complete directories that hold all its secrets. Each mounted
-directory shows a part of the current one: a volume or a container's variables from their *bundle*
-(render/replaced.py), or the ordinary files without the replaced secrets.
+No application can see such a pod's generations, which hold all its secrets. Each mounted directory shows a part of the
+current one: a volume or a container's variables from their *bundle* (render/replaced.py), or the ordinary files without
+the replaced secrets.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@
 A pod mounts both directories, because its application may be written for either layout. The view has generations and
 links like the root. Its files are hard links, so they use no space and keep their owner and mode.
 
-A *generation* is one complete directory of the pod's files, and a *mirror* is its copy in the view. A *rendered file*
-is built from secrets by a template or a built-in format. It is *optional* if the pod can start without it.
+A *mirror* is a generation's copy in the view. A rendered file is *optional* if the pod can start without it.
 """
 
 from __future__ import annotations

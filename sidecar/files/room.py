@@ -3,8 +3,7 @@
 A secret is foreign if it belongs to another namespace and the pod does not name it. Anyone can grant one to this pod,
 so it must never keep the pod's own secrets from working.
 
-A *rendered file* is built from secrets by a template or a built-in format. During a *swap*, the old and the new set of
-files both exist.
+During a *swap*, the old and the new set of files both exist.
 """
 
 import contextlib

@@ -3,8 +3,8 @@
 No link is followed, no file is overwritten, and no other user can read a file before it is complete. Functions raise
 OSError unless they say otherwise.
 
-A *generation* is one complete directory of the pod's files, and the link `..data` points to the current one. The *plain
-view* is an optional second directory with the same layout.
+The link `..data` points to the current generation. The *plain view* is an optional second directory with the same
+layout.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Prepares the target directory at startup: it must be in memory, and this process must be its only writer.
 
 Plaintext must not reach a disk, so this is checked before anything is written. An unknown file system counts as a disk.
-
-A *generation* is one complete directory of the pod's files, such as `..g7`.
 """
 
 from __future__ import annotations

@@ -9,10 +9,9 @@ contain a removed secret or field, it is dropped instead, until it can be render
 a container must not start with outdated ones. An optional file that does not exist yet only causes a warning. A foreign
 secret (see foreign.py) never makes a file fail.
 
-A *generation* is one complete directory of the pod's files, and its *manifest* lists them. A *rule* describes one
-rendered file, and uses all of the pod's secrets if it lists none. A *foreign* secret is from another namespace, and the
-pod does not name it. If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The
-optional *plain view*, a second directory, still shows them.
+A *manifest* lists the files of a generation. A *rule* describes one rendered file, and uses all of the pod's secrets if
+it lists none. If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The optional
+*plain view*, a second directory, still shows them.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 Each received message is validated once, so other code can trust its types, names and sizes. Field names are keys on the
 wire, and cannot be renamed.
 
-The *client* is a sidecar, and a *stream* is its connection to a store node. An *index* is a position in the store's
-log. A *rendered file* is built from secrets by a template or a built-in format. A secret is *pinned* if the application
-reads it only at startup.
+The *client* is a sidecar, and a *stream* is its connection to a store node.
 """
 
 # No `from __future__ import annotations` here: the codec reads the annotations at run time.

@@ -1,8 +1,7 @@
 """Decides what `safe put --canary` reports about the pods that can try a new value. Does no I/O.
 
-A *canary* gives a new value to a few pods first. Pods that reload the secret while they run get it in *waves*: one pod,
-then a quarter, then all. A pod that reads it only at startup (`pinned`) cannot, so safe-control, the controller,
-replaces it and the new pod tries the value.
+Pods that reload the secret while they run get a new value in *waves*: one pod, then a quarter, then all. A pod that
+reads it only at startup (`pinned`) cannot, so safe-control replaces it and the new pod tries the value.
 
 A `Rollout` has one `Standing`, or status report, for each pod. A pod is `outside_canary` if it is the secret's applier
 or does not use the secret.

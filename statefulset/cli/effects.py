@@ -1,7 +1,6 @@
 """Reports what a command did to a secret's canary or rotation in progress, and to its schedule.
 
-A *canary* gives a new version to a few pods first. It is `undone` if it was rolled back, and `untried` if it was
-skipped. An *applier* is the workload that installs a new value in an external system before applications receive it.
+A canary is `undone` if it was rolled back, and `untried` if it was skipped.
 """
 
 from __future__ import annotations

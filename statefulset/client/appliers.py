@@ -1,7 +1,5 @@
 """Lists the secrets that have an applier, and describes what they wait for.
 
-An applier is the workload that installs a new value in an external system before applications receive it.
-
 While a change waits for it, the secret has `applying`, in which `released` is the version that applications get
 meanwhile, or 0 for none.
 """

@@ -2,8 +2,7 @@
 
 Errors are printed and logged, so they never contain a secret value or a token.
 
-A *subcode* names a more specific cause than the code, for callers that handle it. The store's *level* is the version of
-its storage format, which rises automatically some time after an upgrade.
+A *subcode* names a more specific cause than the code, for callers that handle it.
 """
 
 from __future__ import annotations

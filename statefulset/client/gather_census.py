@@ -2,8 +2,8 @@
 
 Single objects are fetched as lists too, because safe-control may list pods and Nodes but not get them.
 
-A *receipt* is a store node's report about one pod. A pod's `machine` is its Kubernetes node, and it is `abandoned` if
-its status shows that this node is NotReady. `HIDDEN` replaces the namespace of a pod that the caller may not see.
+A pod's `machine` is its Kubernetes node, and it is `abandoned` if its status shows that this node is NotReady. `HIDDEN`
+replaces the namespace of a pod that the caller may not see.
 """
 
 from __future__ import annotations

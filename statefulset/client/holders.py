@@ -4,8 +4,8 @@ The result is based on what pods report to their store nodes. A pod that has not
 *pinned* pod reads the secret only at startup, so its application may use an older version than its files have.
 
 A `Standing` is a pod's report for one secret: `version` is in its files, and `in_use` is what a pinned application
-started with (0 for none, None if unknown). A *receipt* is its sidecar's full report. A *former store* is one that
-served the pod before this one. A disconnected pod on a NotReady Kubernetes node is *stranded*.
+started with (0 for none, None if unknown). A *former store* is one that served the pod before this one. A disconnected
+pod on a NotReady Kubernetes node is *stranded*.
 """
 
 from __future__ import annotations

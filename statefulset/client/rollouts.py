@@ -1,8 +1,7 @@
 """Determines a rollout's progress: queries every store node, then accounts for the pods that none of them serves.
 
-A *rollout* is the progress of a secret's newest version across the pods. An *absent* member is a store node that did
-not respond. A rollout is `stale` if every node that responded has no quorum or is lagging. The *census* is what
-Kubernetes knows about the pods.
+An *absent* member is a store node that did not respond. A rollout is `stale` if every node that responded has no quorum
+or is lagging. The *census* is what Kubernetes knows about the pods.
 
 Without a census, an absent member's last list of pods stands in for it. A listed pod that does not reconnect within two
 minutes counts as stranded, unless the store finds that it is cut off. There is no such list if all other members have

@@ -3,9 +3,7 @@
 Ready does not wait for the applier, because a GitOps tool may deploy that only after the SafeSecret is ready. Ready
 becomes false if the applier refuses what a new spec wrote. A rotation never makes an unchanged resource unready.
 
-A secret's *applier* is the workload that installs a new value in an external system, such as a database, before
-applications receive it. `stored` is the secret in the store, and its `applying` field is set until the applier confirms
-the newest version.
+`stored` is the secret in the store, and its `applying` field is set until the applier confirms the newest version.
 
 A refusal means that `verify` has failed for its whole `within` time. Ready then stays false until a version is released
 or the spec changes.

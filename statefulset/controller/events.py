@@ -2,8 +2,8 @@
 
 A pass that runs out of time leaves the remaining Events to the next, because the Lease is renewed only between tasks.
 
-A *trouble* is one problem of one pod. A *receipt* is what a sidecar last reported to its store node. A *verdict* is the
-store's answer to whether a service account receives a secret, and why not.
+A *trouble* is one problem of one pod. A *verdict* is the store's answer to whether a service account receives a secret,
+and why not.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 If no single pod could go first (restart_evictions.py), the store names a service account, and gives the version to its
 new pods. One of its workloads goes first. When the store admits all service accounts, the others restart together.
 The choice depends only on the cluster and the store, so another safe-control continues where one has stopped.
-
-A *canary* tries a new version of a secret on a growing share of its pods, in *waves*. A *receipt* is what a pod's
-sidecar last reported.
 """
 
 from __future__ import annotations

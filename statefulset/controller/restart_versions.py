@@ -1,9 +1,7 @@
 """Asks the store what a restart needs to know about the versions of secrets. Every method may raise ClientError.
 
-A *canary* gives a new version to some pods first, while the others keep the previous one. A secret's *applier* is the
-service account whose pods install a new value in an external system. While `secret.applying` is set, only the applier
-gets the newest version, and applications get the version `applying.released`. A *receipt* is what a pod's sidecar last
-reported.
+While `secret.applying` is set, only the applier gets the newest version, and applications get the version
+`applying.released`.
 """
 
 from __future__ import annotations

@@ -2,10 +2,7 @@
 
 Each step is idempotent, and is followed by reading the resource again, since somebody else may have changed it.
 
-A *canary* gives a new version to some pods first, and is *undone* if they fail with it. The secret's history *marks*
-each version that did not pass its canary, or that was *untried* by any pod. A secret's *applier* is the workload that
-installs a new value in an external system before applications receive it. The *storage level* is the version of the
-store's data format.
+The secret's history *marks* each version that did not pass its canary, or that was *untried* by any pod.
 """
 
 from __future__ import annotations

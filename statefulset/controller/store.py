@@ -1,8 +1,5 @@
 """The controller's client for the store. Most requests go to any node, but those about sidecars go to all, because each
 node knows only its own.
-
-A *receipt* is what a sidecar last reported to its store node. A secret's *rollout* lists which pods have which version
-of it.
 """
 
 from __future__ import annotations

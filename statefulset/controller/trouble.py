@@ -3,9 +3,7 @@
 A *trouble* is one problem of one pod, and becomes an Event. It never reveals who else has a secret that the pod is
 denied. A sidecar is reported as disconnected only if every store node has responded.
 
-A *receipt* is what a sidecar last reported to its store node. A store node is *stale* if it is out of contact with the
-majority or lags behind it. A *verdict* is the store's answer to whether a service account receives a secret, and why
-not.
+A *verdict* is the store's answer to whether a service account receives a secret, and why not.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Checks that appliers can confirm new versions, that no change waits for one, and that they end no login in use.
-
-An applier is the workload that installs a new value in an external system before applications receive it.
-"""
+"""Checks that appliers can confirm new versions, that no change waits for one, and that they end no login in use."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Checks whether a certificate in a secret, or a secret's validity window, has ended or ends soon.
-
-A *validity window* is the period in which a secret is delivered to pods.
-"""
+"""Checks whether a certificate in a secret, or a secret's validity window, has ended or ends soon."""
 
 from __future__ import annotations
 

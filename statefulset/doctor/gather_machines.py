@@ -2,8 +2,7 @@
 
 The user may lack permission for any of these requests, so each one can fail separately.
 
-A *member* is one of the store's pods, and a `machine` is a Kubernetes node. `outages.own_pods` returns the members
-first, and the pods of safe-control second.
+A `machine` is a Kubernetes node. `outages.own_pods` returns the members first, and the pods of safe-control second.
 """
 
 from __future__ import annotations

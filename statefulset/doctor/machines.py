@@ -1,9 +1,9 @@
 """Checks the Kubernetes nodes: which are down and what happens next, and whether voters share a node or a zone.
 
-A member is a store node. `machine` is the name of a Kubernetes node, and "machines" is the released name of the check.
+`machine` is the name of a Kubernetes node, and "machines" is the released name of the check.
 
-A *voter* is a member that counts toward the quorum. An outage is *confirmed* once Kubernetes has marked the node
-NotReady. `outages.own_pods` returns the members' pods first, and those of safe-control second.
+An outage is *confirmed* once Kubernetes has marked the node NotReady. `outages.own_pods` returns the members' pods
+first, and those of safe-control second.
 """
 
 from __future__ import annotations

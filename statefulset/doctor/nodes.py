@@ -1,7 +1,6 @@
 """Checks the store nodes: quorum, membership, versions, certificates and clocks.
 
-A *voter* is a store node that counts toward the quorum, and a *learner* is one that is still catching up. A node's
-*skew* is its clock minus the local clock.
+A node's *skew* is its clock minus the local clock.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Checks the store nodes' volumes and the backups.
 
-A *voter* is a store node that counts toward the quorum. A node keeps a *reserve* of disk space, with which it can still
-delete secrets when its volume is full. The *recovery key* encrypts backups.
+A node keeps a *reserve* of disk space, with which it can still delete secrets when its volume is full.
 """
 
 from __future__ import annotations

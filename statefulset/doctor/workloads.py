@@ -3,8 +3,7 @@
 A `Sidecar` is what a store node reports about one pod. `present` holds the sidecars whose pods may still be running.
 
 A *former store* is one that was lost and that this store replaces; pods keep its files. The *census* is what Kubernetes
-knows about the pods whose sidecar is disconnected. An *applier* is a workload that installs new values in an external
-system.
+knows about the pods whose sidecar is disconnected.
 """
 
 from __future__ import annotations

@@ -6,10 +6,9 @@ Earlier releases run two kinds of pods without Vault's files: those with `raftsa
 `agent-inject` is not spelled "true". For these pods Vault's files are optional, so that they neither delay the pod nor
 replace one of its files.
 
-A *rendered file* is one that the sidecar builds from secrets according to a render rule, and each of *Vault's files* is
-one. A secret's *own files* are those that it gets without a rule. A pod is *nonstandard* if its `agent-inject` is true
-but not spelled "true". It may get a second mount, at the *plain path*, in which Vault's files do not replace the own
-files.
+Each of *Vault's files* is a rendered file. A secret's *own files* are those that it gets without a rule. A pod is
+*nonstandard* if its `agent-inject` is true but not spelled "true". It may get a second mount, at the *plain path*, in
+which Vault's files do not replace the own files.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Adds the secrets that a pod's rendered files use to those that it requests, so none is listed twice. Pure.
 
-A *rendered file* is one that the sidecar builds from secrets, according to a rule in `raftsafe.io/render`. A rule may
-list the only `secrets` that its template can read. Unless `options.limits_secrets`, the pod gets all secrets that are
-granted to it, and none has to be added.
+A rule in `raftsafe.io/render` may list the only `secrets` that its template can read. Unless `options.limits_secrets`,
+the pod gets all secrets that are granted to it, and none has to be added.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`safe backup`: save the whole store as one encrypted file, and verify such a file.
 
-The *recovery key* decrypts a backup when the store that created it is lost. The store holds only its public key. With
---local, a backup is one node's own copy, which is available without a quorum but may be *stale*, or out of date.
+The store holds only the public half of the recovery key. With --local, a backup is one node's own copy, which is
+available without a quorum but may be *stale*, or out of date.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`safe sidecars`: show which pods hold which versions.
 
-A receipt is a node's record of one sidecar. Every node is queried, because each knows only its own sidecars.
+Every node is queried, because each knows only its own sidecars.
 
 In a receipt, `placed` is the version of each secret in the pod's files. `started` is the older versions that the
 application still uses because it read them at startup, with 0 for none. `former` names the secrets whose files came

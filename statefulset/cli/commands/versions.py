@@ -1,8 +1,8 @@
 """`safe history` and `safe rollback`: list the versions of a secret, and restore one.
 
-A *canary* gives a new version to a few pods first, while the others keep the version `before`. A version's `mark` says
-that its canary was `undone`, that it was `superseded` during its canary, or that the secret was `deleted` at that
-version. `Holders` says which pods use each version, and `may_go` that no pod can still need an older one.
+During a canary, the other pods keep the version `before`. A version's `mark` says that its canary was `undone`, that it
+was `superseded` during its canary, or that the secret was `deleted` at that version. `Holders` says which pods use each
+version, and `may_go` that no pod can still need an older one.
 """
 
 from __future__ import annotations

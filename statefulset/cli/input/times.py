@@ -2,7 +2,7 @@
 
 A time without a zone is refused: it would depend on where the command runs. A date is a whole day in UTC.
 
-A secret's *attributes* are its validity window, its rotation settings (`RECIPE`) and its applier.
+`RECIPE` has the attributes that are rotation settings.
 """
 
 from __future__ import annotations

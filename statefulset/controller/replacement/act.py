@@ -3,10 +3,9 @@
 Every request is idempotent, and the process may exit after any of them. A `machine` is a Kubernetes node, and the
 *record* is the state of the replacement, stored in a ConfigMap.
 
-A *member* is one of the store's pods, with its PersistentVolumeClaim. The *survey* describes the cluster's Nodes and
-storage. A *write* is a log entry that is committed only to show that the store has a quorum; it allows deletions for a
-few seconds. *Steering labels* are set on the other members' pods, so that anti-affinity keeps the new pod away from
-their Kubernetes nodes or zones.
+The *survey* describes the cluster's Nodes and storage. A *write* is a log entry that is committed only to show that the
+store has a quorum; it allows deletions for a few seconds. *Steering labels* are set on the other members' pods, so that
+anti-affinity keeps the new pod away from their Kubernetes nodes or zones.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Runs safe-control's periodic replacement pass, and reports its results in the log and as Events on the StatefulSet.
 
-A *member* is one of the store's pods. The *record* is the replacement's stored state, which has a *note* for operators
-about each member that is being replaced or waits for it.
+The *record* is the replacement's stored state, which has a *note* for operators about each member that is being
+replaced or waits for it.
 """
 
 from __future__ import annotations

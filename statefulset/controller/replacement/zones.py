@@ -1,7 +1,7 @@
 """Chooses the zones for a member's new pod, and finds a zone whose loss would cost the quorum. Pure.
 
-A *voter* is a member of the store that counts toward its quorum. A `machine` is a Kubernetes node, and it is *free* if
-it has no member and can run one. `facts.survey` describes the cluster's Nodes, and is None if they may not be read.
+A `machine` is a Kubernetes node, and it is *free* if it has no member and can run one. `facts.survey` describes the
+cluster's Nodes, and is None if they may not be read.
 """
 
 from __future__ import annotations
