@@ -1,5 +1,5 @@
 """Decides what a sidecar does next, for any order of events. It does no I/O: client.py calls it and performs the
-actions.
+actions. Pure.
 
 Each `on_` method handles one event. `now` is monotonic time in seconds, and `jitter` is a random number from 0 to 1
 that spreads delays across sidecars. The method returns the actions to perform in order, the last of which sets the

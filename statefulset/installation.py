@@ -1,4 +1,4 @@
-"""The names, labels, ports and addresses of an installation's objects.
+"""The names, labels, ports and addresses of an installation's objects. Pure.
 
 They must match the manifests in statefulset/base, which tests/unit/statefulset/test_installation.py verifies.
 """

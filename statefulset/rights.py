@@ -1,6 +1,4 @@
-"""Summarize the RBAC objects of an installation as a table. A role without a binding is listed with `-` as its
-subject.
-"""
+"""Summarize the RBAC objects of an installation as a table. A role without a binding has `-` as its subject. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Explains in words why a workload gets a secret or does not. policy.py makes the decision.
+"""Explains in words why a workload gets a secret or does not. policy.py makes the decision. Pure.
 
 The applier of a secret is the workload that gets each new version first. Others wait until it has confirmed it.
 

@@ -1,4 +1,4 @@
-"""Turns subscriptions, store changes and the passing of time into frames for sidecars. It has no sockets or clock.
+"""Turns subscriptions, store changes and the passing of time into frames for sidecars. Pure.
 
 Events (`subscribe`, `changed`, `tick`, `drained`, ...) only record what must be checked. `work` then checks a bounded
 amount at a time and returns the actions to perform. So one change for 10 000 sidecars never stalls the event loop,

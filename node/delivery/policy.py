@@ -1,4 +1,4 @@
-"""Decides which workload may have which secret, when, and in which version. node/api/auth.py authorizes users.
+"""Decides which workload may have which secret, when, and in which version. node/api/auth.py authorizes users. Pure.
 
 A workload is a namespace and a service account. A grant is `namespace/serviceaccount`, where a part that is exactly `*`
 matches anything. There are no prefixes and no globs, and a malformed grant matches nobody. Without a grant nobody gets

@@ -1,4 +1,4 @@
-"""Brings a subscriber (one sidecar's stream) up to date: compares what it holds with what it may have, name by name.
+"""Brings a subscriber up to date: compares what it holds with what it may have, name by name. Pure.
 
 One such comparison is a pass. A new subscriber, a reconnection, a change, an expiry and a slow reader that has caught
 up all lead to the same pass, over more or fewer names. Nothing is decided from remembered changes: each name is checked

@@ -1,7 +1,7 @@
-"""Computes the fields of a generated secret after a write, or after a step of its rotation (node/store/rotation.py).
+"""Computes the fields of a generated secret after a write or a step of its rotation (node/store/rotation.py). Pure.
 
-With overlap, each generated field has two "companions": its `.previous` and `.next` fields. These functions are pure.
-The caller decrypts the `stored` values, generates `fresh` ones for every pattern, and encrypts the result.
+With overlap, each generated field has two "companions": its `.previous` and `.next` fields. The caller decrypts the
+`stored` values, generates `fresh` ones for every pattern, and encrypts the result.
 
 Overlap lets pods accept the old and the new value while a rotation reaches them. A rotation from A to B changes
 (previous, current, next) from (A, A, A) to (A, A, B) in the step NEXT, to (A, B, B) in the step PREVIOUS, and then to

@@ -1,4 +1,4 @@
-"""Decides whether a node rewrites the identity Secret, and whether it may use its KMS plugin for that. Does no I/O.
+"""Decides whether a node rewrites the identity Secret, and whether it may use its KMS plugin for that. Pure.
 
 Each node has its own plugin, and any of them may be misconfigured. So every node announces a *probe*, a random key that
 its plugin has wrapped, and the other nodes report whether their plugins can decrypt it.

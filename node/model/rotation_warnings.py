@@ -1,6 +1,6 @@
-"""Finds rotation settings that contradict each other, or that do not do what they seem to.
+"""Finds rotation settings that contradict each other, or that do not do what they seem to. Pure.
 
-Such settings are valid, so commands, safe-control and doctor only warn about them. This module is pure.
+Such settings are valid, so commands, safe-control and doctor only warn about them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Replicate opaque bytes with Raft, whose variables are stored in pysyncobj.
+"""Replicate opaque bytes with raftsafe's own implementation of Raft. pysyncobj only holds seven of its variables.
 
 This package knows nothing about secrets, HTTP or Kubernetes. The core makes the decisions, and a driver performs the
 I/O. A driver repeats this loop:

@@ -1,4 +1,4 @@
-"""Implements the replicated map of secrets, which is the state machine that Raft drives.
+"""Implements the replicated map of secrets, which is the state machine that Raft drives. Pure.
 
 records.py defines what it holds, and commands.py what can be requested. The formats of snapshots and of the log are
 derived from them.

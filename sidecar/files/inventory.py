@@ -1,4 +1,4 @@
-"""Tracks which secrets a pod has, and which changes it has received but not yet written. It does no I/O.
+"""Tracks which secrets a pod has, and which changes it has received but not yet written. Pure.
 
 A change is first staged, then committed by a SYNC, and finally written. Two rules always hold: a version below a
 secret's floor (the highest version seen) is never accepted, and a secret is removed only by a committed SYNC.

@@ -1,4 +1,4 @@
-"""Decides when to write the files: one update at a time, again after a failure, and removals first. It does no I/O.
+"""Decides when to write the files: one update at a time, again after a failure, and removals first. Pure.
 
 A write can take seconds (a template) or fail for hours (a full volume), and streams come and go in the meantime. A
 revoked value must not wait for that, so a partial update, which has only the removals, replaces the write in progress.

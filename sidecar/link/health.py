@@ -1,4 +1,4 @@
-"""Tracks the health of the connected store node: whether it is alive, whether it is stale, and when to try another.
+"""Tracks whether the connected store node is alive, whether it is stale, and when to try another. Pure.
 
 A stale node has no quorum or is lagging. A candidate is another node that the sidecar greets while it keeps its stream.
 Times are monotonic seconds, and `jitter` is a random number from 0 to 1. This module does no I/O.

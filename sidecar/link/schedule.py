@@ -1,4 +1,4 @@
-"""Decides which addresses to dial, in which order, and when. It does no I/O.
+"""Decides which addresses to dial, in which order, and when. Pure.
 
 The aims are to spread sidecars over all store nodes, to leave a failed node at once, and to limit the dial rate when
 all nodes are down. Times are monotonic seconds, and `jitter` is a random number from 0 to 1.

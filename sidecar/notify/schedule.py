@@ -1,4 +1,4 @@
-"""Schedules what follows a change of the files: the application is notified, and then its health is verified.
+"""Schedules what follows a change of the files: the application is notified, and then its health is verified. Pure.
 
 A burst of changes causes one notification, and unchanged files cause none. There is one attempt at a time, of either
 kind, and a change during an attempt restarts the sequence. If that keeps happening, an interim check gives a result for

@@ -1,4 +1,4 @@
-r"""Renders the built-in file formats, each with its own quoting rules.
+r"""Renders the built-in file formats, each with its own quoting rules. Pure.
 
     env         POSIX shell, to be sourced: single quotes where needed (XCU 2.2.2)
     docker-env  `docker run --env-file`: it has no quoting, so a multi-line value is refused

@@ -1,1 +1,1 @@
-"""The protocol between a sidecar and a store node, for both ends and without I/O. Start reading at protocol.py."""
+"""The protocol between a sidecar and a store node, for both ends. Start reading at protocol.py. Pure."""

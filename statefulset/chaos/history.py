@@ -1,4 +1,4 @@
-"""Verify that the versions of secrets agree with the writes that were sent and acknowledged.
+"""Verify that the versions of secrets agree with the writes that were sent and acknowledged. Pure.
 
 A write that got no response may have been applied once, or not at all.
 """

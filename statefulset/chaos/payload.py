@@ -1,4 +1,4 @@
-"""Generate file contents from which a reader can verify the file's name, the write number and completeness."""
+"""Generate file contents from which a reader can verify the file's name, the write number and completeness. Pure."""
 
 from __future__ import annotations
 

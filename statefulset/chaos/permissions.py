@@ -1,4 +1,4 @@
-"""The permissions that `safe chaos pods` needs.
+"""The permissions that `safe chaos pods` needs. Pure.
 
 They are checked before the run starts, because a run that is denied halfway may leave objects behind.
 """

@@ -1,5 +1,5 @@
 """Detect what could harm an application in a pod's files: a file that is missing, torn, mixed with another write, or
-older.
+older. Pure.
 
 The writes of each secret are numbered, and every file contains its write's number. A file is torn if it is not one
 complete write. A secret is mixed if its fields come from different writes, and older if its number went down.

@@ -1,4 +1,4 @@
-"""Build the Kubernetes objects of a chaos run: a namespace, one pod that writes, and several that read.
+"""Build the Kubernetes objects of a chaos run: a namespace, one pod that writes, and several that read. Pure.
 
 They are called the writer and the readers. The objects of a run have the label LABEL, with a value that is unique to
 the run: its mark.

@@ -1,4 +1,4 @@
-"""Identify the store whose pods a chaos run deletes, and refuse a run that would lose its data."""
+"""Identify the store whose pods a chaos run deletes, and refuse a run that would lose its data. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decides which server to try next, how long to wait for it, and when to give up. Performs no I/O.
+"""Decides which server to try next, how long to wait for it, and when to give up. Pure.
 
 A command must survive the failure of the leader, but still end early when waiting is pointless. Times are monotonic
 seconds.

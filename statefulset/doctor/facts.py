@@ -1,4 +1,4 @@
-"""Declares the facts that `safe doctor` gathers, as plain data, so that the checks can be tested without a cluster."""
+"""Declares what `safe doctor` gathers, as plain data, so that its checks can be tested without a cluster. Pure."""
 
 from __future__ import annotations
 

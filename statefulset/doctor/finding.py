@@ -1,4 +1,4 @@
-"""Defines the result of a `safe doctor` check, and helpers that several checks share."""
+"""Defines the result of a `safe doctor` check, and helpers that several checks share. Pure."""
 
 from __future__ import annotations
 

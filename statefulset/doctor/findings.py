@@ -1,4 +1,4 @@
-"""Runs every check on the facts, and sorts the findings, worst first."""
+"""Runs every check on the facts, and sorts the findings, worst first. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks what is installed in the cluster: the objects, the Services, the webhook and permissions."""
+"""Checks what is installed in the cluster: the objects, the Services, the webhook and permissions. Pure."""
 
 from __future__ import annotations
 

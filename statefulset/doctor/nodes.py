@@ -1,4 +1,4 @@
-"""Checks the store nodes: quorum, membership, versions, certificates and clocks.
+"""Checks the store nodes: quorum, membership, versions, certificates and clocks. Pure.
 
 A node's *skew* is its clock minus the local clock.
 """

@@ -1,4 +1,4 @@
-"""Checks the status of the SafeSecrets."""
+"""Checks the status of the SafeSecrets. Pure."""
 
 from __future__ import annotations
 

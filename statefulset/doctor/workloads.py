@@ -1,4 +1,4 @@
-"""Checks the sidecars.
+"""Checks the sidecars. Pure.
 
 A `Sidecar` is what a store node reports about one pod. `present` holds the sidecars whose pods may still be running.
 

@@ -1,4 +1,4 @@
-"""Parses a pod's `raftsafe.io/` labels and annotations into injection options.
+"""Parses a pod's `raftsafe.io/` labels and annotations into injection options. Pure.
 
 An invalid or unknown annotation denies the pod with a message that names it. Otherwise the pod would start with missing
 or wrong secrets, which is noticed much later.

@@ -1,4 +1,4 @@
-"""Builds the JSON patch (RFC 6902) that injects the sidecar into a pod.
+"""Builds the JSON patch (RFC 6902) that injects the sidecar into a pod. Pure.
 
 The patch adds a memory-backed volume for the files, a volume with the pod's token and the CA, the sidecar, and a
 read-only mount in the pod's containers. It adds only what is missing, so a second review changes nothing. No secret

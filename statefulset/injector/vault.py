@@ -1,4 +1,4 @@
-"""Translates the annotations of Vault's agent injector, so that a pod can migrate without being rewritten.
+"""Translates the annotations of Vault's agent injector, so that a pod can migrate without being rewritten. Pure.
 
 They apply only to a pod that also asks for raftsafe injection; otherwise a cluster with both injectors would inject it
 twice. Each unsupported annotation causes an admission warning.

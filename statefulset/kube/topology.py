@@ -1,4 +1,4 @@
-"""Checks the required scheduling rules that depend on other pods: topology spread, pod affinity and anti-affinity.
+"""Checks the required scheduling rules that depend on other pods: topology spread, affinity and anti-affinity. Pure.
 
 A rule is a topology spread constraint or an affinity term. Its topology key is a node label, such as the zone, and a
 domain is one value of that label. A machine is a Kubernetes Node. A pod is placed if it is bound to one of the known
