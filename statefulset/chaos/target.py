@@ -79,6 +79,6 @@ def labelled(document: Document) -> bool:
 
 def waiting(nodes: Iterable[str], pods: Iterable[Document], gone: Iterable[str] = ()) -> list[str]:
     """Return the names in `nodes` that have no ready pod. Pods with a UID in `gone` are ignored."""
-    ready = [pod for pod in pods if pod_status.ready(pod) and pod_status.uid(pod) not in set(gone)]
+    ready = [pod for pod in pods if pod_status.is_serving(pod) and pod_status.uid(pod) not in set(gone)]
     names = {pod["metadata"]["name"] for pod in ready}
     return [name for name in nodes if name not in names]

@@ -61,7 +61,7 @@ def _blocking_update(owner: Document, pods: Sequence[Document], now_ms: int) -> 
     """Yield outdated pods that stay unready while the others are a ready majority. A pod on a failed Kubernetes node
     is left to member replacement."""
     is_rolling = (owner["spec"].get("updateStrategy") or {}).get("type") != "OnDelete"
-    if not is_rolling or 2 * sum(map(pod_status.ready, pods)) <= max(len(pods), owner["spec"].get("replicas", 1)):
+    if not is_rolling or 2 * sum(map(pod_status.is_serving, pods)) <= max(len(pods), owner["spec"].get("replicas", 1)):
         return
     for pod in _outdated(owner, pods):
         containers = pod_status.condition(pod, "ContainersReady")

@@ -29,7 +29,7 @@ def _why_no_member_serves(members: Sequence[Document]) -> str:
     """Describe the state of the members without their messages, which other namespaces may not read."""
     if not members:
         return "it has no pods, because it is scaled to 0 or they cannot be created"
-    if any(map(pod_status.ready, members)):
+    if any(map(pod_status.is_serving, members)):
         return ""
     if not all(map(pod_status.placed, members)):
         return "its members cannot be scheduled, as after a preemption or an eviction"

@@ -77,7 +77,7 @@ def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> No
     path = kube_paths.PODS.within(namespace)
     # Pods are read first, so that the patch fails for one that has restarted or reconnected since.
     pods = {pod["metadata"]["name"]: pod for pod in api.items(path, labelSelector=NODE_SELECTOR)}
-    ready = [name for name in sorted(suspects) if name in pods and pod_status.ready(pods[name])]
+    ready = [name for name in sorted(suspects) if name in pods and pod_status.is_serving(pods[name])]
     if not ready:
         return
     statuses = store.statuses([name for name in status.voters if name not in suspects]).values()

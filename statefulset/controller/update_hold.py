@@ -46,7 +46,7 @@ def pending_deletion(owner: Document, pods: Iterable[Document]) -> Deletion | No
 def may_proceed(owner: Document, pods: Iterable[Document], now_ms: int) -> bool:
     """Return whether the controller has seen the newest spec, and updated pods have been Ready for minReadySeconds."""
     newest = (owner.get("status") or {}).get("updateRevision")
-    updated = (pod for pod in pods if _revision(pod) == newest and pod_status.ready(pod))
+    updated = (pod for pod in pods if _revision(pod) == newest and pod_status.is_serving(pod))
     ready_ms = [now_ms - pod_status.ms(pod_status.condition(pod, "Ready").get("lastTransitionTime")) for pod in updated]
     min_ready_ms = 1000 * owner["spec"].get("minReadySeconds", 0)
     return rolling_update.is_observed(owner) and all(elapsed >= min_ready_ms for elapsed in ready_ms)
@@ -71,7 +71,7 @@ def _next_deletion(owner: Document, members: Sequence[str], pods: Mapping[str, D
         if _revision(pods[name]) != newest:
             return name
         # The controller waits for this pod before it updates the next one.
-        if not pod_status.ready(pods[name]):
+        if not pod_status.is_serving(pods[name]):
             return None
     return None
 

@@ -45,7 +45,7 @@ def load(facts: Facts) -> Iterator[Finding]:
     running = [pod for pod in _own_pods(installed) if _is_running(pod) and pod_status.machine(pod) not in down]
     slow = [_name(pod) for pod in running if _probes_time_out(facts, installed, pod)]
     # Admissions also time out if they go to a Kubernetes node that is down.
-    is_webhook_up = not down and any(map(pod_status.ready, outages.own_pods(installed)[1]))
+    is_webhook_up = not down and any(map(pod_status.is_serving, outages.own_pods(installed)[1]))
     delayed = _admission_timeouts(facts, installed) if is_webhook_up else []
     admissions = f"the webhook timed out for pods of {few(delayed)}"
     remedy = "raise the CPU request, or free CPU on the Kubernetes nodes: `kubectl describe nodes` shows what is used"
@@ -59,11 +59,11 @@ def load(facts: Facts) -> Iterator[Finding]:
 
 def _probes_time_out(facts: Facts, installed: Installed, pod: Document) -> bool:
     """Return whether the pod's latest failed probe is recent and timed out. A refusal has another cause."""
-    max_age_ms = _RECENT_MS if pod_status.ready(pod) else _THROTTLED_MS
+    max_age_ms = _RECENT_MS if pod_status.is_serving(pod) else _THROTTLED_MS
     for event in recent_events(facts, installed.warnings, max_age_ms):
         if event.get("reason") == "Unhealthy" and event["involvedObject"].get("uid") == pod["metadata"].get("uid"):
             message = event.get("message", "")
-            return bool(_TIMEOUT.search(message)) and not (message.startswith("Startup") and pod_status.ready(pod))
+            return bool(_TIMEOUT.search(message)) and not (message.startswith("Startup") and pod_status.is_serving(pod))
     return False
 
 
@@ -82,7 +82,7 @@ def _level(installed: Installed, affected: Container[str]) -> Level:
     """Return FAIL if an affected pod is missing from a majority of members, or from a webhook without replicas."""
     members, control = outages.own_pods(installed)
     for pods, needed in ((members, len(members) // 2 + 1), (control, 1)):
-        unready = [_name(pod) for pod in pods if not pod_status.ready(pod)]
+        unready = [_name(pod) for pod in pods if not pod_status.is_serving(pod)]
         if len(pods) - len(unready) < needed and any(name in affected for name in unready):
             return "FAIL"
     return "warn"

@@ -48,7 +48,7 @@ class Handshakes:
         bundle = (hooks[0].get("clientConfig") or {}).get("caBundle")
         if isinstance(pods, Unknown) or not bundle:
             return
-        ports = {pod["metadata"]["name"]: _webhook_port(pod) for pod in pods if pod_status.ready(pod)}
+        ports = {pod["metadata"]["name"]: _webhook_port(pod) for pod in pods if pod_status.is_serving(pod)}
         try:
             context = ssl.create_default_context(cadata=base64.b64decode(bundle).decode())
             context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the API server accepts an intermediate CA

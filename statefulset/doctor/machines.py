@@ -112,7 +112,7 @@ def _describe_replacement(facts: Facts, installed: Installed, member: str, all_o
     """Describe whether and when safe-control will replace a member, or why it will not."""
     lost_replicas = {name for outage in all_outages for name in outage.control}
     _, control = outages.own_pods(installed)
-    working = [pod for pod in control if pod_status.ready(pod) and pod["metadata"]["name"] not in lost_replicas]
+    working = [pod for pod in control if pod_status.is_serving(pod) and pod["metadata"]["name"] not in lost_replicas]
     if not working and not isinstance(installed.control, Unknown):
         return f"No replica of safe-control is running, so nothing replaces {member}"
     if not isinstance(installed.replacement, Unknown) and (report := installed.replacement.get(member)):
@@ -148,7 +148,7 @@ def _port_forward_finding(facts: Facts, installed: Installed, down: set[str]) ->
     """Report Kubernetes nodes that seem healthy but that no port-forward reaches, if no member responds."""
     unreachable = outages.pods_without_port_forward(facts, installed)
     pods = (pod for pod in outages.own_pods(installed)[0] if pod["metadata"]["name"] in unreachable)
-    node_names = sorted({pod_status.machine(pod) for pod in pods if pod_status.ready(pod)} - down - {""})
+    node_names = sorted({pod_status.machine(pod) for pod in pods if pod_status.is_serving(pod)} - down - {""})
     if node_statuses(facts) or not node_names:
         return None
     subject = f"no port-forward reaches Kubernetes node {few(node_names)}"

@@ -121,7 +121,7 @@ def _seems_down(facts: Facts, installed: Installed, machine: str, pods: Sequence
     if machine in installed.leases and max(installed.leases.values()) - installed.leases[machine] > MAX_LEASE_LAG_MS:
         return True
     # A kubelet also refuses a port-forward to a pod that is starting or stopping.
-    running = {pod["metadata"]["name"] for pod in pods if pod_status.ready(pod)}
+    running = {pod["metadata"]["name"] for pod in pods if pod_status.is_serving(pod)}
     return bool(answered) and bool(running & pods_without_port_forward(facts, installed))
 
 

@@ -65,7 +65,7 @@ def pods(facts: Facts, installed: Installed) -> Iterator[Finding]:
             return
         if document is None:
             continue
-        ready = sum(map(pod_status.ready, owned_pods))
+        ready = sum(map(pod_status.is_serving, owned_pods))
         wanted = document["spec"].get("replicas", 1)
         # The store needs a majority of its pods, and safe-control needs one.
         has_enough_ready = 2 * ready > wanted if name.startswith("StatefulSet") else ready > 0
@@ -109,7 +109,7 @@ def _pod_problems(
         return
     responding = {status.node for status in node_statuses(facts)}
     for pod in owned_pods:
-        if pod_status.ready(pod) or pod["metadata"]["name"] in responding:  # other checks report it
+        if pod_status.is_serving(pod) or pod["metadata"]["name"] in responding:  # other checks report it
             continue
         if outages.kubernetes_node_of(installed, pod) in down:
             continue  # the machines check reports it

@@ -34,7 +34,7 @@ def updates(facts: Facts, installed: Installed) -> Iterator[Finding]:
         stop = commands.kubectl(facts, f"delete pods -l {NODE_SELECTOR}")
         what = f"the store is scaled to 0, but {deletion.pod} still runs"
         yield Finding("updates", "warn", what, f"its members delete their pods within seconds. If they do not: {stop}")
-    elif not isinstance(installed.control, Unknown) and not any(map(pod_status.ready, installed.control)):
+    elif not isinstance(installed.control, Unknown) and not any(map(pod_status.is_serving, installed.control)):
         unready = [f"{name} is not ready" for name in deletion.blockers]
         what = deletion.describe_hold([*unready, f"{CONTROL}, which checks the members, has no ready replica"])
         remedy = f"it continues automatically when {CONTROL} is back and the members are ready. {force}"

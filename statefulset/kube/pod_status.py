@@ -52,7 +52,7 @@ def uid(pod: Document) -> str:
     return str(pod["metadata"]["uid"])
 
 
-def ready(pod: Document) -> bool:
+def is_serving(pod: Document) -> bool:
     """Return whether the pod is Ready and not terminating."""
     return is_ready(pod) and not pod["metadata"].get("deletionTimestamp")
 
@@ -146,6 +146,7 @@ def problem(pod: Document) -> str:
 
 
 # Released names, which raftsafe itself no longer uses.
+ready = is_serving
 
 
 def abandoned(pod: Document) -> bool:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import collections
 import dataclasses
-import datetime
 import json
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
@@ -39,7 +38,7 @@ def quantity(text: object) -> Decimal:
 
 def seconds(timestamp: str | None) -> float:
     """Convert an API server timestamp to seconds since the epoch, or None to 0."""
-    return datetime.datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
+    return pod_status.ms(timestamp) / 1000
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -62,9 +61,7 @@ class Machine:
     def of(cls, node: Document) -> Machine:
         """Extract the fields from a Node object."""
         spec, status = node.get("spec") or {}, node.get("status") or {}
-        ready: Document = next(
-            (condition for condition in status.get("conditions") or () if condition["type"] == "Ready"), {}
-        )
+        ready = pod_status.condition(node, "Ready")
         taints = tuple(spec.get("taints") or ())
         cordoned_at = next((seconds(taint.get("timeAdded")) for taint in taints if taint["key"] == _CORDON), 0.0)
         return cls(

@@ -67,7 +67,7 @@ def storage(api: Api) -> Iterator[str]:
 
 def brief(api: Api, namespace: str) -> Iterator[str]:
     for pod in api.items(f"/api/v1/namespaces/{namespace}/pods"):
-        ready = "ready" if pod_status.ready(pod) else "not ready"
+        ready = "ready" if pod_status.is_serving(pod) else "not ready"
         yield f"{pod['metadata']['name']}: {ready}, started again {pod_status.restarts(pod)} {pod_status.problem(pod)}"
 
 

@@ -111,7 +111,7 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
 
     def updated() -> bool:
         pods = driver.pods().values()
-        assert sum(map(pod_status.ready, pods)) >= 2, "the update took the quorum"
+        assert sum(map(pod_status.is_serving, pods)) >= 2, "the update took the quorum"
         return driver.ready(3, before)
 
     driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
@@ -136,7 +136,7 @@ def test_an_update_waits_for_safe_control_and_then_continues(driver: Driver) -> 
 
     driver.until(explained, "the doctor says why")
     rotates(driver, "while the update waits for safe-control")
-    assert uids(driver) == before and all(map(pod_status.ready, driver.pods().values()))
+    assert uids(driver) == before and all(map(pod_status.is_serving, driver.pods().values()))
     driver.api.patch(CONTROL, {"spec": {"replicas": 2}})
     driver.wait_ready(3, before)
     healed(driver)

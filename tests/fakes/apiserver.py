@@ -218,7 +218,7 @@ class ApiServer:
             label = "app.kubernetes.io/component"
             component = self.cluster.get(key)["metadata"]["labels"].get(label)
             for each in self.cluster.list("", "pods", key[2], f"{label}={component}") if component else ():
-                if not pod_status.ready(each):
+                if not pod_status.is_serving(each):
                     raise Refusal(429, "the budget needs the others")
             self.cluster.delete(key)
 

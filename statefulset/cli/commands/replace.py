@@ -176,7 +176,7 @@ class _ManualReplacement:
     def _describe_result(self, facts: Facts) -> tuple[dict[str, object], str]:
         """Describe where the new pod runs. Raises ClientError if it is not ready."""
         member = facts.members[self._name]
-        if member.pod is None or not pod_status.ready(member.pod):
+        if member.pod is None or not pod_status.is_serving(member.pod):
             why = f"the new pod of {self._name} is not ready"
             raise ClientError(why, code="unavailable", exit_code=UNAVAILABLE, hint=DOCTOR_HINT)
         shared = [other.name for other in facts.others(member) if other.machine == member.machine]

@@ -300,7 +300,7 @@ def _await_new_pod(facts: Facts, member: Member, current: Replacement, prefix: s
         # The StatefulSet created this pod while it still saw the old PVC. It creates a PVC only with the next pod.
         recreate = None if terminating(pod) else DeletePod(pod, force=False)
         return _Step(f"{prefix}the StatefulSet has not created the new pod yet", current, recreate)
-    if pod_status.ready(pod):
+    if pod_status.is_serving(pod):
         return _Step(done=True)
     if _is_scheduled_without_volume(member, current):
         note = f"{prefix}the new pod was scheduled without a volume, and is recreated"

@@ -104,7 +104,7 @@ def _why_busy(facts: Facts, member: Member) -> str:
             return f"{other.name} has to be scheduled first"
         if other.name in store.learners or other.name not in store.voters:
             return f"{other.name} has to join the store first"
-        if updating and not (other.pod and pod_status.ready(other.pod)):
+        if updating and not (other.pod and pod_status.is_serving(other.pod)):
             return f"the rolling update has to bring {other.name} back first"
     return ""
 

@@ -94,7 +94,7 @@ def imbalance(facts: Facts) -> Imbalance | None:
     if (
         crowded is None
         or facts.survey is None
-        or not all(voter.pod and pod_status.ready(voter.pod) for voter in members)
+        or not all(voter.pod and pod_status.is_serving(voter.pod) for voter in members)
     ):
         return None
     movable = [voter.name for voter in members if zone_of(facts, voter) == crowded.zone]

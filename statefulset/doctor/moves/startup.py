@@ -77,7 +77,7 @@ def webhook(scene: Scene) -> Iterator[Finding]:
     if isinstance(scene.control, Unknown):
         yield Finding("webhook", "skipped", scene.control.why)
         return
-    if not any(map(pod_status.ready, scene.control)):
+    if not any(map(pod_status.is_serving, scene.control)):
         yield Finding("webhook", "FAIL", "safe-control is not ready, so new pods are denied", "run `safe doctor`")
     for pod in scene.control:
         tag = _RELEASE_TAG.search(without_digest(pod["spec"]["containers"][0]["image"]))

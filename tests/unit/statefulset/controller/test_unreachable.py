@@ -42,7 +42,7 @@ def test_a_pod_is_marked_only_if_a_majority_cannot_reach_it(api: Any, third: Any
     mark_not_ready(Api(in_cluster(*api.found)), cast(Any, store), "raftsafe", statuses["safe-1"])
 
     pods = {name: api.cluster.read("", "pods", "raftsafe", name) for name in pod_names(3)}
-    assert [name for name, pod in pods.items() if not pod_status.ready(pod)] == marked
+    assert [name for name, pod in pods.items() if not pod_status.is_serving(pod)] == marked
     assert all(pod_status.abandoned(pods[name]) for name in marked)
     assert api.cluster.denied == []
 
@@ -118,7 +118,7 @@ def _watch_marks_first_pod(api: Any, store: StoreWithoutFirst) -> bool:
     _create_ready_pods(api)
     client = Api(in_cluster(*api.found))
     watch_members(client, cast(Any, store), "raftsafe", lambda: store.required_ca, store.stop, interval=0)
-    return not pod_status.ready(api.cluster.read("", "pods", "raftsafe", "safe-0"))
+    return not pod_status.is_serving(api.cluster.read("", "pods", "raftsafe", "safe-0"))
 
 
 def _create_ready_pods(api: Any) -> None:
