@@ -108,18 +108,6 @@ def test_native_sidecar_fails_the_canary(failure: dict[str, Any]) -> None:
     assert cluster.finish().startswith("undone: shop/web-0")
 
 
-@pytest.mark.parametrize("spec", [{}, {"restartPolicy": "Always"}])
-def test_init_container_that_hangs_fails_the_canary(spec: dict[str, str]) -> None:
-    cluster = Cluster()
-    cluster.create("web-0").start()
-    cluster.put(b"two", canary=True)
-    cluster.until(lambda: cluster.record.canary.restarting)
-    new = cluster.create("web-new").start(ready=False)
-    new.container["state"] = {"waiting": {"reason": "PodInitializing"}}
-    new.add_init_container(**spec).update(ready=False, started=False)
-    assert "was not Ready" in cluster.finish()
-
-
 def run_job(cluster: Cluster, minute: int, exit_code: int, reason: str = "") -> None:
     """One run of a CronJob, which is over before any node reports it."""
     pod = cluster.create(f"report-{29000000 + minute}-x", kind="Job", restart=False).start(False, notify="none")

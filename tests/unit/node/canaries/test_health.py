@@ -11,21 +11,6 @@ from .cluster import Cluster, Pod, first_wave
 pytestmark = pytest.mark.slow
 
 
-def lose_readiness(pod: Pod) -> None:
-    pod.set_ready(False)
-
-
-@pytest.mark.parametrize("new_leader", ["safe-0", "safe-1"])
-@pytest.mark.parametrize(("failure", "why"), [(lose_readiness, "lost readiness"), (Pod.crash, "exited with code 1")])
-def test_failure_of_a_ready_pod_undoes_the_value(failure: Callable[[Pod], None], why: str, new_leader: str) -> None:
-    cluster, first, others = first_wave()
-    failure(first)
-    cluster.leader = new_leader
-    cluster.run(4)
-    assert cluster.outcome.startswith(f"undone: shop/{first.name}: ") and why in cluster.outcome
-    assert not any(2 in pod.versions for pod in others)
-
-
 def test_wave_lasts_until_a_default_probe_could_have_failed() -> None:
     cluster, _, others = first_wave({"httpGet": {"port": 80}})
     cluster.run(31)

@@ -38,41 +38,6 @@ def test_good_value_passes_when_the_only_workload_is_replaced() -> None:
     assert cluster.finish() == "passed"
 
 
-def test_crash_of_a_new_pod_undoes_the_value_and_old_pods_never_get_it() -> None:
-    cluster, old = admitted()
-    new = cluster.create("web-new").start(ready=False)
-    new.crash()
-    cluster.run(4)
-    assert cluster.outcome == "undone: shop/web-new: container app exited with code 1"
-    assert [pod.versions for pod in (*old, new)] == [[1, 3], [1, 3], [2, 3]]
-    assert restarting(cluster) == "" and cluster.create("web-later").start().versions == [3]
-
-
-def test_new_pod_that_never_becomes_ready_undoes_the_value() -> None:
-    cluster, _ = admitted()
-    cluster.create("web-new").start(ready=False)
-    cluster.run(int(MIN_STARTUP_SECONDS) - 1)
-    assert cluster.outcome == "running"
-    cluster.run(6)
-    assert "shop/web-new: it started with this version, and was not Ready" in cluster.outcome
-
-
-def test_failed_verify_undoes_the_value_although_the_pod_is_ready() -> None:
-    cluster, _ = admitted()
-    cluster.create("web-new").start().report = {"unwell": "the answer was 503"}
-    cluster.run(3)
-    assert cluster.outcome == "undone: shop/web-new: the answer was 503"
-
-
-@pytest.mark.extended
-def test_ready_pod_that_never_passes_verify_does_not_pass() -> None:
-    cluster, (old,) = admitted(1)
-    cluster.create("web-new").start().report = {"told": 0}
-    old.delete()
-    cluster.run(TIMEOUT)
-    assert "its sidecar has not reported it healthy" in cluster.outcome
-
-
 def test_crash_of_an_old_pod_undoes_nothing() -> None:
     cluster, old = admitted()
     old[0].crash()

@@ -60,6 +60,7 @@ async def test_repeated_command_is_applied_once(trio: Trio) -> None:
     assert await leader.propose(b"x", 5.0) == first
 
 
+@pytest.mark.slow
 async def test_graceful_stop_hands_over_and_loses_nothing(trio: Trio) -> None:
     await trio.start_all()
     leader = await trio.leader()
@@ -240,6 +241,7 @@ async def test_partly_received_snapshot_of_an_abandoned_transfer_is_deleted(trio
     await trio.eventually(lambda: node.disk.snapshots.latest() is not None and not left.exists())
 
 
+@pytest.mark.slow
 async def test_a_node_is_not_ready_before_it_has_caught_up(trio: Trio, monkeypatch: pytest.MonkeyPatch) -> None:
     """An update takes the next pod when this one is ready: without what is committed here, writes would then wait."""
     trio.extra["snapshot_bytes"] = 1 << 16
