@@ -127,3 +127,14 @@ def test_readme_of_the_tests_names_every_folder_and_only_what_exists():
     folders = {path.parent.relative_to(page.parent).parts[0] for path in page.parent.glob("*/**/*.py")}
     assert [folder for folder in sorted(folders) if f"`{folder}/`" not in text] == []
     assert [*wrong_names(text), *wrong_links(page, text)] == []
+
+
+@pytest.mark.parametrize("script", [".ci/steps", "tests/long/on-python"])
+def test_the_user_nobody_inherits_no_directory_of_the_runner(script, tmp_path):
+    """GitHub's runners set some of these, and tox fails if it may not enter them."""
+    (command,) = re.findall(r"(env -C .*?) bash -c", (ROOT / script).read_text().replace("\\\n", ""))
+    (tmp_path / "home" / "source").mkdir(parents=True)
+    names = ("CACHE_HOME", "CONFIG_HOME", "DATA_HOME", "STATE_HOME", "RUNTIME_DIR")
+    env = {f"XDG_{name}": "/home/runner" for name in names} | {"work": str(tmp_path), "home": str(tmp_path / "home")}
+    inherited = subprocess.check_output(["/bin/bash", "-c", f"{command} env"], env=env, text=True)
+    assert "USER=nobody" in inherited and "/home/runner" not in inherited
