@@ -35,7 +35,7 @@ RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-iso
  && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
  && statefulset/images/prune sidecar /opt/raftsafe/lib/python3*/site-packages \
  && cd /opt/raftsafe && rm bin/safe bin/safe-node bin/safe-control bin/safe-applier \
- && mkdir libexec && mv bin/safe-sidecar libexec && cp /build/statefulset/images/safe-sidecar bin \
+ && mkdir libexec && mv bin/safe-sidecar libexec && install -m 755 /build/statefulset/images/safe-sidecar bin \
  && python3 -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
 COPY --from=launcher /launcher /opt/raftsafe
 

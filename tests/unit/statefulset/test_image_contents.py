@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 import tomllib
@@ -92,6 +93,14 @@ def test_image_has_every_module_that_its_programs_import_and_no_unused_package(i
 @pytest.mark.parametrize("image", images.NAMES)
 def test_recipe_prunes_its_own_image(image):
     assert f" && statefulset/images/prune {image} " in (ROOT / f"statefulset/images/{image}.Dockerfile").read_text()
+
+
+@pytest.mark.parametrize("image", images.NAMES)
+def test_no_file_keeps_the_mode_that_it_has_in_the_checkout(image):
+    """That mode depends on the user's umask. The wheel and `install -m` set their own."""
+    recipe = (ROOT / f"statefulset/images/{image}.Dockerfile").read_text()
+    assert re.findall(r"\b(?:cp|mv) [^&\n]*(?:/build/|statefulset/).*", recipe) == []
+    assert re.findall(r"^COPY (?!--from).*", recipe.rpartition("\nFROM ")[2], re.MULTILINE) == []
 
 
 def python(site: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
