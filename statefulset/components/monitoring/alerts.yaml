@@ -23,7 +23,7 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: The store in {{ $labels.namespace }} has no quorum, or none of its nodes can be scraped.
-            remedy: Run safe -n {{ $labels.namespace }} doctor. Writes fail until a majority is back. If the store is healthy, check the targets in Prometheus.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor. Writes fail until a majority is back. If the store is healthy, check the targets in Prometheus.
         # A follower with a quorum is in contact with a leader, even if Prometheus cannot scrape that leader.
         - alert: RaftsafeNoLeader
           expr: sum by (namespace) (raftsafe_leader) == 0 unless max by (namespace) (raftsafe_quorum) == 1
@@ -31,7 +31,7 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: The store in {{ $labels.namespace }} has no leader. Writes fail, but delivery continues.
-            remedy: Run safe -n {{ $labels.namespace }} status, and check the nodes' logs for failed elections.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} status, and check the nodes' logs for failed elections.
         # Needs kube-state-metrics. It also fires if the Deployment is deleted.
         - alert: RaftsafeControlDown
           expr: >-
@@ -42,14 +42,14 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: safe-control in {{ $labels.namespace }} has no available replica. Pods that request secrets cannot be created.
-            remedy: Run safe -n {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe deployment safe-control.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe deployment safe-control.
         - alert: RaftsafeNodeDown
           expr: up{job="safe-admin"} == 0
           for: 5m
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot be scraped. Another failure may cost the quorum."
-            remedy: Run safe -n {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe pod {{ $labels.pod }}.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe pod {{ $labels.pod }}.
         # A pod that is Terminating, Pending or deleted has no `up` that could be 0. Each pod gets its own five minutes,
         # so the gaps of a rolling update do not add up. A target that stays down is left to RaftsafeNodeDown.
         - alert: RaftsafeMemberMissing
@@ -61,7 +61,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The store in {{ $labels.namespace }} has no running pod for {{ $value }} of its voters. Another failure may cost the quorum.
-            remedy: safe -n {{ $labels.namespace }} doctor names the member, and says when safe-control will replace it or why it cannot.
+            remedy: safe --store-namespace {{ $labels.namespace }} doctor names the member, and says when safe-control will replace it or why it cannot.
         # Needs kube-state-metrics. A Kubernetes node counts as free if it is Ready and has no taint and no member.
         - alert: RaftsafeVotersShareMachine
           expr: |-
@@ -81,21 +81,21 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $value }} voters in {{ $labels.namespace }} share the Kubernetes node {{ $labels.node }} while another is free."
-            remedy: Losing that node may cost the quorum. safe -n {{ $labels.namespace }} doctor names the member to move with safe replace.
+            remedy: Losing that node may cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor names the member to move with safe replace.
         - alert: RaftsafeZoneHoldsMajority
           expr: max by (namespace) (raftsafe_zone_majority) == 1
           for: 15m
           labels: {severity: warning}
           annotations:
             summary: One zone holds a majority of the voters in {{ $labels.namespace }} while another zone is available.
-            remedy: Losing that zone would cost the quorum. safe -n {{ $labels.namespace }} doctor names the member to move with safe replace.
+            remedy: Losing that zone would cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor names the member to move with safe replace.
         - alert: RaftsafeNodeNotReady
           expr: raftsafe_ready == 0
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} is not ready. It has not joined, has not caught up, or has a slow disk."
-            remedy: Run safe -n {{ $labels.namespace }} doctor.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor.
         - alert: RaftsafeDiskSlow
           expr: raftsafe_disk_ok == 0
           for: 2m
@@ -110,14 +110,14 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: Files of {{ $labels.namespace }}/{{ $labels.pod }} were deleted while it was running, or its volume is not writable.
-            remedy: Run safe -n {{ $labels.namespace }} doctor. Do not restart the pod until it has rewritten the files.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor. Do not restart the pod until it has rewritten the files.
         - alert: RaftsafeVolumesFull
           expr: 2 * sum by (namespace) (raftsafe_volume_full) >= max by (namespace) (raftsafe_voters > 0)
           for: 2m
           labels: {severity: critical}
           annotations:
             summary: Too many volumes in {{ $labels.namespace }} are full. Writes are rejected, except revoke, delete and purge.
-            remedy: safe -n {{ $labels.namespace }} doctor reports the size needed. Writes resume automatically when there is space.
+            remedy: safe --store-namespace {{ $labels.namespace }} doctor reports the size needed. Writes resume automatically when there is space.
         - alert: RaftsafeVolumeTooSmall
           expr: raftsafe_volume_needed_bytes > raftsafe_volume_bytes
           for: 10m
@@ -131,7 +131,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: Snapshots are failing on {{ $labels.namespace }}/{{ $labels.pod }}. Its log grows, and purged values stay on its volume.
-            remedy: safe -n {{ $labels.namespace }} doctor shows the cause.
+            remedy: safe --store-namespace {{ $labels.namespace }} doctor shows the cause.
         - alert: RaftsafeDiskDamage
           expr: >-
             raftsafe_disk_repairing == 1 or raftsafe_set_aside_bytes > 0
@@ -139,7 +139,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} found corrupted data on its volume in the last day. Repair is automatic."
-            remedy: safe -n {{ $labels.namespace }} doctor shows whether the repair is complete. Check the disk.
+            remedy: safe --store-namespace {{ $labels.namespace }} doctor shows whether the repair is complete. Check the disk.
         - alert: RaftsafeNodeBehind
           expr: >-
             max by (namespace) (raftsafe_commit_index) - on (namespace) group_right () raftsafe_applied_index > 10000
@@ -154,7 +154,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: A member in {{ $labels.namespace }} has been joining or leaving for 30 minutes.
-            remedy: Run safe -n {{ $labels.namespace }} doctor, and check that its pod is running.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, and check that its pod is running.
         - alert: RaftsafeElections
           expr: max by (namespace) (changes(raftsafe_term[15m])) > 5
           labels: {severity: warning}
@@ -279,7 +279,7 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: The store in {{ $labels.namespace }} could not start again. Its keys or its volumes may be available only to its running pods.
-            remedy: Do not restart the store's pods. safe -n {{ $labels.namespace }} doctor shows what is missing, and how to keep it.
+            remedy: Do not restart the store's pods. safe --store-namespace {{ $labels.namespace }} doctor shows what is missing, and how to keep it.
         - alert: RaftsafeAuditNotWritten
           expr: raftsafe_audit_stuck == 1 or increase(raftsafe_audit_dropped_total[15m]) > 0
           for: 1m

@@ -181,7 +181,7 @@ tests:
           - exp_labels: {severity: warning, namespace: raftsafe, node: m1}
             exp_annotations:
               summary: 2 voters in raftsafe share the Kubernetes node m1 while another is free.
-              remedy: Losing that node may cost the quorum. safe -n raftsafe doctor names the member to move with safe replace.
+              remedy: Losing that node may cost the quorum. safe --store-namespace raftsafe doctor names the member to move with safe replace.
 
   - name: a zone holds a majority from minute 10 until it is repaired in minute 40
     interval: 1m
@@ -196,7 +196,7 @@ tests:
           - exp_labels: {severity: warning, namespace: raftsafe}
             exp_annotations:
               summary: One zone holds a majority of the voters in raftsafe while another zone is available.
-              remedy: Losing that zone would cost the quorum. safe -n raftsafe doctor names the member to move with safe replace.
+              remedy: Losing that zone would cost the quorum. safe --store-namespace raftsafe doctor names the member to move with safe replace.
       - {alertname: RaftsafeZoneHoldsMajority, eval_time: 45m}
 
   - name: one full volume of three and a repair wake nobody
