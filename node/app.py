@@ -229,6 +229,7 @@ class App:
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
             canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
+            canary_pause=lambda record: self._canaries.pause(record),  # noqa: PLW0108
             passed_version=lambda record: self._canaries.passed_version(record),  # noqa: PLW0108
             find_consumers=ConsumerFinder(
                 self.tokens.kube_api, self.settings.namespace, self.clock, lambda: self.store.level

@@ -61,9 +61,11 @@ class Editor:
         origin: commands.Origin,
         name: str,
         grants: tuple[str, ...] | None = None,
+        pause: bool = False,
     ) -> None:
+        """With `pause`, the canary that the request begins or joins is paused."""
         self._decryptor, self._builder = decryptor, PutBuilder(encryptor, clock)
-        self._origin, self._name, self._grants = origin, name, grants
+        self._origin, self._name, self._grants, self._pause = origin, name, grants, pause
         self._now_ms = commands.time_ms(origin)
 
     def decrypt(self, version: Record | None) -> Fields:
@@ -115,6 +117,7 @@ class Editor:
             return self._with_logins_in_use(record, edited, version or record, beside)
 
         if state.trial is not None and fate is Fate.JOINED:
+            self._check_pause_can_join(record)
             puts = [self._put(build(state.trial, on_trial=True), canary=True, purpose="join")]
         elif state.trial is not None and fate is Fate.CONTINUED:
             puts = self._edit_both(state.settled, state.trial, build)
@@ -125,6 +128,14 @@ class Editor:
             if record.attributes.applier or puts[-1].attributes.applier
             else puts
         )
+
+    def _check_pause_can_join(self, record: Record) -> None:
+        """Raise Rejected if a write with a pause would reach the many pods of the running canary."""
+        if self._pause and record.trying is not None and record.trying.is_too_wide_to_pause:
+            name = record.name
+            hint = f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`"
+            message = f"the canary of {name} is beyond its first pods, so this change cannot be paused"
+            raise Rejected(message, code="conflict", hint=hint)
 
     def undo(self, record: Record, why: str) -> commands.Undo:
         """Return the command that undoes the running canary. It needs no data key unless the secret has an applier."""
@@ -312,7 +323,7 @@ class Editor:
             canary=canary,
             rotation=edited.rotation,
         )
-        return replace(put, purpose=purpose) if purpose else put
+        return replace(put, purpose=purpose, pause=self._pause and canary and purpose != "continue")
 
 
 def build_undo(

@@ -313,9 +313,10 @@ class AdminApi:
             command = with_settled_attributes(store.get, command)
         return encode(command, store.level)
 
-    def editor(self, origin: Origin, name: str, grants: tuple[str, ...] | None = None) -> Editor:
+    def editor(self, origin: Origin, name: str, grants: tuple[str, ...] | None = None, pause: bool = False) -> Editor:
         """Return an editor that builds commands for the secret `name`, and sets its `grants` if given."""
-        return Editor(self.services.encryptor, self.services.decryptor, self.services.clock, origin, name, grants)
+        services = self.services
+        return Editor(services.encryptor, services.decryptor, services.clock, origin, name, grants, pause)
 
     async def edit(self, call: Call[Any, Any], build_command: CommandBuilder, if_version: int | None = None) -> Written:
         """Commit the command that `build_command` derives from one secret, if any, retrying on conflict.

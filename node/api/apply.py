@@ -298,12 +298,13 @@ def _commands_for(
     Without `compare`, values of the same size count as equal.
     """
     blank_fields.check(record, secret, functools.partial(decrypt_version, api, secret.name) if compare else None)
-    editor = api.editor(origin, secret.name, secret.grants)
+    editor = api.editor(origin, secret.name, secret.grants, secret.pause)
     edit = functools.partial(_edit_version, editor, secret, commands.time_ms(origin))
     # The fields already match, so no new version is needed.
     if (
         record is not None
         and _has_same_sizes(secret, record)
+        and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
         if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):

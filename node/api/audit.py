@@ -57,7 +57,7 @@ def _describe_command(command: commands.Put | commands.PatchMeta | commands.Roll
     if isinstance(command, commands.PatchMeta):
         return {"fields_set": [], **command.attributes.given()}
     described = {"fields": [field for field, _ in command.fields], "canary": command.canary, "written_ms": command.t}
-    return described | command.attributes.shown()
+    return described | ({"pause": True} if command.pause else {}) | command.attributes.shown()
 
 
 class AdminAudit(AuditLog):

@@ -21,7 +21,7 @@ from node.crypto.key_metadata import KeyMetadata
 from node.crypto.key_transfer import KeyTransfer
 from node.crypto.sealing import SealKey
 from node.histogram import Histogram
-from node.model.answers import CanaryWorkload, LoginRisks, Sidecar, Standing, Verdict
+from node.model.answers import CanaryWorkload, LoginRisks, Pause, Sidecar, Standing, Verdict
 from node.model.answers_cluster import KeyRing, Kms
 from node.model.answers_consumers import Consumers
 from node.raft.node import RaftNode
@@ -192,6 +192,8 @@ class Services:
     """Returns whether the API server rejects this node's own token."""
     passed_version: Callable[[Record], int] = lambda record: 0
     """Returns the last version of a secret whose canary has passed while this node was the leader, or 0."""
+    canary_pause: Callable[[Record], Pause | None] = lambda record: None
+    """On the leader, returns the pods at which the paused canary of a secret has stopped."""
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

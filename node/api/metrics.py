@@ -157,6 +157,8 @@ class Metrics(Collector):
             ("state",),
             ((("running",), float(running)), (("undone",), float(len(canaries) - running))),
         )
+        paused = sum(1 for record in canaries if record.canary and record.canary.is_paused and not record.deleted)
+        yield _unlabeled_gauge("canaries_paused", "running canaries that wait for `safe rollout resume`", paused)
 
     def _rotations(self) -> Metric:
         """Count the generated secrets in each rotation state."""
@@ -165,7 +167,7 @@ class Metrics(Collector):
             if (rotation := record.rotation) is not None and not record.deleted:
                 if rotation.failure:
                     counts["failed"] += 1
-                elif rotation.is_overdue(record.name, record.attributes, wall_ms):
+                elif record.is_rotation_overdue(wall_ms):
                     counts["overdue"] += 1
                 else:
                     counts["running" if rotation.step else "idle"] += 1

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Secret, Standing
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Pause, Secret, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
@@ -111,6 +111,10 @@ class PodFilter:
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
         """Return the workloads, with pseudonyms for those that are hidden."""
         return tuple(replace(entry, workload=self._pod_name(secret, entry.workload)) for entry in workloads)
+
+    def pause(self, secret: str, pause: Pause) -> Pause:
+        """Return the pods of a pause, with pseudonyms for those that are hidden."""
+        return replace(pause, pods=tuple(self._pod_name(secret, pod) for pod in pause.pods))
 
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
         is_hidden = self._hides(secret, first.namespace)

@@ -89,7 +89,15 @@ def is_on_trial(record: Record | None, put: commands.Put, is_same: IsSame) -> bo
     """Return whether the running canary is already trying what a put asks to try, so that nothing has to be written."""
     if record is None or record.trying is None or not _asks_for_canary(record, put):
         return False
-    return _has_settings_of(record, put) and is_same(put, record)
+    return not lacks_pause(record, put.pause) and _has_settings_of(record, put) and is_same(put, record)
+
+
+def lacks_pause(record: Record, pause: bool) -> bool:
+    """Return whether a write with `pause` must begin the running canary of its value again, to pause it.
+
+    It need not if somebody has resumed that value, or if only a step of a rotation is on trial.
+    """
+    return pause and record.trying is not None and not record.trying.pause and record.trying.contents != "step"
 
 
 def without_needless_canary(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put | None:
@@ -99,7 +107,7 @@ def without_needless_canary(record: Record | None, put: commands.Put, is_same: I
     """
     if record is None or not (_asks_for_canary(record, put) and _can_replace_settled(record, put)):
         return None
-    plain = replace(put, canary=False, if_version=record.version, if_index=record.index)
+    plain = replace(put, canary=False, pause=False, if_version=record.version, if_index=record.index)
     return plain if is_same(put, record.settled()) else None
 
 

@@ -66,6 +66,8 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         attributes=attributes,
         canary=body.canary,
     )
+    if body.pause:
+        command = replace(command, pause=True)
     command = content_checks.mark_defects(command, findings, body.fields)
     requests.check_grants(body.grants)
     del body  # see `_commit_put`
@@ -129,7 +131,8 @@ async def _put_with_overlap(
         """Build the put from the secret as it is stored now. `api.edit` calls this again after a conflict."""
         action = Action.PUT_CANARY if body.canary else Action.PUT
         record = api.services.store.get(name)
-        command = api.editor(origin, name, body.grants).command(record, action, replace_contents, body.if_version)
+        editor = api.editor(origin, name, body.grants, body.pause)
+        command = editor.command(record, action, replace_contents, body.if_version)
         return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
 
     guard = values.RepeatGuard(api, name)
@@ -333,11 +336,16 @@ async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     origin = api.origin(call)
     why = call.body.why or f"{_sentences.UNDONE_BY}{origin['actor']}"
     name, has_applier = call.name, await _has_applier(api, call.name)
-    before = api.services.store.get(name)
+    before, if_version = api.services.store.get(name), call.body.if_version
+
+    def build_undo(attempt: Origin) -> commands.Undo:
+        command = api.editor(attempt, name).undo(api.get_record(name), why)
+        return replace(command, if_version=if_version or command.if_version)
+
     if has_applier:
-        answer = await api.edit(call, lambda attempt: api.editor(attempt, name).undo(api.get_record(name), why))
+        answer = await api.edit(call, build_undo, if_version)
     else:
-        answer = await api.commit(commands.Undo(**origin, name=name, why=why))
+        answer = await api.commit(commands.Undo(**origin, name=name, why=why, if_version=if_version))
     return _with_brought_back(answer, values.logins_of(api, before).brought_back_by_undo() if before else ())
 
 

@@ -194,7 +194,10 @@ async def require_right_for_applier(api: AdminApi, name: str, change: Attributes
 
 
 async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
-    """Change or remove single fields or attributes of a secret, or promote its canary."""
+    """Change or remove single fields or attributes of a secret, or promote or resume its canary."""
+    if call.body.resume:
+        context.current().changes[call.name] = {"fields_set": [], "resumed": True}  # audited even if rejected
+        return await api.commit(commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version))
     await require_right_for_applier(api, call.name, call.body)
     name, body, guard = call.name, call.body, RepeatGuard(api, call.name)
     findings: list[checks.Finding] | None = None
@@ -273,7 +276,7 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         merge(record.attributes, change).patterns if record.rotation is not None or body.generate else {}
     )
     api.limits.charge(GENERATE_COST * len(generated_patterns))
-    editor = api.editor(origin, name)
+    editor = api.editor(origin, name, pause=body.pause)
     edit = functools.partial(
         _edit_version, editor, body, patterns.make_all(generated_patterns), commands.time_ms(origin)
     )

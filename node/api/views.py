@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 
 from node.model import answers, grants
 from node.store import overlap
-from node.store.canary import WAVES
+from node.store.canary import WAVES, FirstPod
 from node.store.records import DELETED, UNTRIED, Record, Version
 from node.store.rotation import CLEANUP, PREVIOUS, Rotation
 
@@ -101,13 +101,17 @@ def canary(record: Record) -> answers.Canary | None:
         restarting="" if record.deleted else stored.restarting,
         restart_stage=stored.restart_stage,
         not_before_ms=record.attributes.start_ms if starts_later else UNSET,
-        first_pods=tuple(
-            answers.FirstPod(workload=first.workload, evict=first.evict, evict_uid=first.evict_uid)
-            for first in stored.first_pods
-            if not (first.outcome or record.deleted)
-        ),
+        first_pods=tuple(_first_pod(first) for first in stored.first_pods if not (first.outcome or record.deleted)),
         last=stored.last,
+        pause=UNSET if stored.undone else stored.pause or UNSET,
+        is_rotation=stored.contents == "step" or UNSET,
     )
+
+
+def _first_pod(first: FirstPod) -> answers.FirstPod:
+    if first.awaits_restart:
+        return answers.FirstPod(workload=first.workload, restart=first.evict)
+    return answers.FirstPod(workload=first.workload, evict=first.evict, evict_uid=first.evict_uid)
 
 
 def skipped(record: Record) -> list[answers.CanaryWorkload]:
@@ -131,7 +135,7 @@ def rotation(record: Record, wall_ms: int) -> answers.Rotation | None:
         until_ms=until_ms,
         waiting=tuple(answers.Holdup(pod=pod, reason=reason) for pod, reason in stored.waiting),
         waiting_count=stored.waiting_count,
-        overdue=not record.deleted and stored.is_overdue(name, attributes, wall_ms),
+        overdue=record.is_rotation_overdue(wall_ms),
         failure=stored.failure,
     )
 

@@ -10,6 +10,7 @@ import itertools
 from typing import Final
 
 from aiohttp import web
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from node import json_line
@@ -101,7 +102,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     standings = _with_window_detail(record, standings, api.services.clock.wall_ms())
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
-    waiting = api.services.canary_waits(record)
+    waiting, pause = api.services.canary_waits(record), api.services.canary_pause(record)
     # The filter hides the names of the pods that the caller may not see.
     pod_filter = await privacy.filter_for(
         api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values()))
@@ -129,6 +130,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         lost=tuple(LostMember(node=node, since_ms=since, pods=tuple(pods)) for node, (since, pods) in lost.items()),
         has_passed_a_stage=record.trying is not None and record.trying.tried,
         passed_version=api.services.passed_version(record),
+        pause=UNSET if pause is None else pod_filter.pause(call.name, pause),
     )
 
 

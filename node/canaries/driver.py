@@ -31,7 +31,7 @@ from node.committer import AuditEvent, Committer
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
-from node.model.answers import CanaryWorkload, Standing
+from node.model.answers import CanaryWorkload, Pause, Standing
 from node.model.field_changes import FieldChanges
 from node.model.levels import Level
 from node.raft.node import RaftNode
@@ -58,6 +58,8 @@ MAX_ACTIVE_CANARIES: Final = 32
 """Canaries that run at one time. Others wait until one of these ends, and start oldest first."""
 RESERVED_PER_NAMESPACE: Final = 4
 """Canaries that a namespace may run even beyond MAX_ACTIVE_CANARIES, up to as many again in the whole store."""
+MAX_PAUSED_CANARIES: Final = 64
+"""Paused canaries that are observed at one time, apart from the others. Any further ones stay as they are."""
 FIRST_REPORT_DELAY_SECONDS: Final = 20.0
 """How long a node that has started sends no report. Its pods are still connecting, and would seem to be absent."""
 NODE_AWAY_SECONDS: Final = 10.0
@@ -76,6 +78,20 @@ def _reserved_canaries(oldest_first: list[Record]) -> list[Record]:
         if position >= MAX_ACTIVE_CANARIES and counts[namespace] <= RESERVED_PER_NAMESPACE:
             reserved.append(record)
     return reserved[:MAX_ACTIVE_CANARIES]
+
+
+def _observed_pauses(paused: list[Record]) -> list[Record]:
+    """Return the paused canaries that run now. Namespaces take turns, and the newest go first, because an old one may
+    never end.
+    """
+    counts: Counter[str] = Counter()
+    turns = {}
+    newest_first = sorted(paused, key=lambda record: -record.written_ms)
+    for record in newest_first:
+        namespace = record.name.partition("/")[0]
+        counts[namespace] += 1
+        turns[record.name] = counts[namespace]
+    return sorted(newest_first, key=lambda record: turns[record.name])[:MAX_PAUSED_CANARIES]
 
 
 async def _in_slices(receipts: list[Receipt]) -> AsyncIterator[list[Receipt]]:
@@ -157,6 +173,11 @@ class CanaryDriver:
         trial = self._trials.get(record.name)
         return [] if trial is None else trial.waiting(record)
 
+    def pause(self, record: Record) -> Pause | None:
+        """Return the pods at which the paused canary of a secret has stopped. Only the leader knows them."""
+        trial = self._trials.get(record.name)
+        return None if trial is None else trial.pause(record)
+
     def passed_version(self, record: Record) -> int:
         """Return the last version of a secret that this node has let pass, or 0. The log does not tell it from a
         promotion.
@@ -170,17 +191,19 @@ class CanaryDriver:
             del self._passed[next(iter(self._passed))]
 
     def _active_canaries(self) -> list[Record]:
-        """Return the canaries that run now, oldest first. A deletion or the wait for an applier pauses a canary."""
+        """Return the canaries that run now. A deletion or the wait for an applier suspends a canary."""
         by_age = {
             (record.trying.index, record.name): record
             for record in self._store.canaries()
             if record.trying is not None and not record.deleted and not record.is_held and not self._is_early(record)
         }
-        oldest_first = [by_age[key] for key in sorted(by_age)]
+        oldest_first: list[Record] = []
+        paused: list[Record] = []
+        for _, record in sorted(by_age.items()):
+            (paused if record.trying and record.trying.is_paused else oldest_first).append(record)
         # A node of 0.2.0 reports on the oldest only, and a canary without its report would be undone.
-        return oldest_first[:MAX_ACTIVE_CANARIES] + (
-            _reserved_canaries(oldest_first) if self._store.level >= Level.MARKS else []
-        )
+        reserved = _reserved_canaries(oldest_first) if self._store.level >= Level.MARKS else []
+        return oldest_first[:MAX_ACTIVE_CANARIES] + reserved + _observed_pauses(paused)
 
     def _is_early(self, record: Record) -> bool:
         """Return whether the canary has no pod yet and must wait for its validity window to begin.
@@ -354,7 +377,7 @@ def _first_pod_changes(record: Record, first_pods: Iterable[FirstPod] | None) ->
 
 def _describe_first_pod(first: FirstPod) -> str:
     if first.evict:
-        return f"evict {first.evict}"
+        return f"{'restart' if first.awaits_restart else 'evict'} {first.evict}"
     return first.outcome or (f"admit {first.uid}" if first.uid else "vacant")
 
 
@@ -365,7 +388,8 @@ def _log_step(record: Record, step: Step) -> None:
     if isinstance(step, Rollback):
         log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
     elif isinstance(step, WorkloadStep):
-        changes = _first_pod_changes(record, step.first_pods) or [f"restart stage all, except {len(step.last or ())}"]
+        stage = "paused" if step.last is None else f"restart stage all, except {len(step.last)}"
+        changes = _first_pod_changes(record, step.first_pods) or [stage]
         log.info("version %d of %s: %s", record.version, record.name, "; ".join(changes))
     elif step.account and step.restart_stage != "all":
         log.info("version %d of %s: new pods of %s start with it", record.version, record.name, step.account)

@@ -7,6 +7,8 @@ creates, for whatever reason, fills the vacancy. It is admitted by its UID, and 
 A release that needs a field which the version adds has pods that are *stuck* without it. The first pod must then be of
 that release, so a stuck pod is the one to make room.
 
+A paused canary has no time limits, and gives up a first pod only when that terminates, even after it has passed.
+
 Every step is stored in a FirstPod, so a new leader or another safe-control continues where one has stopped.
 """
 
@@ -20,7 +22,7 @@ from node.canaries.health import HolderState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import MIN_READY_PODS, Replicas
-from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_pending
+from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_leaving, is_pending
 from node.rotations.census import Pod
 from node.store.canary import FirstPod
 
@@ -49,6 +51,11 @@ class WorkloadView:
 
     def reads_change(self, pod: Pod) -> bool:
         return self.readers is None or self.readers.includes(pod)
+
+    @property
+    def gets_change(self) -> bool:
+        """Whether a new pod would get anything that the version changes. Without pods, that is assumed."""
+        return self.readers is None or not self.pods or any(map(self.readers.gets_change, self.pods))
 
     @property
     def stuck(self) -> list[Pod]:
@@ -96,11 +103,7 @@ class FirstPodWatch:
 
     def advance(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod | Rollback:
         """Return the workload's FirstPod after the next step, which is the same one if there is none yet."""
-        pod = view.pod(first.uid)
-        progress = first, {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
-        if progress != self._progress:
-            self._progress, self._progress_at = progress, now
-        idle_seconds = now - self._progress_at
+        pod, idle_seconds = view.pod(first.uid), self._idle_seconds(first, view, now)
         if first.steps > MAX_STEPS:
             return _give_up(first, "its first pods were deleted again and again before one had passed")
         if not first.uid:
@@ -108,6 +111,29 @@ class FirstPodWatch:
         if pod is None or is_disrupted(pod) or _yields_to_release(pod, view):
             return self._fill(first._replace(uid="", evict="", evict_uid=""), view, 0.0)
         return self._observe(first, pod, view, idle_seconds)
+
+    def advance_paused(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod:
+        """Do `advance` for a paused canary."""
+        pod, idle_seconds = view.pod(first.uid), self._idle_seconds(first, view, now)
+        if pod is not None and not is_leaving(pod):
+            result = first if first.outcome else self._observe(first, pod, view, idle_seconds)
+        elif first.steps > MAX_STEPS:
+            result = first._replace(uid="", evict="", evict_uid="", outcome="waived")
+        elif first.uid:  # steps are counted since the last pass, so that any number of deployments can follow
+            result = self._fill(first._replace(uid="", outcome="", steps=0 if first.outcome else first.steps), view, 0)
+        elif first.awaits_restart and not _has_new_pod(first, view):
+            self.phase, result = Phase.NOT_RESTARTED, first
+        elif first.awaits_restart and not _candidates(first, view):  # its new pods did not wait for their admission
+            result = first._replace(evict="", outcome="waived")
+        else:
+            result = self._fill(first, view, idle_seconds)
+        return first if isinstance(result, Rollback) else result
+
+    def _idle_seconds(self, first: FirstPod, view: WorkloadView, now: float) -> float:
+        progress = first, {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
+        if progress != self._progress:
+            self._progress, self._progress_at = progress, now
+        return now - self._progress_at
 
     def _observe(self, first: FirstPod, pod: Pod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Follow the admitted pod until it has passed."""
@@ -127,7 +153,7 @@ class FirstPodWatch:
 
     def _fill(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Admit a new pod to the vacancy, or make room for one."""
-        new = [pod for pod in view.pods if pod.created_ms > first.after_ms and _has_no_files(pod, view)]
+        new = _candidates(first, view)
         if scheduled := [pod for pod in new if pod.scheduled]:
             pod = min(scheduled, key=lambda pod: (pod.created_ms, pod.name))
             self.phase = Phase.STARTING
@@ -182,6 +208,15 @@ def _yields_to_release(pod: Pod, view: WorkloadView) -> bool:
 def _has_started(pod: Pod) -> bool:
     """Return whether a container of the application has run, so that the pod has had its files."""
     return pod.status is not None and (pod.status.running or pod.status.crashes > 0)
+
+
+def _has_new_pod(first: FirstPod, view: WorkloadView) -> bool:
+    return any(pod.created_ms > first.after_ms for pod in view.pods)
+
+
+def _candidates(first: FirstPod, view: WorkloadView) -> list[Pod]:
+    """Return the pods that can fill a vacancy, once they are scheduled."""
+    return [pod for pod in view.pods if pod.created_ms > first.after_ms and _has_no_files(pod, view)]
 
 
 def _has_no_files(pod: Pod, view: WorkloadView) -> bool:

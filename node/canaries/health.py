@@ -146,6 +146,7 @@ class PodHealth:
         self._listing = Listing()
         """The pod list from the last `update`."""
         self._excused: Set[str] = frozenset()
+        self._is_paused = False
         self._probed: set[str] = set()
         """The workloads in which a holder has stayed healthy until all its probes could have acted."""
         self._first_start_at = math.inf
@@ -182,7 +183,7 @@ class PodHealth:
             )
             if holder.confirmed and held.confirmed_at is None:
                 held.confirmed_at = now
-        self._listing, self._excused, self.states = listing, excused, {}
+        self._listing, self._excused, self.states, self._is_paused = listing, excused, {}, canary.is_paused
         listed = [(pod, pod.status) for pod in listing.pods if pod.status is not None]
         # Remember the longest time that a pod of each workload has needed to start.
         for pod, status in listed:
@@ -378,7 +379,7 @@ class PodHealth:
             return (HolderState.HEALTHY if listed_at >= held.observed_until else HolderState.OBSERVED), ""
         if not held.at_startup:
             return HolderState.IGNORED, ""  # its wave waits for its sidecar
-        if listed_at - baseline.ready_since >= PROGRESS_TIMEOUT_SECONDS:
+        if listed_at - baseline.ready_since >= PROGRESS_TIMEOUT_SECONDS and not self._is_paused:
             return (
                 HolderState.FAILED,
                 f"it is Ready, but its sidecar has not reported it healthy within {PROGRESS_TIMEOUT_SECONDS:.0f} s",

@@ -10,6 +10,8 @@ The first row that applies decides:
     the wave is too young for a failure to have shown     wait
     otherwise                                             admit the next wave, or end the canary
 
+No time limit rolls a paused canary back, and trial.py takes none of its waves after the first.
+
 Pods are named as namespace/name. Times are monotonic seconds.
 
 An admitted pod gets the version on trial. The first wave admits one pod by name. The second admits a quarter of the
@@ -137,7 +139,8 @@ class CanaryProgress:
         if all_reported and not any(report.admitted_count for report in reports):
             return self._decide_vacant(canary, reports, now, evidence)
         # Time out only while something is missing: a node's report, or the health of an admitted pod.
-        if now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS and (not all_reported or self._waiting_since):
+        is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS and not canary.is_paused
+        if is_overdue and (not all_reported or self._waiting_since):
             return Rollback(_timeout_reason(by_node, reports))
         if not all_reported:
             return None
@@ -188,6 +191,14 @@ class CanaryProgress:
             if (pod, departure.at_ms) in self._excused:
                 self._departures[pod] = departure._replace(kind=DepartureKind.LEFT)
 
+    def has_left(self, pod: str) -> bool:
+        """Return whether a pod is known to have been shut down."""
+        return pod in self._departed_pods(DepartureKind.LEFT, DepartureKind.UNCONFIRMED, DepartureKind.UNREACHABLE)
+
+    def is_unable(self, pod: str) -> bool:
+        """Return whether a pod has dropped out because it cannot try the version."""
+        return pod in self._departed_pods(DepartureKind.UNABLE)
+
     def _departed_pods(self, *kinds: DepartureKind) -> list[str]:
         """Return the pods whose latest departure is of one of these kinds."""
         return [pod for pod, departure in self._departures.items() if departure.kind in kinds]
@@ -215,11 +226,17 @@ class CanaryProgress:
             lost_but_ready = evidence.ready.intersection(self._departed_pods(DepartureKind.LOST))
             if lost_but_ready and vacant_seconds < NOT_READY_SECONDS:
                 return None
-            if rollback := self._blame_version(canary, vanished=DepartureKind.LOST in kinds or not kinds):
+            # A pause outlasts the nodes' memory of why a pod has left.
+            is_unexplained = not kinds and not (canary.pause and canary.wave == Wave.ONE_POD)
+            if rollback := self._blame_version(canary, vanished=DepartureKind.LOST in kinds or is_unexplained):
                 return rollback
         if vacant_seconds < NO_POD_SECONDS and _has_only_pods_with_problems(reports):
             return None  # they may be starting, and a failure proves nothing until they have been healthy
-        return _admit_successor(canary, reports, evidence.not_ready) or self._decide_without_successor(vacant_seconds)
+        if successor := _admit_successor(canary, reports, evidence.not_ready):
+            return successor
+        if canary.is_paused:
+            return Admission(Wave.OVER) if vacant_seconds >= NO_POD_SECONDS else None
+        return self._decide_without_successor(vacant_seconds)
 
     def _blame_version(self, canary: Canary, vanished: bool) -> Rollback | None:
         """Return a rollback if the version may have killed the pods that had it, so that no other pod gets it.

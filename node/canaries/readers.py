@@ -22,6 +22,10 @@ class Readers:
         """Return whether a pod reads what the version changes. None is a pod that the API server has not listed."""
         return self._changes.are_tried_by(Reading() if pod is None else reading_of(pod, self._secret))
 
+    def gets_change(self, pod: Pod) -> bool:
+        """Return whether a pod gets what the version changes, so that a user's check of it can show something."""
+        return self._changes.reach(reading_of(pod, self._secret))
+
     def waits_for_field(self, pod: Pod) -> bool:
         """Return whether the pod cannot start until it gets the version, because it names a field that is new."""
         return (

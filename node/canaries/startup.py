@@ -8,6 +8,9 @@
 The canary ends when each workload has passed or was skipped (updates.py). A pod can name any owner, so a workload's
 name never gives the version to a pod that lacks a grant.
 
+A paused canary takes only step 1. If no other pod can try the version, it restarts one workload to get a first pod,
+and that workload's other new pods get the previous version.
+
 Below the storage level FIRST_PODS, the stage begins with step 2. Below EVIDENCE, service accounts can only be admitted
 one after the other, up to MAX_ACCOUNTS.
 """
@@ -19,13 +22,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.canaries import updates
-from node.canaries.first_pods import FirstPodWatch, WorkloadView, open_vacancy
+from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, open_vacancy
 from node.canaries.health import HolderState, Listing, PodHealth
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.readers import Readers
-from node.canaries.replicas import Replicas
+from node.canaries.replicas import MIN_READY_PODS, Replicas
 from node.canaries.report import CanaryReport
-from node.canaries.updates import Phase, Update
+from node.canaries.updates import Phase, Update, is_leaving
 from node.model.evidence import PodFacts, proof_of
 from node.rotations.census import Pod
 from node.store.canary import MAX_ACCOUNTS, MAX_FIRST_PODS, Canary, FirstPod, Skipped, Wave
@@ -101,6 +104,8 @@ class StartupStage:
         """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
         self._watches: dict[str, FirstPodWatch] = {}
         self._bystanders: Set[str] = frozenset()
+        self._staying: Set[str] = frozenset()
+        """The UIDs of the listed pods that are not terminating."""
         self._began: float | None = None
         self._progress: object = None
         """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
@@ -147,6 +152,7 @@ class StartupStage:
         readers: Readers | None = None,
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
+        self._staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._views = {
@@ -172,7 +178,9 @@ class StartupStage:
         """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
         advanced, excused = [], excused | self._giving_way()
         for first in canary.first_pods:
-            if first.outcome:
+            if canary.is_paused and first.outcome in ("", "passed"):
+                advanced.append(self._advance_paused(first, excused, now))
+            elif first.outcome:
                 advanced.append(first)
             elif not self._takes_part(first.workload, excused):
                 advanced.append(first._replace(evict="", evict_uid="", outcome="dropped"))
@@ -183,6 +191,51 @@ class StartupStage:
                     return result
                 advanced.append(result)
         return None if tuple(advanced) == canary.first_pods else WorkloadStep(Admission(canary.wave), tuple(advanced))
+
+    def _advance_paused(self, first: FirstPod, excused: Set[str], now: float) -> FirstPod:
+        """Advance the first pod of a paused canary. It keeps its place while it exists, so that no second one comes."""
+        if first.uid not in self._staying and not self._takes_part(first.workload, excused):
+            return first._replace(uid="", evict="", evict_uid="", outcome="dropped")
+        view = self._views.get(first.workload)
+        if view is None or (first.uid in self._staying and view.pod(first.uid) is None):
+            return first
+        return self._watches.setdefault(first.workload, FirstPodWatch()).advance_paused(first, view, now)
+
+    def restart_timers(self) -> None:
+        """Forget how long the first pods have been awaited, because a pause does not count."""
+        self._watches.clear()
+
+    def next_paused_step(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> WorkloadStep | None:
+        """Return the next step of a paused canary whose wave is done. `has_wave_pod` is whether its pod tries it."""
+        if not all(first.outcome for first in canary.first_pods):
+            return None
+        if step := self._open_vacancies(canary, excused):
+            return step
+        if not (name := self._last_resort(canary, excused, has_wave_pod)):
+            return None
+        known, update = {first.workload: first for first in canary.first_pods}, self.updates[name]
+        vacancy = open_vacancy(name, update.account, update.pods, (known[name].steps if name in known else 0) + 1)
+        known[name] = vacancy._replace(evict=max(update.pods, key=lambda pod: (pod.created_ms, pod.name)).name)
+        return WorkloadStep(Admission(canary.wave), tuple(known.values())[-MAX_FIRST_PODS:])
+
+    def expects_first_pod(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> bool:
+        """Return whether a paused canary has a first pod that is not Ready, or is going to ask for one."""
+        watches = (self._watches.get(first.workload) for first in canary.first_pods if not first.outcome)
+        if any(watch is None or watch.phase is not Phase.OBSERVED for watch in watches):
+            return True
+        return bool(self._due_for_vacancy(canary, excused) or self._last_resort(canary, excused, has_wave_pod))
+
+    def _last_resort(self, canary: Canary, excused: Set[str], has_wave_pod: bool) -> str:
+        """Return the workload that a paused canary restarts because no pod has the version, or "" for none."""
+        if has_wave_pod or any(first.outcome in ("", "passed") for first in canary.first_pods):
+            return ""
+        exhausted = {first.workload for first in canary.first_pods if first.steps > MAX_STEPS}
+        able = {
+            name: view
+            for name, view in self._views.items()
+            if self._takes_part(name, excused | exhausted) and view.pods and view.gets_change
+        }
+        return min(able, key=lambda name: (len(able[name].pods) < MIN_READY_PODS, self._rank(name)), default="")
 
     def _giving_way(self) -> set[str]:
         """Return the workloads that could prove nothing, while a release elsewhere is stuck without the version."""
@@ -195,17 +248,22 @@ class StartupStage:
         """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
         return name in self._views and name not in excused and self.updates[name].phase not in _WITHOUT_NEW_PODS
 
-    def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
-        """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
+    def _due_for_vacancy(self, canary: Canary, excused: Set[str]) -> list[str]:
+        """Return the workloads that can have a first pod and have had none, best first."""
         known, excused = {first.workload: first for first in canary.first_pods}, excused | self._giving_way()
         names = [
             name
             for name, view in self._views.items()
             if self._takes_part(name, excused)
             and (view.replicas is None or view.replicas.obstacle is None)
-            and (name not in known or known[name].outcome == "dropped")
+            and (known[name].outcome == "dropped" if name in known else len(known) < MAX_FIRST_PODS)
+            and (view.gets_change or not canary.is_paused)
         ]
-        names.sort(key=self._rank)
+        return sorted(names, key=self._rank)
+
+    def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
+        """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
+        known, names = {first.workload: first for first in canary.first_pods}, self._due_for_vacancy(canary, excused)
         for name in names if _has_passed_first_pod(canary) else names[:1]:
             if name in known or len(known) < MAX_FIRST_PODS:
                 update, steps = self.updates[name], known[name].steps if name in known else 0

@@ -7,7 +7,7 @@ The version is *tried* once a wave or a workload has passed with a pod that prov
 and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.
 A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
 for it nor waits for it. A running pod without a connection holds the canary (cut_off.py). Another team's pod that does
-not name the secret cannot (_bystanders.py).
+not name the secret cannot (_bystanders.py). A paused canary stops at its first pods (_pause.py).
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from dataclasses import replace
 from typing import Final
 
 from node.canaries._bystanders import UNNAMED, Bystanders
+from node.canaries._pause import PausedWave
 from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import HolderState, Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
@@ -26,7 +27,7 @@ from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, Waiti
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
 from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
-from node.model.answers import CanaryWorkload
+from node.model.answers import CanaryWorkload, Pause
 from node.model.evidence import SLOW_PROBES, proof_of
 from node.model.field_changes import FieldChanges
 from node.rotations.census import Pod
@@ -70,6 +71,8 @@ class Trial:
         """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
         self._failing_since: dict[str, float] = {}
         """When each pod that reports a failure began to, by namespace/name."""
+        self._pause: tuple[int, Pause] | None = None
+        """Where the paused canary stood at the last decision, with the log index of the secret's last change then."""
         self.candidates = set()
 
     def decide(
@@ -97,6 +100,9 @@ class Trial:
         assert canary is not None
         if canary.index != self._put_index:
             self._begin_version(canary.index, record.skipped, now)
+        if self._pause is not None and not canary.is_paused:
+            self._pause = None
+            self._startup.restart_timers()
         self._tried |= canary.tried
         self._readers = Readers(record, changes or FieldChanges())
         reports = [report for report in by_node.values() if report is not None and report.index == record.index]
@@ -113,7 +119,60 @@ class Trial:
             return step
         if self._health.failure:
             return Rollback(self._health.failure)
+        if canary.is_paused:
+            return self._advance_paused(record, reports, pods, step, now, is_complete=is_complete)
         return self._advance(record, reports, pods, step, now, is_complete=is_complete, together=together)
+
+    def _advance_paused(
+        self,
+        record: Record,
+        reports: Sequence[CanaryReport],
+        pods: Listing,
+        step: Admission | None,
+        now: float,
+        *,
+        is_complete: bool,
+    ) -> Step | None:
+        """Do `_advance` for a paused canary, and note at which pods it stands."""
+        canary = record.trying
+        assert canary is not None
+        self._pause = record.index, Pause(pods=(), complete=False)
+        if not is_complete or pods.is_pending or self._awaits_list(pods, now):
+            return None
+        wave, excused = self._paused_wave(record, pods), self._excused_workloads
+        if not pods.error and (first := self._startup.advance_first_pods(canary, excused, now)):
+            return self._with_findings(record, pods, first)
+        if step is not None and step.pod and wave.may_admit(step.pod, self._progress):
+            return self._with_findings(record, pods, step)
+        # Without a list of pods, nothing is known about those that read the secret only at startup.
+        expects_pod = bool(pods.error and self.candidates)
+        expects_pod |= self._startup.expects_first_pod(canary, excused, has_wave_pod=wave.has_trying_pod)
+        ready = wave.ready_pods(reports, self._health)
+        is_wave_done = canary.first in ready or (step is not None and not wave.awaits_pod(reports, self._progress))
+        self._pause = record.index, Pause(pods=ready, complete=is_wave_done and not expects_pod)
+        return None if step is None else self._after_paused_wave(record, reports, pods, wave)
+
+    def _after_paused_wave(
+        self, record: Record, reports: Sequence[CanaryReport], pods: Listing, wave: PausedWave
+    ) -> Step | None:
+        """Ask for more first pods, or else record that the version has been tried, for a promotion or a new leader."""
+        canary, excused = record.trying, self._excused_workloads
+        assert canary is not None
+        if any(report.admitted_count for report in reports):
+            self._take_proof(record, reports, pods)
+        step = None if pods.error else self._startup.next_paused_step(canary, excused, has_wave_pod=wave.has_trying_pod)
+        if step is None and self._tried != canary.tried:
+            step = WorkloadStep(Admission(canary.wave), canary.first_pods)
+        return self._with_findings(record, pods, step)
+
+    def _paused_wave(self, record: Record, pods: Listing) -> PausedWave:
+        able = {pod.uid for pod in pods.pods if self._readers.gets_change(pod) and self._can_try(record, pod)}
+        return PausedWave(record, pods, self._readers, able)
+
+    def pause(self, record: Record) -> Pause | None:
+        """Return the pods at which the canary is paused, or None unless that is known for its present state."""
+        index, pause = self._pause or (0, None)
+        return pause if index == record.index else None
 
     def _advance(
         self,
@@ -154,6 +213,8 @@ class Trial:
             others = {pod.full_name for pod in pods.pods if not self._readers.includes(pod)}
             if any(self._can_try(record, pod) and not pod.restarts for pod in self._bystanders.others):
                 others.update(pod.full_name for pod in self._bystanders.pods)
+            if record.trying.is_paused:
+                others |= self._paused_wave(record, pods).spared
             evidence = evidence._replace(not_ready=evidence.not_ready | others)
         step = self._progress.decide(record, by_node, now, evidence)
         return None if self._cut_off.holds_waves(record, list(filter(None, by_node.values()))) else step

@@ -83,7 +83,7 @@ class Update:
             new = {uid: state for uid, state in new.items() if not canary.is_first_pod(self.account, uid)}
         is_running = any(state in _RUNNING for state in new.values())
         phase = self._running_phase(new, old) if is_running else self._idle_phase(canary, bool(new), old, listing)
-        self._is_complete = phase is Phase.PASSED
+        self._is_complete = phase is Phase.PASSED and not canary.is_paused
         stage = canary.restart_stage, canary.last
         progress = phase, is_running, stage, {pod.uid for pod in old if not is_pending(pod)}
         if progress != self._progress:
@@ -137,6 +137,11 @@ class Update:
 
 def is_disrupted(pod: Pod) -> bool:
     return pod.status is not None and pod.status.is_disrupted
+
+
+def is_leaving(pod: Pod) -> bool:
+    """Return whether the pod is terminating. Unlike one on a NotReady Kubernetes node, it cannot come back."""
+    return pod.status is not None and pod.status.leaving
 
 
 def is_pending(pod: Pod) -> bool:

@@ -56,6 +56,7 @@ class FirstPod(Answer, frozen=True, kw_only=True):
     workload: Annotated[str, doc("namespace/Kind/name")]
     evict: Annotated[str, doc("The name of the pod that must be evicted now to make room; empty for none.")] = ""
     evict_uid: str = ""
+    restart: Annotated[str, doc("The name of a pod that a restart of its workload must replace.")] | UnsetType = UNSET
 
     @property
     def namespace(self) -> str:
@@ -89,6 +90,15 @@ class Canary(Answer, frozen=True, kw_only=True):
         tuple[str, ...],
         doc("namespace/Kind/name of the workloads that stop their only pod, and so wait for the others."),
     ] = ()
+    pause: (
+        Annotated[str, one_of("paused", "resumed", description="paused: it stops at one pod of each workload.")]
+        | UnsetType
+    ) = UNSET
+    is_rotation: Annotated[bool, doc("It tries a step of a rotation, and no user's write.")] | UnsetType = UNSET
+
+    @property
+    def is_paused(self) -> bool:
+        return self.pause == "paused"
 
     @property
     def is_replacing_pods(self) -> bool:
@@ -459,6 +469,13 @@ class LostMember(Answer, frozen=True, kw_only=True):
     pods: tuple[Standing, ...]
 
 
+class Pause(Answer, frozen=True, kw_only=True):
+    """The pods at which a paused canary has stopped."""
+
+    pods: Annotated[tuple[str, ...], doc("namespace/name of the pods that are Ready with the version.")]
+    complete: Annotated[bool, doc("No other pod is starting with the version, or is about to get it.")]
+
+
 class Rollout(Answer, frozen=True, kw_only=True):
     """One node's view of a rollout."""
 
@@ -486,6 +503,7 @@ class Rollout(Answer, frozen=True, kw_only=True):
     passed_version: Annotated[
         int, doc("The last version whose canary has passed while this node was the leader; 0 if it knows none.")
     ] = 0
+    pause: Annotated[Pause, doc("Only while the canary is paused. Only the leader reports it.")] | UnsetType = UNSET
 
 
 class Problem(Answer, frozen=True, kw_only=True):

@@ -60,6 +60,10 @@ class FieldChanges:
         at_stake = self.written or self.removed
         return not at_stake or not at_stake.isdisjoint(self.read_by(reading))
 
+    def reach(self, reading: Reading) -> bool:
+        """Return whether a pod gets anything that has changed, even if it is not known to read that."""
+        return reading.gets_all or self.are_tried_by(reading)
+
     def unread(self, readings: Iterable[Reading]) -> list[str]:
         """Return the added and changed fields that none of these pods reads."""
         return sorted(self.written.difference(*map(self.read_by, set(readings))))

@@ -41,3 +41,5 @@ class Level:
     A secret with an applier records the versions that applications keep, and the logins that they use."""
     FIRST_PODS: Final = 13
     """A canary tries a version in one pod of each workload that reads it at startup, before it restarts them all."""
+    PAUSES: Final = 14
+    """A canary can be paused at its first pods, until a user resumes it."""

@@ -101,6 +101,13 @@ _Canary = Annotated[
         hint="true: one pod gets it first, then a quarter, then all",
     ),
 ]
+_Pause = Annotated[
+    bool,
+    about(
+        "With `canary`: at most one pod of each workload gets the new version, until the canary is resumed.",
+        hint="true: the canary waits for `safe rollout resume`",
+    ),
+]
 _BlankFields = Annotated[
     tuple[_FieldName, ...],
     Meta(max_length=names.MAX_FIELDS),
@@ -142,6 +149,11 @@ def _check_size_and_attributes(
         merge(omitted, attributes)
 
 
+def _check_pause(body: Put | Patch | Declared) -> None:
+    if body.pause and not body.canary:
+        raise Rejected("only a canary can be paused", hint="set canary to true too")
+
+
 def _check_complete_fields(fields: Mapping[str, object], attributes: Attributes) -> None:
     """Validate a request that gives all fields of a secret: it needs at least one, and none can also have a pattern."""
     if not fields and not attributes.generate:
@@ -173,8 +185,10 @@ class Put(Request, Attributes, frozen=True, kw_only=True):
     ] = False
     canary: _Canary = False
     blank_fields: _BlankFields = ()
+    pause: _Pause = False
 
     def check(self) -> None:
+        _check_pause(self)
         blank.validate(self.blank_fields, self.fields)
         _check_complete_fields(self.fields, self)
         _check_size_and_attributes(self.fields, self, WINDOW_KEPT)
@@ -194,8 +208,11 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
     promote: Annotated[bool, about("End the canary now: all pods get its version. Nothing else may change.")] = False
     blank_fields: _BlankFields = ()
     canary: _Canary = False
+    pause: _Pause = False
+    resume: Annotated[bool, about("Let a paused canary continue. Nothing else may change.")] = False
 
     def check(self) -> None:
+        _check_pause(self)
         blank.validate(self.blank_fields, self.fields)
         _check_size_and_attributes(self.fields, self)
         if self.canary and not self.fields:
@@ -203,7 +220,9 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
         changes = bool(self.fields or self.given())
         if changes and self.promote:
             raise Rejected("promote cannot be combined with other changes", hint="send two requests")
-        if not changes and not self.promote:
+        if self.resume and (changes or self.promote):
+            raise Rejected("resume cannot be combined with other changes", hint="send two requests")
+        if not (changes or self.promote or self.resume):
             raise Rejected("there is nothing to change", hint='for example, {"fields": {"password": "<base64>"}}')
 
 
@@ -225,8 +244,10 @@ class Declared(Request, Attributes, frozen=True, kw_only=True):
     grants: _NewGrants = None
     canary: _Canary = False
     blank_fields: _BlankFields = ()
+    pause: _Pause = False
 
     def check(self) -> None:
+        _check_pause(self)
         blank.validate(self.blank_fields, self.fields)
         if self.fields and self.sealed:
             raise Rejected("fields and sealed are both set", hint="specify only one of them")
@@ -287,6 +308,7 @@ class Undo(Request, frozen=True, kw_only=True):
     """The reason for undoing a canary."""
 
     why: Annotated[basic.Why, about(wrong=_BAD_WHY, hint=_WHY_HINT)] = ""
+    if_version: IfVersion = None
 
     def check(self) -> None:
         if any("\ud800" <= character <= "\udfff" for character in self.why):  # JSON allows them, UTF-8 does not

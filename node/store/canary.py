@@ -55,6 +55,8 @@ Contents = Literal["", "write", "step", "both"]
 RestartStage = Literal["", "first", "all"]
 """Which workloads are restarted: one of the last admitted service account, or all. Empty before that, and below
 EVIDENCE."""
+Pause = Literal["", "paused", "resumed"]
+"""paused: only one pod of the first wave, and the first pods, get the version. Empty if no pause was requested."""
 _Workload = Annotated[str, Meta(max_length=MAX_WORKLOAD_CHARACTERS)]
 """namespace/Kind/name"""
 _Uid = Annotated[str, Meta(max_length=MAX_UID_CHARACTERS)]
@@ -71,7 +73,7 @@ class FirstPod(NamedTuple):
     after_ms: Millis
     """Only a pod that was created later can fill the vacancy. The time is the API server's."""
     evict: Annotated[str, Meta(max_length=253)] = ""
-    """The name of the pod that is to make room, or ""."""
+    """The name of the pod that is to make room, or "". Without `evict_uid`, a restart of the workload replaces it."""
     evict_uid: _Uid = ""
     uid: _Uid = ""
     """The admitted pod, or ""."""
@@ -83,6 +85,11 @@ class FirstPod(NamedTuple):
     @property
     def is_vacant(self) -> bool:
         return not (self.uid or self.outcome)
+
+    @property
+    def awaits_restart(self) -> bool:
+        """Whether a paused canary restarts the workload to get a new pod, because none can be evicted."""
+        return bool(self.evict) and not self.evict_uid
 
     def may_be_filled_by(self, namespace: str, pod: str) -> bool:
         """Return whether the workload could have created a pod of this name."""
@@ -135,6 +142,16 @@ class Canary(Stored, frozen=True):
     first_pods: Annotated[FirstPods, since(Level.FIRST_PODS)] = ()
     last: Annotated[LastWorkloads, since(Level.FIRST_PODS)] = ()
     """The workloads that are not restarted yet, although `restart_stage` is "all"."""
+    pause: Annotated[Pause, since(Level.PAUSES)] = ""
+
+    @property
+    def is_paused(self) -> bool:
+        return self.pause == "paused" and not self.undone
+
+    @property
+    def is_too_wide_to_pause(self) -> bool:
+        """Whether several pods of one workload may have the version on trial."""
+        return self.wave > Wave.ONE_POD or len(self.pods) > 1 or bool(self.accounts)
 
     def account_index(self, account: str) -> int:
         """Return a log index from which pods of a service account may have started with `version`, or 0 if none may."""

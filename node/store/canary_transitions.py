@@ -20,7 +20,7 @@ from node.model.attributes import RECIPE, Attributes, merge
 from node.model.levels import Level
 from node.store import commands as c
 from node.store.applier_transitions import change_for_older
-from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Wave
+from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Pause, Wave
 from node.store.outcomes import refusal
 from node.store.records import DELETED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
 from node.store.rotation import Rotation, failed_in_canary, fit_rotation
@@ -30,12 +30,13 @@ from node.store.rotation_transitions import rescheduled
 def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int) -> bool:
     """Return whether a new canary with `attributes` must undo the running one, instead of taking over its pods.
 
-    Taking over is unsafe in three cases. In the last wave, the new version would reach all pods untried. If it is not
-    valid yet, the pods would lose the secret. Pods that started with the running version cannot try another.
+    Taking over is unsafe in four cases. In the last wave, the new version would reach all pods untried. If it is not
+    valid yet, the pods would lose the secret. Pods that started with the running version cannot try another. A pause
+    allows only one pod.
     """
     if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
-    if old.trying.has_restarts:
+    if old.trying.has_restarts or (put.pause and old.trying.is_too_wide_to_pause):
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
     starts_later = attributes.starts_after(put.t)
@@ -63,10 +64,23 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
         old = old.former()
     running = old.trying
     contents = _contents(running, put.purpose) if level >= Level.CHANGE_RULES else ""
+    pause = _pause(running, put)
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
-        return replace(running.without_restarts(), version=version, index=index, since_ms=put.t, contents=contents)
-    return Canary(version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents)
+        running = running.without_restarts()
+        return replace(running, version=version, index=index, since_ms=put.t, contents=contents, pause=pause)
+    return Canary(
+        version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents, pause=pause
+    )
+
+
+def _pause(running: Canary | None, put: c.Put) -> Pause:
+    """Return the pause of a new version. An edit of the version on trial does not end that of the running canary."""
+    if put.pause:
+        return "paused"
+    if running is not None and (put.purpose == "continue" or (put.purpose == "join" and running.is_paused)):
+        return running.pause
+    return ""
 
 
 def _replaces_unreleased(old: Record, put: c.Put) -> bool:
@@ -127,10 +141,15 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     canary = _require_running(record)
     if command.index != record.index or command.wave < canary.wave:
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
+    if canary.is_paused and (command.account or command.restart_stage or Wave.ONE_POD < command.wave < Wave.OVER):
+        raise refusal("conflict", f"the canary of {record.name} is paused", "resume it first")
     widened = replace(canary, wave=command.wave, since_ms=command.t)
     if command.is_for_startup:
         widened = _with_account(record.name, canary, command, index) if command.account else canary
         widened = _with_workloads(_with_stage(record.name, widened, command), command)
+    elif command.wave == Wave.ONE_POD and canary.is_paused:
+        # The last pod is gone. It gives up its place, because a StatefulSet would create another of that name.
+        widened = replace(widened, pods=((command.pod, index),))
     elif command.wave == Wave.ONE_POD:
         if len(canary.pods) >= MAX_PODS:
             message = f"{MAX_PODS} pods have tried the new version of {record.name} already"
@@ -152,6 +171,14 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
         # This marks the change as progress, and keeps the log index of the last edit.
         waves=(index, record.edited) if level >= Level.MARKS else None,
     )
+
+
+def resume(record: Record, t: int, index: int) -> Record:
+    """Return the record after its paused canary is resumed. Raises Rejected if it has none."""
+    if record.trying is None or not record.trying.is_paused:
+        raise refusal("conflict", f"{record.name} has no paused canary", f"check it: safe rollout status {record.name}")
+    canary = replace(record.trying, pause="resumed", since_ms=t)
+    return replace(record, canary=canary, updated_ms=t, index=index, waves=(index, record.edited))
 
 
 def _with_account(name: str, canary: Canary, command: c.Admit, index: int) -> Canary:

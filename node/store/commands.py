@@ -155,11 +155,15 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """The first few fields whose value in use is replaced, and has no slot because the store does not generate it."""
     keeps: Annotated[Count, since(Level.FIRST_PODS)] = 0
     """The last version with another value, which leaves the history only after all others; 0 for none."""
+    pause: Annotated[bool, since(Level.PAUSES)] = False
+    """The canary stops at its first pods, until a Resume."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
         if self.held_back and self.canary:
             raise Rejected("a canary cannot be held back")
+        if self.pause and not self.canary:
+            raise Rejected("only a canary can be paused")
         if self.attributes is not NONE and self.attributes is not WINDOW_KEPT:
             merge(KEPT, self.attributes)  # called only to raise if the attributes contradict each other
         # Each field is (name, size). A single field needs no sorting, and is checked only if it is too large.
@@ -264,6 +268,12 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
             raise Rejected("only a canary that is over can be untried")
         if (self.wave == Wave.ONE_POD) != names.is_secret(self.pod):
             raise Rejected("wave 1, and no other, names one pod as namespace/name")
+
+
+class Resume(_Guarded, frozen=True, kw_only=True, tag="resume"):
+    """Lets a paused canary continue."""
+
+    since: ClassVar[int] = Level.PAUSES
 
 
 class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
@@ -375,7 +385,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
                 raise Rejected("a change in the batch has an id, time or actor of its own")
 
 
-Single: TypeAlias = Part | Delete | Undelete | Rollback | Admit | Undo | NoteRotation | NoteApplier
+Single: TypeAlias = Part | Delete | Undelete | Rollback | Admit | Resume | Undo | NoteRotation | NoteApplier
 """A command that changes one record and keeps it."""
 Command: TypeAlias = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
 

@@ -22,7 +22,7 @@ from node.store.records import Record
 from node.store.store import Store
 
 _REMOVALS: Final = (c.Revoke, c.Delete, c.Purge, c.Undo)
-_UPKEEP: Final = (c.Admit, c.NoteRotation, c.NoteApplier, c.AddKey, c.ReplaceKey, c.RaiseLevel, c.SetQuota)
+_UPKEEP: Final = (c.Admit, c.Resume, c.NoteRotation, c.NoteApplier, c.AddKey, c.ReplaceKey, c.RaiseLevel, c.SetQuota)
 """These have a few bytes each, and a store needs them to start, or to finish what it has begun."""
 
 

@@ -252,6 +252,12 @@ class Record(Stored, frozen=True):
         """The running canary, or None if there is none or it was undone."""
         return self.canary if self.canary is not None and not self.canary.undone else None
 
+    def is_rotation_overdue(self, wall_ms: int) -> bool:
+        """Return whether the next step of the rotation is late. It is not while a user's pause holds it back."""
+        if self.rotation is None or self.deleted or (self.canary is not None and self.canary.is_paused):
+            return False
+        return self.rotation.is_overdue(self.name, self.attributes, wall_ms)
+
     @property
     def last_canary(self) -> Canary | None:
         """The canary that users see. The cleanup after an undo clears `canary`, but is not a user's next write.

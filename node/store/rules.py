@@ -30,6 +30,9 @@ A new canary goes at once to the pods of the one that it cancels, because a pod 
 starts with one pod instead if that canary was in its last wave or was restarting pods, or if the new version is not
 valid yet.
 
+A paused canary stays paused through every command that continues or joins it, and through a deletion. A new canary is
+paused only if its own write asks for that. Such a write cannot join a canary that is beyond its first pods.
+
 A change of grants or of the validity window applies inside and outside a canary. A window is rejected if either version
 would then end before it begins. Rotation settings that do not fit the settled version's fields apply only to the
 version on trial.
@@ -80,6 +83,7 @@ class Action(enum.Enum):
     ROTATE = "`rotate`"
     ROTATE_FORCE = "`rotate --force`"
     ROTATE_NOW = "`rotate --now`"
+    RESUME = "`rollout resume`"
     PROMOTE = "`rollout promote`; the last wave passes"
     UNDO = "`rollout undo`; a pod is unhealthy"
     DELETE = "`delete`"
@@ -139,6 +143,7 @@ TABLE: Final[Mapping[Action, Row]] = {
     Action.ROTATE:       Row(NONE,    REFUSED,   CONTINUED, REFUSED,   REFUSED,   REFUSED,   REFUSED),
     Action.ROTATE_FORCE: Row(REFUSED, CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED,   FINISHED),
     Action.ROTATE_NOW:   Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CONTINUED, REFUSED,   CONTINUED),
+    Action.RESUME:       Row(REFUSED, REFUSED,   REFUSED,   REFUSED,   REFUSED,   REFUSED,   CONTINUED),
     Action.PROMOTE:      Row(REFUSED, REFUSED,   REFUSED,   FINISHED,  FINISHED,  REFUSED,   CONTINUED),
     Action.UNDO:         Row(REFUSED, REFUSED,   REFUSED,   CANCELLED, CANCELLED, REFUSED,   CONTINUED),
     Action.DELETE:       Row(NONE,    PAUSED,    PAUSED,    PAUSED,    PAUSED,    REFUSED,   PAUSED),
@@ -149,6 +154,8 @@ TABLE: Final[Mapping[Action, Row]] = {
     Action.RETIRE:       Row(REFUSED, FINISHED,  FINISHED,  REFUSED,   REFUSED,   REFUSED,   REFUSED),
 }
 # fmt: on
+WHILE_PAUSED: Final[Mapping[Action, Fate]] = {Action.RESUME: CONTINUED, Action.NEXT_WAVE: REFUSED}
+"""Where a paused canary differs from the column `canary`."""
 
 
 class SecretState(NamedTuple):
@@ -178,10 +185,16 @@ class SecretState(NamedTuple):
         """The settled version and the version on trial, if they exist."""
         return [version for version in (self.settled, self.trial) if version is not None]
 
+    @property
+    def is_paused(self) -> bool:
+        """Whether a canary waits at its first pods until it is resumed."""
+        canary = None if self.trial is None or self.phase is Phase.DELETED else self.trial.trying
+        return canary is not None and canary.is_paused
+
     def fate(self, action: Action) -> Fate:
         """Look up what `action` does in this state."""
         fate: Fate = getattr(TABLE[action], self.phase.value)
-        return fate
+        return WHILE_PAUSED.get(action, fate) if self.is_paused else fate
 
     def wait_fate(self, action: Action) -> Fate:
         """Look up what `action` does to the wait for the applier."""

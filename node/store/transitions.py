@@ -323,11 +323,25 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
         return _note_rotation(record, command, index)
     if isinstance(command, c.NoteApplier):
         return appliers.note_progress(record, command, index, level)
+    return _record_after_guarded(state, record, command, index, limits)
+
+
+def _record_after_guarded(
+    state: View,
+    record: Record,
+    command: c.PatchMeta | c.Delete | c.Resume | c.Undo | c.Rollback,
+    index: int,
+    limits: Limits,
+) -> Record:
+    """Continue `_record_after` for the commands that can require a version."""
+    level = state.level
     _check_version(command, record)
     if isinstance(command, c.PatchMeta):
         return _patch(record, command, index, level)
     if isinstance(command, c.Delete):
         return replace(record, deleted=True, updated_ms=command.t, index=index)
+    if isinstance(command, c.Resume):
+        return canaries.resume(record, command.t, index)
     if isinstance(command, c.Undo):
         _check_still_current(state, command)
         return canaries.undo(record, command.why, command.t, index, limits, level, command.fallback)
@@ -373,7 +387,7 @@ def _existing_record(state: View, name: str) -> Record:
     return record
 
 
-def _check_version(command: c.Delete | c.Purge | c.Rollback | c.PatchMeta | c.Undo, record: Record) -> None:
+def _check_version(command: c.Delete | c.Purge | c.Rollback | c.PatchMeta | c.Resume | c.Undo, record: Record) -> None:
     """Raise Rejected if the command requires another version than the current one."""
     if command.if_version is not None and command.if_version != record.version:
         message = f"{record.name} has version {record.version}, not {command.if_version}"

@@ -162,6 +162,11 @@ spec:
                     New values go to one pod first, then to a quarter, then to all. If one is unhealthy, all roll back,
                     and the values are not written again until the spec changes. Rotations go through a canary too.
                   type: boolean
+                pause:
+                  description: >-
+                    The canary of new values stops at one pod of each workload, until `safe rollout resume`. Scheduled
+                    rotations do not pause.
+                  type: boolean
                 deletionPolicy:
                   description: What happens to the secret in the store when this resource is deleted.
                   type: string
@@ -170,6 +175,8 @@ spec:
               x-kubernetes-validations:
                 - rule: has(self.sealed) || has(self.generate)
                   message: sealed or generate is required
+                - rule: "!has(self.pause) || !self.pause || (has(self.canary) && self.canary)"
+                  message: "pause requires canary: true"
                 - rule: has(self.generate) || (!has(self.rotateEvery) && !has(self.overlap))
                   message: rotateEvery and overlap apply to the fields in generate
                 - rule: "!has(self.generate) || !has(self.sealed) || self.generate.all(field, !(field in self.sealed))"

@@ -21,6 +21,7 @@ from statefulset.client import canaries
 from statefulset.client.merge import Rollout, few_pods, full_name
 
 MAX_NAMES_SHOWN: Final = 3
+MAX_PAUSED_PODS_SHOWN: Final = 10
 SILENCE_SECONDS: Final = 45.0
 """How long after the announced time the user learns what the canary is waiting for. A pod may take 30 s to stop."""
 _OBSERVED: Final = ("observed", SLOW_PROBES)
@@ -88,8 +89,9 @@ class CanaryStory:
         """Return the last line, or "" if no canary is known to have run."""
         version, canary = self._version or rollout.version, rollout.canary
         if canary is not None and rollout.undone:
-            kept = "the secret has no value" if canary.absent else f"keep the value of version {canary.before}"
-            return f"undone: version {canary.version} is withdrawn; {kept}"
+            return f"undone: {describe_undo(rollout.version, is_deleted=canary.absent)}"
+        if rollout.is_paused:
+            return f"paused: {describe_pause(rollout)}; {canaries.describe_decision(rollout.name)}"
         if rollout.tried:
             return f"not finished: the canary of version {rollout.version} is still running"
         if rollout.untried:
@@ -123,6 +125,23 @@ class CanaryStory:
         return {canary.wave: wave} if wave.lines else {}
 
 
+def describe_undo(version: int, *, is_deleted: bool) -> str:
+    """Say what an undo has left. `version` is the one that the undo has written."""
+    if is_deleted:
+        return "the new value is withdrawn, and the secret has no value."
+    return f"the previous value is back, as version {version}. Do not revoke it at its provider."
+
+
+def describe_pause(rollout: Rollout) -> str:
+    """Name the pods at which a paused canary has stopped."""
+    if rollout.pause is None:
+        return f"one pod of each workload at most has version {rollout.version}"
+    pods = few_pods(rollout.pause.pods, MAX_PAUSED_PODS_SHOWN)
+    if not rollout.pause.complete:
+        return f"the first pods are not all Ready with version {rollout.version}" + (f", only {pods}" if pods else "")
+    return f"version {rollout.version} is only in {pods}" if pods else f"no pod has version {rollout.version}"
+
+
 def _is_choosing_first_pod(rollout: Rollout, canary: Canary) -> bool:
     """Return whether the canary has yet to begin, as while the pods connect to a store node that has just started."""
     has_begun = canary.pod or canary.is_replacing_pods or rollout.has_passed_a_stage
@@ -153,7 +172,10 @@ def _first_pod(rollout: Rollout, canary: Canary, first: FirstPod) -> _Stage:
     awaited = next((each for each in rollout.waiting if each.workload == workload), None)
     pods = [pod for pod in _pods_of(workload, rollout) if pod.started_on_trial]
     newest = max(pods, key=lambda pod: pod.since_ms, default=None)
-    if evicted:
+    if first.restart:
+        text = f"{stage.label}: restarting {_name_workloads([workload])}, so that one new pod tries it"
+        stage.lines.append(_Line(("restart", workload, first.restart), text))
+    elif evicted:
         text = f"{stage.label}: replacing {workload.partition('/')[0]}/{evicted} with a pod that tries it"
         stage.lines.append(_Line(("evicted", workload, evicted), text))
     elif awaited is not None and awaited.reason in _OBSERVED:

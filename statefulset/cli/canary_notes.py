@@ -41,6 +41,7 @@ APPLY_TIMEOUT_SECONDS: Final = 30.0
 """How long those about all secrets of a file may."""
 RESTART_PLAN: Final = "one workload is restarted to try it"
 _FIRST_POD_PLAN: Final = "one pod is replaced to try it"
+_PAUSED_PLAN: Final = "one pod of each workload at most gets it, and then the canary is paused"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets that one message names."""
 
@@ -58,7 +59,9 @@ def note_put(client: Client, name: str, *, with_plan: bool = True, consumers: Co
     The secret's `consumers` are listed unless the caller has them.
     """
     plan, warnings = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS, consumers)
-    if with_plan and plan:
+    if with_plan and plan == _PAUSED_PLAN:
+        output.note(f"{plan}; next: safe rollout resume {name} --check COMMAND")
+    elif with_plan and plan:
         output.note(f"{plan}; follow it: safe rollout status {name} --wait")
     for warning in warnings:
         output.note(warning)
@@ -83,6 +86,8 @@ def _describe_plan(advice: Advice, rollout: Rollout, with_first_pod: int) -> str
 
     `with_first_pod` is the number of workloads in which one pod goes first.
     """
+    if rollout.is_paused:
+        return _PAUSED_PLAN
     first = "one running pod gets it" if advice.restarts else "its only pod gets it"
     waves = {0: "", 1: first, 2: "one pod gets it first, then the other"}.get(advice.wave_pods, answers.CANARY_WAVES)
     members = sum(map(canaries.is_in_wave, rollout.counted))

@@ -82,6 +82,9 @@ def grants_option(help_text: str) -> Callable[[Function], Function]:
 canary_option = click.option(
     "--canary", is_flag=True, help="Deliver it to one pod, then a quarter, then all, if they stay healthy."
 )
+pause_option = click.option(
+    "--pause", is_flag=True, help="With --canary: stop at one pod of each workload, until `safe rollout resume`."
+)
 
 
 def combine(*decorators: Callable[[Any], Any]) -> Callable[[Function], Function]:

@@ -32,7 +32,7 @@ class Patience:
         """Take in the latest state of the rollout, and return the deadline."""
         pods = {(pod.namespace, pod.pod, pod.version, pod.well) for pod in rollout.pods if pod.in_canary}
         state = (rollout.canary, tuple(rollout.waiting), pods) if rollout.tried else None
-        if state != self._canary_state or any(workload.reason not in _STANDING_STILL for workload in rollout.waiting):
+        if state != self._canary_state or _has_limited_wait(rollout):
             self._deadline = now + (STALLED_SECONDS if rollout.tried else DELIVERY_SECONDS)
         self._canary_state = state
         in_use = {f"{pod.namespace}/{pod.pod}": pod.in_use for pod in rollout.pods}
@@ -41,3 +41,8 @@ class Patience:
             self._deadline, self._fewest_restarting = now + RESTART_SECONDS, len(pending)
         self._restarting |= pending
         return self._deadline
+
+
+def _has_limited_wait(rollout: Rollout) -> bool:
+    """Return whether the canary waits for something that the store ends by itself. A pause has no time limits."""
+    return not rollout.is_paused and any(workload.reason not in _STANDING_STILL for workload in rollout.waiting)

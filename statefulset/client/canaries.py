@@ -61,6 +61,8 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         return f"the canary of version {canary.version} was {outcome}"
     if later := describe_later_start(canary):
         return f"version {canary.version} is stored; {later}"
+    if canary.is_paused:
+        return f"version {canary.version} is in a paused canary: one pod of each workload at most has it"
     if canary.restart_stage == "all":
         return f"version {canary.version} is in a canary; the remaining workloads restart with it"
     if canary.first_pods:
@@ -76,6 +78,11 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
         return f"version {canary.version} is in a canary that no pod has joined yet; pods {kept}"
     others = f"; the others {kept}" if canary.wave < canary.waves else ", in all pods that can take part"
     return f"version {canary.version} is in a canary, {wave}{others}"
+
+
+def describe_decision(secret: str) -> str:
+    """Name the two commands that end a pause."""
+    return f"to continue: `safe rollout resume {secret}`; to go back: `safe rollout undo {secret}`"
 
 
 def describe_first_pods(canary: Canary, namespace: str = "") -> str:

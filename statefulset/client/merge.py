@@ -23,6 +23,7 @@ from node.model.answers import (
     Canary,
     CanaryWorkload,
     LostMember,
+    Pause,
     Pod,
     Secret,
     Sidecar,
@@ -180,6 +181,8 @@ class Rollout:
     """The pods that ask for the secret in vain, if it is granted only to service accounts that have no pod."""
     is_granted: bool = True
     """False if the secret is known to be granted to nobody."""
+    pause: Pause | None = None
+    """The pods at which a paused canary has stopped; None unless the leader has reported them."""
 
     @property
     def is_held(self) -> bool:
@@ -256,6 +259,11 @@ class Rollout:
         return self.canary is not None and self.canary.state == "running"
 
     @property
+    def is_paused(self) -> bool:
+        """Whether the canary stops at its first pods until somebody resumes it."""
+        return self.canary is not None and self.canary.is_paused
+
+    @property
     def undone(self) -> bool:
         """Whether the last canary was undone."""
         return self.canary is not None and self.canary.state == "undone"
@@ -299,6 +307,7 @@ class Rollout:
             "unreachable": unreachable(self.failures),
             **({} if self.applying is None else {"applying": to_json(self.applying)}),
             **({} if self.canary is None else {"canary": to_json(self.canary)}),
+            **({} if self.pause is None else {"pause": to_json(self.pause)}),
         }
 
 
@@ -320,6 +329,7 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
     pods = [*_marked_if_behind(answers, newest), *(pod for pod in orphans if not pod.init)]
     init_pods = [pod for answer in answers for pod in answer.init_pods]
     init_pods += [amended(pod, version=0) for pod in orphans if pod.init]  # 0: the version that it read is unknown
+    leader = _leader(answers, newest)
     return Rollout(
         name=answers[0].name,
         version=newest.version,
@@ -330,14 +340,19 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         init_pods=sidecars(init_pods),
         untried=newest.untried,
         applying=newest.applying or None,
-        # Only the leader knows what a canary waits for.
-        waiting=next((answer.waiting for answer in answers if answer.waiting and answer.canary == newest.canary), ()),
+        waiting=leader.waiting,
         skipped=newest.skipped,
         stale=all(answer.stale for answer in answers),
         listed=sorted(last_pod_lists),
         has_passed_a_stage=newest.has_passed_a_stage,
         passed_version=max(answer.passed_version for answer in answers),
+        pause=leader.pause or None,
     )
+
+
+def _leader(answers: Sequence[NodeRollout], newest: NodeRollout) -> NodeRollout:
+    """Return the response that says what the canary waits for, and at which pods it is paused, or else the newest."""
+    return next((each for each in answers if (each.waiting or each.pause) and each.canary == newest.canary), newest)
 
 
 def _marked_if_behind(answers: Sequence[NodeRollout], newest: NodeRollout) -> Iterator[Standing]:

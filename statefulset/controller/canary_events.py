@@ -49,7 +49,7 @@ def event_name(secret: str, canary: Canary) -> str:
     """Return the Event's name, which is unique to the canary's current step and the same in every replica."""
     # The eviction of a pod and the admission of its replacement are one step.
     began = [first.workload for first in canary.first_pods] or canary.since_ms
-    step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}"
+    step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}{canary.pause or ''}"
     name = event_schedule.name_prefix(_subject(secret, canary)[1])
     return f"{name}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
 

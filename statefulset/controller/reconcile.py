@@ -251,6 +251,7 @@ def declared_secret(resource: Resource) -> Declared:
         sealed=dict(spec.get("sealed") or {}),
         grants=None if spec.get("grants") is None else tuple(dict.fromkeys(spec["grants"])),
         canary=bool(spec.get("canary")),
+        pause=bool(spec.get("pause")),
         **declared.given(),
     )
 

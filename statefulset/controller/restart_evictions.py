@@ -23,8 +23,8 @@ _REFUSED: Final = "this pod cannot be evicted"
 
 
 def orders(canary: Canary) -> list[FirstPod]:
-    """Return the workloads in which a canary waits for an eviction."""
-    return [first for first in canary.first_pods if first.evict_uid]
+    """Return the workloads in which a canary waits for an eviction, or for a restart that brings a first pod."""
+    return [first for first in canary.first_pods if first.evict_uid or first.restart]
 
 
 def first_pod(spec: Mapping[str, Any], rejected: Iterable[Metadata], listed: Iterable[Metadata]) -> Metadata | None:

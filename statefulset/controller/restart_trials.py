@@ -38,10 +38,21 @@ class CanaryRestarts:
         if not (evictions or accounts) or self._versions.is_held(secret):
             return
         for first in evictions:
-            self._make_room(namespace, receipts, first, secret, canary)
+            make_room = self._restart_for_first_pod if first.restart else self._make_room
+            make_room(namespace, receipts, first, secret, canary)
         if accounts:
             candidates = list(self._candidates(namespace, accounts, receipts, secret, canary))
             self._try_version(namespace, receipts, candidates, secret, canary)
+
+    def _restart_for_first_pod(
+        self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary
+    ) -> None:
+        """Restart the workload of the pod that the store has named. Only one new pod gets the canary's version."""
+        pod = next((pod for pod in namespace.pods if pod["name"] == first.restart), None)
+        if pod is not None and (receipt := receipts.get(pod["name"])) is not None:
+            candidates = self._candidates(namespace, {receipt.serviceaccount}, receipts, secret, canary)
+            own = [each for each in candidates if each.workload == namespace.workload_of(pod)]
+            self._try_version(namespace, receipts, own, secret, canary)
 
     def _make_room(
         self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary

@@ -6,9 +6,16 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from node.model.answers import Canary
-from statefulset.client.canaries import describe_canary, describe_first_pods, describe_later_start, pending_hint
+from statefulset.client.canaries import (
+    describe_canary,
+    describe_decision,
+    describe_first_pods,
+    describe_later_start,
+    pending_hint,
+)
 from statefulset.doctor.facts import Facts, Unknown
 from statefulset.doctor.finding import DAY_MS, MAX_NAMED, Finding, few
+from statefulset.output import ago
 
 SLOW_RESTART_MS: Final = 360_000
 """How long a canary may restart pods without a warning. If no pod is restarted, it is undone before that."""
@@ -23,7 +30,7 @@ def _canary_gaps(facts: Facts) -> Iterator[Finding]:
 
 
 def canaries(facts: Facts) -> Iterator[Finding]:
-    """Warn about canaries that were undone recently, or that have waited long for pods to restart."""
+    """Warn about canaries that were undone recently, that are paused, or that have waited long for pods to restart."""
     if isinstance(facts.canaries, Unknown):
         yield Finding("canaries", "skipped", facts.canaries.why)
         return
@@ -42,15 +49,27 @@ def canaries(facts: Facts) -> Iterator[Finding]:
     slow = [
         (name, canary)
         for name, canary in facts.canaries.items()
-        if canary.is_replacing_pods and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
+        if canary.is_replacing_pods and not canary.is_paused and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
     ]
     for name, canary in slow[:MAX_NAMED]:
         minutes = (facts.now_ms - canary.since_ms) // 60_000
         awaited = canary.restarting or describe_first_pods(canary)
         text = f"{name}: the canary has waited {minutes} minutes for new pods of {awaited}"
         yield Finding("canaries", "warn", text, pending_hint(name, canary))
-    if not undone and not slow:
+    paused = list(_paused(facts.canaries, facts.now_ms))
+    yield from paused
+    if not (undone or slow or paused):
         yield Finding("canaries", "ok", _describe_running(facts.canaries))
+
+
+def _paused(listed: Mapping[str, Canary], now_ms: int) -> Iterator[Finding]:
+    """Warn about paused canaries, because nothing but a user ends them."""
+    paused = [(name, canary) for name, canary in listed.items() if canary.is_paused]
+    for name, canary in paused[:MAX_NAMED]:
+        text = f"{name}: {describe_canary(canary)}; its last step was {ago((now_ms - canary.since_ms) / 1000)}"
+        yield Finding("canaries", "warn", text, describe_decision(name))
+    if more := [name for name, _ in paused[MAX_NAMED:]]:
+        yield Finding("canaries", "warn", f"also paused: {few(more)}", describe_decision("NAME"))
 
 
 def _describe_running(listed: Mapping[str, Canary]) -> str:

@@ -30,51 +30,34 @@ def command_stories() -> dict[str, CommandRecorder]:
     def admit(wave: int = 1, **fields: Any) -> None:
         log.apply(commands.Admit, name="demo/db", index=log.store.get("demo/db").index, wave=wave, **fields)
 
-    log.apply(commands.Put, **put_fields("db"))
-    log.apply(commands.Put, **put_fields("db", canary=True))
-    vacancy = FirstPod("demo/Deployment/web", "demo/web", 1, evict="web-1", evict_uid="uid-1", steps=1)
-    admitted = FirstPod("demo/Deployment/web", "demo/web", 2, uid="uid-2", steps=2)
-    admit(first_pods=(vacancy,))
-    admit(first_pods=(admitted,))
-    admit(restart_stage="all")  # rejected
-    admit(first_pods=(admitted._replace(outcome="passed"),), tried=True)
-    admit(account="demo/web", restart_stage="all", last=("demo/StatefulSet/cache",))
-    admit(restart_stage="all", last=())
-    log.apply(commands.Put, **put_fields("db", canary=True))
-    admit(first_pods=(vacancy._replace(outcome="waived"), vacancy._replace(outcome="dropped")))
-    log.apply(commands.Undo, name="demo/db")
-    return {"first pods": log, "the way back": way_back_story()}
-
-
-def way_back_story() -> CommandRecorder:
-    """Keep version 1 beyond the history's limit, until a put does not ask for that."""
-    log = CommandRecorder()
-    for _ in range(13):
-        log.apply(commands.Put, **put_fields("db", keeps=1))
-    log.apply(commands.Put, **put_fields("db", keeps=1, canary=True))
-    log.apply(commands.Undo, name="demo/db")
-    log.apply(commands.Rollback, name="demo/db", to=1, keeps=1)
-    log.apply(commands.Rollback, name="demo/db", to=2)  # rejected, with the versions that are kept
-    log.apply(commands.Put, **put_fields("db"))
-    log.apply(commands.Rollback, name="demo/db", to=1)  # rejected
-    return log
+    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # a first version has no canary
+    log.apply(commands.Resume, name="demo/db")  # rejected
+    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))
+    admit(pod="demo/web-1")
+    admit(pod="demo/web-2")
+    admit(first_pods=(FirstPod("demo/Deployment/api", "demo/api", 1, evict="api-1", steps=1),))
+    admit(2, bound=1)  # rejected
+    admit(account="demo/api", restart_stage="first")  # rejected
+    log.apply(commands.Put, **put_fields("db", canary=True, purpose="join"))
+    admit(3)  # rejected
+    log.apply(commands.Resume, name="demo/db", if_version=2)  # rejected
+    log.apply(commands.Resume, name="demo/db", if_version=3)
+    log.apply(commands.Resume, name="demo/db")  # rejected
+    admit(2, bound=1)
+    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # undoes the wider canary first
+    admit(4)
+    return {"pauses": log}
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:
     """Store what the level adds. This runs before and after the snapshot, each time with another prefix for names."""
-    for ending in ("undone", "deleted"):
+    for ending in ("paused", "resumed", "undone"):
         name = f"demo/{prefix}-{ending}"
         node.put(name, b"test, settled", grants=["demo/web"])
-        node.put(name, b"test, on trial", canary=True)
-    node.request("POST", f"/v1/secrets/demo/{prefix}-undone/undo", {"why": "test"})
-    node.request("DELETE", f"/v1/secrets/demo/{prefix}-deleted")
-    name = f"demo/{prefix}-applied"
-    settings = {"generate": {"password": "test-[a-z]{20}"}, "overlap": "1h", "applier": "demo/applier"}
-    for canary in (False, True):
-        node.put(name, b"test, released", canary=canary, expires_ms=YEAR_2100_MS, **settings)
-        node.request("POST", f"/v1/secrets/{name}/rotate", {"force": True})
-    node.request("POST", f"/v1/secrets/{name}/undo", {"why": "test"})
-    node.request("POST", f"/v1/secrets/{name}/rotate", {"now": True})
+        node.put(name, b"test, on trial", canary=True, pause=True)
+    node.request("PATCH", f"/v1/secrets/demo/{prefix}-resumed", {"resume": True})
+    node.request("DELETE", f"/v1/secrets/demo/{prefix}-resumed")  # or its canary would end while it is recorded
+    node.request("POST", f"/v1/secrets/demo/{prefix}-undone/undo", {"why": "test", "if_version": 2})
 
 
 def put_fields(name: str, **more: Any) -> dict[str, Any]:

@@ -105,6 +105,8 @@ def apply(
             salt: {generate: 'bytes:32'}   generated once by the store; see `safe rotate`
           for: [payments/api]              exactly these workloads; default: unchanged
           expires: 2027-01-31              through that day in UTC; or a time, or never; default: unchanged
+          canary: true                     as with `safe put --canary`
+          pause: true                      and with --pause
         payments/token:
           value: s3cret                    short for a single field named value
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import replace
 
 from node.model import requests, routes, shell
 from node.model.answers import History, Secret
@@ -78,6 +79,11 @@ def _require_grants_kept(client: Client, name: str, grants: Sequence[str]) -> No
     if lost:
         hint = "nothing was sent; list them with --for too, or omit --for and use `safe grant` or `safe revoke`"
         raise usage(f"{name} would be revoked from {output.few(lost, MAX_NAMES_SHOWN)}", hint)
+
+
+def _require_canary_for_pause(*, canary: bool, pause: bool) -> None:
+    if pause and not canary:
+        raise usage("only a canary can be paused", "add --canary; nothing was sent")
 
 
 def _require_plain_field(name: str, fields: Sequence[str]) -> None:
@@ -195,6 +201,7 @@ def _note_replaced_generated_fields(stored: Secret, written: Iterable[str], *, h
 @times.attribute_options
 @click.option("--keep-window", is_flag=True, help="Keep the bounds of the validity window that are not given.")
 @options.canary_option
+@options.pause_option
 @options.name_json_and_timeout
 def put(
     name: str,
@@ -205,6 +212,7 @@ def put(
     canary: bool,
     as_json: bool,
     timeout: float,
+    pause: bool = False,
     **sources: Any,
 ) -> None:
     """Create a secret, or replace all its fields with a new version.
@@ -226,6 +234,7 @@ def put(
     Connected pods that are granted the secret get it moments after this command returns, unless it waits for a canary,
     an applier or --not-before. To wait for them, run `safe rollout status NAME --wait`.
     """
+    _require_canary_for_pause(canary=canary, pause=pause)
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
     client = click.get_current_context().with_resource(options.client(timeout))
     if grants:
@@ -240,6 +249,7 @@ def put(
         if_version=if_version,
         keep_window=keep_window,
         canary=canary,
+        pause=pause,
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     pattern_level.check(client, name, body.patterns)
@@ -289,6 +299,7 @@ def _note_what_put_removed(name: str, body: requests.Put, answer: Written) -> No
 @options.if_version_option
 @times.attribute_options
 @options.canary_option
+@options.pause_option
 @options.name_json_and_timeout
 def patch(
     name: str,
@@ -298,6 +309,7 @@ def patch(
     as_json: bool,
     timeout: float,
     canary: bool = False,
+    pause: bool = False,
     **sources: Any,
 ) -> None:
     """Change or remove single fields of a secret without sending the others, or change its validity window.
@@ -312,6 +324,7 @@ def patch(
     validity window creates no new version. With --rotate-every or --overlap, a field of --generate keeps the value
     that it has until its first rotation.
     """
+    _require_canary_for_pause(canary=canary, pause=pause)
     client = click.get_current_context().with_resource(options.client(timeout))
     # Without any option, the command reads a value from the prompt or from standard input, as `put` does.
     takes_values = any(sources.values()) or not (remove or change.given())
@@ -332,7 +345,7 @@ def patch(
     elif stored is not None:
         _require_generated_field(name, stored, change)
 
-    body = _build_patch(values, remove, if_version, change, canary=canary)
+    body = replace(_build_patch(values, remove, if_version, change, canary=canary), pause=pause)
     pattern_level.check(client, name, body.patterns)
     generated, blank = (values.given_patterns, values.blank) if values else ((), ())
     takeover_warnings.check_patch(stored, change, generated)

@@ -1,4 +1,4 @@
-"""`safe rollout`: show which pods have the newest version of a secret, and promote or undo a canary.
+"""`safe rollout`: show which pods have the newest version of a secret, and resume, promote or undo a canary.
 
 A *canary* gives a new version to a few pods first, in waves. A rollout is `tried` while its canary runs, `undone` if
 that was rolled back, and `untried` if it was skipped. The rollout waits for its `counted` pods.
@@ -13,21 +13,24 @@ respond, and has not reconnected.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import time
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
 from node.model import requests, routes, shell
-from node.model.answers import APPLIER_CAUSES, Canary, Standing
+from node.model.answers import Canary, Secret
 from sidecar.wire import reasons
-from statefulset import output
+from statefulset import output, signals
 from statefulset.cli import _rollout_table, answers, cluster_notes, effects, options, parsing, spellings
+from statefulset.cli._rollout_summary import applier_cause, on_undone_version, summarize
 from statefulset.cli.patience import Patience
 from statefulset.client import appliers, canaries
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
+from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
     from statefulset.cli._canary_story import CanaryStory
@@ -46,14 +49,20 @@ _NORMAL_START_SECONDS = 60.0
 
 
 def watch(
-    client: Client, name: str, deadline: float, *, follows_canary: bool = False, story: CanaryStory | None = None
+    client: Client,
+    name: str,
+    deadline: float,
+    *,
+    follows_canary: bool = False,
+    story: CanaryStory | None = None,
+    until: Callable[[Rollout], bool] = lambda progress: False,
 ) -> Rollout:
-    """Poll the rollout until it completes, expires or is undone, and return its last state. Raises ClientError.
+    """Poll the rollout until it completes, expires, is undone or stands at a pause. Raises ClientError.
 
     It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
     Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
     With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
-    progress of a canary.
+    progress of a canary, and `until` is one more reason to return.
     """
     from statefulset.client import evidence, rollouts
     from statefulset.client.pending_restarts import PendingRestarts
@@ -78,7 +87,7 @@ def watch(
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             pause = CENSUS_INTERVAL_SECONDS
-        if _has_ended(progress) or seconds_left <= 0:
+        if _has_ended(progress) or until(progress) or seconds_left <= 0:
             return progress
         last_printed = _print_progress(progress, story, last_printed)
         time.sleep(min(pause, seconds_left))
@@ -86,7 +95,7 @@ def watch(
 
 def _print_progress(progress: Rollout, story: CanaryStory | None, last_summary: str) -> str:
     """Print what has changed since the last poll, and return the present summary."""
-    summary = _summarize(progress)
+    summary = summarize(progress)
     if story is not None and progress.tried and not progress.is_held:
         for line in story.tell(progress, summary, time.monotonic()):
             output.note(line)
@@ -101,7 +110,8 @@ def _is_behind(progress: Rollout) -> bool:
 
 
 def _has_ended(progress: Rollout) -> bool:
-    return progress.complete or progress.expired or progress.undone or _is_refused(progress)
+    is_at_pause = progress.pause is not None and progress.pause.complete
+    return progress.complete or progress.expired or progress.undone or is_at_pause or _is_refused(progress)
 
 
 def _is_refused(progress: Rollout) -> bool:
@@ -113,106 +123,6 @@ def _is_undo_on_its_way(progress: Rollout) -> bool:
     """Return whether a pod still has the undone version in its files, or has yet to recover from it."""
     recovering = (pod for pod in progress.counted if pod.well is False and not pod.pinned)
     return progress.undone and (any(recovering) or any(pod.reason == reasons.POD_BEHIND for pod in progress.counted))
-
-
-def _summarize(progress: Rollout) -> str:
-    """Summarize the rollout in one line, with what its canary waits for."""
-    waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
-    if progress.is_held:
-        cause = _applier_cause(progress)
-        why = f" (the applier {APPLIER_CAUSES.get(cause, cause)})" if cause else ""
-        waiting += f"; applications do not get it until the applier confirms it{why}: safe get {progress.name}"
-    if progress.locked_out:
-        waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
-    elif progress.restarting and not _on_undone_version(progress):
-        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
-    if progress.unstarted and not progress.tried:
-        waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
-    return _summarize_pods(progress) + waiting
-
-
-def _applier_cause(progress: Rollout) -> str:
-    """Return why the applier holds the newest version back; "" if it does not, or has only just been asked."""
-    return progress.applying.cause if progress.applying and progress.is_held else ""
-
-
-def _summarize_pods(progress: Rollout) -> str:
-    subject = f"{progress.name} version {progress.version}"
-    if progress.unused and not (progress.canary and progress.canary.is_replacing_pods):
-        return f"{subject}: {_describe_disuse(progress)}"
-    pods, canary = progress.counted, progress.canary
-    total = output.counted(len(pods), "pod")
-    failed = sum(1 for pod in pods if pod.notification_failed)
-    failures = f"; notification failed in {output.counted(failed, 'pod')}" if failed else ""
-    if canary is not None and canary.is_replacing_pods:
-        started = sum(1 for pod in pods if pod.started_on_trial)
-        return f"{subject}, {_describe_restarts(canary)}: {started} of {total} started with it{failures}"
-    if progress.tried and canary is not None:
-        return f"{subject}, {_describe_wave(canary, pods)}{failures}"
-    verb, undone = "has" if len(pods) == 1 else "have", _on_undone_version(progress)
-    current = progress.current - sum(1 for pod in undone if not pod.reason)
-    parts = [f"{subject}: {current} of {total} {verb} it{failures}"]
-    if undone:
-        parts.append(f"{output.counted(len(undone), 'still runs', 'still run')} with the undone version")
-    return "; ".join([*parts, *_describe_uncounted(progress)])
-
-
-def _describe_disuse(progress: Rollout) -> str:
-    """Say why no pod has the secret, as far as that is known."""
-    if not progress.is_granted:
-        return "no pod uses this secret, because it is granted to nobody"
-    if progress.unlisted:
-        return "no connected pod uses this secret, and the others could not be listed"
-    if progress.unstarted:
-        return "no pod has it yet"
-    advice = "check its grants" if progress.pods else "if one should, check that it has started and is granted it"
-    return f"no pod uses this secret; {advice}"
-
-
-def _on_undone_version(progress: Rollout) -> list[Standing]:
-    """Return the pods whose application started with the version that was undone, whatever their files have now."""
-    undone = progress.canary.version if progress.canary and progress.undone else None
-    return [pod for pod in progress.counted if pod.pinned and undone and pod.in_use == undone]
-
-
-def _describe_restarts(canary: Canary) -> str:
-    if canary.restart_stage == "all":
-        return "restarting the remaining workloads"
-    if canary.restarting:
-        return f"restarting the pods of {canary.restarting}"
-    return f"trying it in one pod of {canaries.describe_first_pods(canary)}"
-
-
-def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
-    """Describe the present wave of a canary."""
-    pods = [pod for pod in pods if not pod.outside_canary]
-    running = [pod for pod in pods if not pod.pinned]
-    if not running and any(pod.tries_at_startup for pod in pods):
-        return "in a canary: only a new pod can try it"
-    if not running:
-        return "in a canary: no running pod can take it, and no workload has been restarted"
-    members = [pod for pod in pods if canaries.is_in_wave(pod)]
-    healthy = sum(1 for pod in members if pod.well)
-    total = output.counted(len(pods), "pod is", "pods are")
-    summary = f"{canaries.describe_wave(canary, pods)}: {len(members)} of {total} in the canary, healthy: {healthy}"
-    return f"{summary}; watching for failed probes and crashes" if 0 < healthy == len(members) else summary
-
-
-def _describe_uncounted(progress: Rollout) -> list[str]:
-    """Describe the pods that the rollout does not wait for, although they may lack the newest version."""
-    parts = []
-    if left_out := sum(1 for pod in progress.pods if pod.reason == reasons.LEFT_OUT):
-        parts.append(f"{output.counted(left_out, 'more has', 'more have')} no room for it")
-    if kubernetes_nodes := sorted({progress.stranded_on(pod) for pod in progress.stranded}):
-        where = f"NotReady Kubernetes node {output.few(kubernetes_nodes, MAX_NAMES_SHOWN)}"
-        parts.append(f"{len(progress.stranded)} more on {where} may still run with an older version")
-    if uncounted_orphans := [pod for pod in progress.orphans if not pod.counts]:
-        parts.append(
-            f"{len(uncounted_orphans)} more, lost with {uncounted_orphans[0].node}, may still run with an older version"
-        )
-    if progress.silent:
-        parts.append(f"{len(progress.silent)} more, disconnected, may still run with an older version")
-    return parts
 
 
 def _print_untried(progress: Rollout) -> None:
@@ -228,9 +138,9 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     """Print the summary, a table of the pods that need attention, and notes on what is unknown."""
     if progress.undone and progress.canary:
         output.say(canaries.describe_canary(progress.canary))
-    output.say(_summarize(progress))
+    output.say(summarize(progress))
     _print_untried(progress)
-    if progress.outdated and not _on_undone_version(progress):  # the summary has counted those
+    if progress.outdated and not on_undone_version(progress):  # the summary has counted those
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
     if rows := _rollout_table.rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
@@ -248,7 +158,7 @@ def _note_what_is_awaited(progress: Rollout) -> None:
             "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
             f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
         )
-    if progress.restarting and not _on_undone_version(progress):
+    if progress.restarting and not on_undone_version(progress):
         output.note(
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
         )
@@ -290,16 +200,27 @@ def _warn_of_failing_applier(progress: Rollout) -> None:
 
 def _hint_at_holding_applier(progress: Rollout) -> None:
     """Say where to look, because the table lists the pods that wait, and not the applier that they wait for."""
-    cause = _applier_cause(progress)
+    cause = applier_cause(progress)
     if cause in appliers.VERIFY_CAUSES:
         output.note("hint: if the wait continues, the applier's log has the cause")
     elif cause == "absent":
         output.note("hint: start the applier; if its pod stays in Init, `safe doctor` shows what it lacks")
 
 
+@contextlib.contextmanager
+def _explaining_interrupt(text: str) -> Iterator[None]:
+    """Say what Ctrl-C or a signal leaves behind."""
+    try:
+        with signals.as_interrupt():
+            yield
+    except KeyboardInterrupt:
+        output.note(f"\n{text}")
+        click.get_current_context().exit(INTERRUPTED)
+
+
 @click.group(cls=parsing.Group)
 def rollout() -> None:
-    """Follow a new version of a secret to the pods, and promote or undo a canary."""
+    """Follow a new version of a secret to the pods, and resume, promote or undo a canary."""
 
 
 @rollout.command(short_help="Show which pods have the newest version.")
@@ -329,8 +250,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
       1  No pod gets the version: it has expired or is deleted, its canary
          was undone, or the only pods that ask for it are not granted it.
       3  Not all pods have it yet, a workload asks for it and no pod has it,
-         it waits for its applier or for a restart, or the pods could not
-         all be listed.
+         it waits for its applier or for a restart, its canary is paused, or
+         the pods could not all be listed.
     """
     from statefulset.cli._canary_story import CanaryStory
     from statefulset.client import gather_crashes
@@ -339,7 +260,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     with options.client(10.0) as client:
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
         deadline = time.monotonic() + timeout if wait else 0.0
-        progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
+        with _explaining_interrupt("Stopped watching. The rollout continues."):
+            progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())
@@ -353,7 +275,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     for failure in failures:
         output.note(f"warning: {failure.describe()}")
         output.note(f"hint: {failure.remedy()}")
-    if wait and not as_json and (outcome := story.outcome(progress)):
+    if (wait or progress.is_paused) and not as_json and (outcome := story.outcome(progress)):
         output.say(outcome)
     if progress.expired:
         hint = f"put a new value, or `safe patch {name} --expires TIME` (or never)"
@@ -369,6 +291,67 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         ctx.exit(REFUSED)
     if not progress.complete:
         ctx.exit(UNAVAILABLE)
+
+
+@rollout.command(short_help="Let a paused canary continue, if your check passes.")
+@options.secret_argument
+@click.option("--check", metavar="COMMAND", help="Run this shell command for each first pod, and let it decide.")
+@options.if_version_option
+@options.custom_timeout_option("How long --check waits for the first pods. By default, while they make progress.")
+@options.json_option
+@click.pass_context
+def resume(
+    ctx: click.Context, name: str, check: str | None, if_version: int | None, timeout: float, as_json: bool
+) -> None:
+    """Let the canary of `safe put --canary --pause` continue with its usual stages.
+
+    --check first waits until the first pods are Ready with the new value. It then runs COMMAND on this machine for each
+    of them, with POD_NAMESPACE and POD_NAME in its environment. If every run succeeds, the canary continues. If one
+    fails, the value is undone.
+
+    \b
+      safe rollout resume shop/payments --check ./smoke-test
+
+    \b
+    Exit codes with --check:
+      0  The canary continues, or there was nothing to check, as for an
+         unchanged value or a first version.
+      1  The value was undone or replaced, or its canary has no pause.
+      2  COMMAND could not start. The canary stays paused.
+      3  The first pods are not Ready with the value, or COMMAND was
+         interrupted. The canary stays paused.
+    """
+    from statefulset.cli import _check
+
+    if check is not None:
+        _check.require_command(check)
+    with options.client(10.0 if check else timeout) as client:
+        if check is None:
+            answer = client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=if_version))
+        else:
+            secret = answers.read_before_change(client, name)
+            if why := _check.why_not_needed(secret, if_version):
+                result = {"name": name, "version": secret.version, "nothing_to_check": True}
+                return output.say_json(result) if as_json else output.say(f"nothing to check: {why}")
+            with _explaining_interrupt("Stopped. The canary stays paused."):
+                pods = _check.first_pods(_watch_until_paused(ctx, client, secret, timeout), secret.version)
+                failure = _check.run(check, pods)
+            answer = _check.decide(client, name, secret.version, failure)
+    text = f"{name} version {answer.version} is resumed; follow it: safe rollout status {name} --wait"
+    return answers.show(answer, as_json, text)
+
+
+def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, timeout: float) -> Rollout:
+    from statefulset.cli import _canary_story, _check
+
+    return watch(
+        client,
+        secret.name,
+        time.monotonic() + timeout,
+        follows_canary=ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT,
+        story=_canary_story.CanaryStory(),
+        until=lambda progress: _check.has_moved_on(progress, secret.version),
+    )
 
 
 @rollout.command(short_help="Finish a running canary now.")

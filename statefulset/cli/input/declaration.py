@@ -27,7 +27,7 @@ from statefulset.client import attributes, timestamps
 from statefulset.client.errors import REFUSED, ClientError, usage
 
 FORMAT_HINT: Final = "`safe apply --help` shows what a file looks like"
-_OPTIONAL_KEYS: Final = ("for", *attributes.OPTION_NAMES.values(), "canary")
+_OPTIONAL_KEYS: Final = ("for", *attributes.OPTION_NAMES.values(), "canary", "pause")
 
 ReadFile = Callable[[str, str], bytes]
 """Returns the bytes of a file, given its path in the declaration and a label for errors. Raises ClientError."""
@@ -107,12 +107,12 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
         name, {field: written for field, written in fields.items() if field not in generated_patterns}, read_file, note
     )
     grants = _parse_grants(name, spec["for"]) if "for" in spec else None
-    if spec.get("canary", "false") not in ("true", "false"):
-        raise usage(f"`canary` of {name} is neither true nor false", FORMAT_HINT)
+    canary, pause = _parse_flag(name, spec, "canary"), _parse_flag(name, spec, "pause")
+    if pause and not canary:
+        raise usage(f"{name} has `pause` without a canary", "add `canary: true`")
     change = {
         key: _parse_attribute(name, key, spec[word]) for key, word in attributes.OPTION_NAMES.items() if word in spec
     }
-    canary = spec.get("canary") == "true"
     declared = attributes.with_patterns(Attributes(**change), generated_patterns, canary)
     try:
         merge(WINDOW_KEPT, declared)  # only to validate the attributes as the store would
@@ -122,7 +122,15 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
     for warning in patterns.warnings(generated_patterns):
         note(f"{name}: {warning}")
     blank = tuple(field for field in values if _null_word(fields[field]) is not None)
-    return Declared(name=name, fields=values, blank_fields=blank, grants=grants, canary=canary, **declared.given())
+    return Declared(
+        name=name, fields=values, blank_fields=blank, grants=grants, canary=canary, pause=pause, **declared.given()
+    )
+
+
+def _parse_flag(name: str, spec: dict[str, Any], key: str) -> bool:
+    if spec.get(key, "false") not in ("true", "false"):
+        raise usage(f"`{key}` of {name} is neither true nor false", FORMAT_HINT)
+    return bool(spec.get(key) == "true")
 
 
 def _null_word(written: Any) -> tree.Null | None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.store import canary_transitions
-from node.store.rules import TABLE, Action, Fate, Phase, Row
+from node.store.rules import TABLE, WHILE_PAUSED, Action, Fate, Phase, Row
 
 from .search import BACKUP, CONFIRM, STATES, STEP, Findings, search
 
@@ -20,7 +20,8 @@ def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
 
 
 def test_manual_shows_the_table():
-    rows = [f"| {action.value} | {' | '.join(row)} |" for action, row in TABLE.items()]
+    cells = {action: (*row[:5], WHILE_PAUSED.get(action, row.canary), *row[5:]) for action, row in TABLE.items()}
+    rows = [f"| {action.value} | {' | '.join(row)} |" for action, row in cells.items()]
     assert "\n".join(rows) in PAGE.read_text("utf-8")
 
 

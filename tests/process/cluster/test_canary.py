@@ -33,7 +33,7 @@ one pod gets it first, then a quarter, then all; follow it: safe rollout status 
 $ safe rollout status demo/db --wait
 the canary of version 2 was undone: demo/web-3: GET http://127.0.0.1:8080/healthz: the answer was 503
 demo/db version 3: 5 of 5 pods have it
-undone: version 2 is withdrawn; keep the value of version 1
+undone: the previous value is back, as version 3. Do not revoke it at its provider.
 $ printf second | safe put demo/db --canary
 demo/db is at version 4 (6 bytes)
 $ safe rollout status demo/db --wait

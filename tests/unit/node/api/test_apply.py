@@ -53,7 +53,7 @@ async def test_apply_stores_declared_secrets_and_a_repeat_changes_nothing(api):
 
 
 @pytest.mark.parametrize(
-    "key", sorted(set(Declared.__struct_fields__) - {"name", "fields", "sealed", "canary", "blank_fields"})
+    "key", sorted(set(Declared.__struct_fields__) - {"name", "fields", "sealed", "canary", "pause", "blank_fields"})
 )
 async def test_apply_changes_only_metadata_if_fields_match(api, key):
     """Whatever a declaration may have is compared, but for how the fields get to the pods. A new key needs a value

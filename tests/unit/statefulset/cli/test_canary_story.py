@@ -146,7 +146,7 @@ def test_pod_that_still_runs_with_an_undone_version_does_not_count(wait):
     ]
     code, lines = wait([*FIRST_POD, Rollout(NAME, 3, pods, [], canary=canary)])
     assert code == 1 and "shop/db version 3: 2 of 3 pods have it; 1 still runs with the undone version" in lines
-    assert lines[-1] == "undone: version 2 is withdrawn; keep the value of version 1"
+    assert lines[-1] == "undone: the previous value is back, as version 3. Do not revoke it at its provider."
 
 
 @pytest.mark.parametrize(

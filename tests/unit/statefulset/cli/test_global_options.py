@@ -27,7 +27,9 @@ OPTIONS = {
 """Field of ClusterOptions -> option, variable, sample value."""
 _OF_ONE_SECRET = ("put", "patch", "get", "history", "rollback", "rotate", "delete", "undelete", "seal")
 CONNECTING = {
-    **dict.fromkeys((*_OF_ONE_SECRET, "rollout promote", "rollout status", "rollout undo", "explain"), "a/b"),
+    **dict.fromkeys(
+        (*_OF_ONE_SECRET, "rollout promote", "rollout resume", "rollout status", "rollout undo", "explain"), "a/b"
+    ),
     **dict.fromkeys(("list", "status", "sidecars", "doctor", "recover", "keys status", "quota list"), ""),
     "apply": "-f secrets.yaml",
     "purge": "a/b --yes",

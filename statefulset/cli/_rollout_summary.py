@@ -1,0 +1,122 @@
+"""Words the line with which `safe rollout status` summarizes a rollout. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from node.model.answers import APPLIER_CAUSES, Canary, Standing
+from sidecar.wire import reasons
+from statefulset import output
+from statefulset.client import canaries
+
+if TYPE_CHECKING:
+    from statefulset.client.merge import Rollout
+
+MAX_NAMES_SHOWN: Final = 5
+
+
+def summarize(progress: Rollout) -> str:
+    """Summarize the rollout in one line, with what its canary waits for."""
+    waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
+    if progress.is_held:
+        cause = applier_cause(progress)
+        why = f" (the applier {APPLIER_CAUSES.get(cause, cause)})" if cause else ""
+        waiting += f"; applications do not get it until the applier confirms it{why}: safe get {progress.name}"
+    if progress.locked_out:
+        waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
+    elif progress.restarting and not on_undone_version(progress):
+        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
+    if progress.unstarted and not progress.tried:
+        waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
+    return _summarize_pods(progress) + waiting
+
+
+def applier_cause(progress: Rollout) -> str:
+    """Return why the applier holds the newest version back; "" if it does not, or has only just been asked."""
+    return progress.applying.cause if progress.applying and progress.is_held else ""
+
+
+def _summarize_pods(progress: Rollout) -> str:
+    subject, pods, canary = f"{progress.name} version {progress.version}", progress.counted, progress.canary
+    if progress.unused and not (canary and (canary.is_replacing_pods or canary.is_paused)):
+        return f"{subject}: {_describe_disuse(progress)}"
+    total = output.counted(len(pods), "pod")
+    failed = sum(1 for pod in pods if pod.notification_failed)
+    failures = f"; notification failed in {output.counted(failed, 'pod')}" if failed else ""
+    if progress.tried and canary is not None:
+        return f"{subject}, {_describe_stage(canary, pods)}{failures}"
+    verb, undone = "has" if len(pods) == 1 else "have", on_undone_version(progress)
+    current = progress.current - sum(1 for pod in undone if not pod.reason)
+    parts = [f"{subject}: {current} of {total} {verb} it{failures}"]
+    if undone:
+        parts.append(f"{output.counted(len(undone), 'still runs', 'still run')} with the undone version")
+    return "; ".join([*parts, *_describe_uncounted(progress)])
+
+
+def _describe_disuse(progress: Rollout) -> str:
+    """Say why no pod has the secret, as far as that is known."""
+    if not progress.is_granted:
+        return "no pod uses this secret, because it is granted to nobody"
+    if progress.unlisted:
+        return "no connected pod uses this secret, and the others could not be listed"
+    if progress.unstarted:
+        return "no pod has it yet"
+    advice = "check its grants" if progress.pods else "if one should, check that it has started and is granted it"
+    return f"no pod uses this secret; {advice}"
+
+
+def on_undone_version(progress: Rollout) -> list[Standing]:
+    """Return the pods whose application started with the version that was undone, whatever their files have now."""
+    undone = progress.canary.version if progress.canary and progress.undone else None
+    return [pod for pod in progress.counted if pod.pinned and undone and pod.in_use == undone]
+
+
+def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
+    total = output.counted(len(pods), "pod")
+    if canary.is_paused:
+        holders = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
+        return f"in a paused canary: {holders} of {total} {'has' if holders == 1 else 'have'} it"
+    if canary.is_replacing_pods:
+        started = sum(1 for pod in pods if pod.started_on_trial)
+        return f"{_describe_restarts(canary)}: {started} of {total} started with it"
+    return _describe_wave(canary, pods)
+
+
+def _describe_restarts(canary: Canary) -> str:
+    if canary.restart_stage == "all":
+        return "restarting the remaining workloads"
+    if canary.restarting:
+        return f"restarting the pods of {canary.restarting}"
+    return f"trying it in one pod of {canaries.describe_first_pods(canary)}"
+
+
+def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
+    """Describe the present wave of a canary."""
+    pods = [pod for pod in pods if not pod.outside_canary]
+    running = [pod for pod in pods if not pod.pinned]
+    if not running and any(pod.tries_at_startup for pod in pods):
+        return "in a canary: only a new pod can try it"
+    if not running:
+        return "in a canary: no running pod can take it, and no workload has been restarted"
+    members = [pod for pod in pods if canaries.is_in_wave(pod)]
+    healthy = sum(1 for pod in members if pod.well)
+    total = output.counted(len(pods), "pod is", "pods are")
+    summary = f"{canaries.describe_wave(canary, pods)}: {len(members)} of {total} in the canary, healthy: {healthy}"
+    return f"{summary}; watching for failed probes and crashes" if 0 < healthy == len(members) else summary
+
+
+def _describe_uncounted(progress: Rollout) -> list[str]:
+    """Describe the pods that the rollout does not wait for, although they may lack the newest version."""
+    parts = []
+    if left_out := sum(1 for pod in progress.pods if pod.reason == reasons.LEFT_OUT):
+        parts.append(f"{output.counted(left_out, 'more has', 'more have')} no room for it")
+    if kubernetes_nodes := sorted({progress.stranded_on(pod) for pod in progress.stranded}):
+        where = f"NotReady Kubernetes node {output.few(kubernetes_nodes, MAX_NAMES_SHOWN)}"
+        parts.append(f"{len(progress.stranded)} more on {where} may still run with an older version")
+    if uncounted_orphans := [pod for pod in progress.orphans if not pod.counts]:
+        parts.append(
+            f"{len(uncounted_orphans)} more, lost with {uncounted_orphans[0].node}, may still run with an older version"
+        )
+    if progress.silent:
+        parts.append(f"{len(progress.silent)} more, disconnected, may still run with an older version")
+    return parts
