@@ -8,4 +8,7 @@ first_set.py  keeps a new pod from starting with an outdated secret
 ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets
 receipts.py   defines what pods report; rollout.py computes each pod's standing from that
 members.py    exchanges announcements with the other nodes, for balance.py and orphans.py
+
+A swap is the moment in which a secret's old and new files both exist. A kept secret is one whose file the pod still has
+from a store that was lost.
 """

@@ -1,7 +1,6 @@
 """Computes the space that secrets take in a pod's volume. Pure.
 
-A footprint is the space that one secret takes. A swap is the moment in which the old and the new files both exist.
-During a canary, only some pods get the version "on trial".
+A footprint is the space that one secret takes.
 """
 
 from __future__ import annotations

@@ -8,9 +8,7 @@ which Raft's heartbeats share, and several changes before a sidecar's turn becom
 turn, a pass of SubscriberSync decides what the subscriber is sent.
 
 A SYNC ends a batch of frames, and makes the sidecar write its files. The sidecar answers with a receipt, which lists
-the versions in those files. A secret is foreign to a pod if it belongs to another namespace and the pod does not name
-it. A kept secret is one whose file the pod still has from a store that was lost. A version is on trial while only the
-pods in its canary get it. A namespace is flooding while its secrets change hundreds of times a second.
+the versions in those files. A namespace is flooding while its secrets change hundreds of times a second.
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 The hub decides what each sidecar is sent. It works in short slices, between which the loop serves other tasks.
 
-The roster lists this node's connections, and the trail writes the audit lines about deliveries. A node is stale while
-it has no quorum or is lagging.
+The roster lists this node's connections, and the trail writes the audit lines about deliveries.
 """
 
 from __future__ import annotations

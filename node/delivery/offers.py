@@ -4,8 +4,7 @@ The frames are SECRET (a value), GONE (remove the file) and DENIED (why a secret
 batch, which the sidecar writes at once. A pass (subscriber_sync.py) chooses the names. Costs are in the hub's units.
 
 The version that is `due` is the one meant for a pod. It is older than the newest if the pod is outside a canary, or
-while the applier has not confirmed the newest. A kept secret is one whose file the pod still has from a lost store. A
-slot is one place within the limit on a pod's number of secrets.
+while the applier has not confirmed the newest. A slot is one place within the limit on a pod's number of secrets.
 """
 
 from __future__ import annotations

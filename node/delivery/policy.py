@@ -9,7 +9,7 @@ each new version first, to put it into effect. An allowed secret can still be wi
 (offers.py, volume_planner.py), but no other module can allow one.
 
 `record.trying` is the running canary, if any. It admits pods in waves. It can also admit a new pod or a service
-account, to try the version at startup. A secret is pinned in a pod that reads it only at startup.
+account, to try the version at startup.
 
 Only the history shows which withdrawals a pod has missed, and it records no revocation or expiry. So a pod that
 reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get

@@ -1,8 +1,7 @@
 """Decides in which order foreign secrets get space in a pod, and which of them fit: the pod's share. Pure.
 
-A secret is foreign to a pod if it belongs to another namespace and the pod does not name it. If the foreign secrets do
-not all fit, their namespaces get equal parts, and within a namespace the oldest secret comes first. The result depends
-on the store's state and the pod's volume, not on the order of events or on the node.
+If the foreign secrets do not all fit, their namespaces get equal parts, and within a namespace the oldest secret comes
+first. The result depends on the store's state and the pod's volume, not on the order of events or on the node.
 """
 
 from __future__ import annotations

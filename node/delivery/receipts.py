@@ -2,8 +2,8 @@
 
 A pod that has left is remembered for a while, so that a rolling restart does not look like an empty cluster.
 
-A secret is pinned in a pod whose application reads it only at startup. A granted secret is "left out" if the pod's
-volume has no room for it, or if a rendered file with all secrets cannot contain it.
+A granted secret is "left out" if the pod's volume has no room for it, or if a rendered file with all secrets cannot
+contain it.
 """
 
 from __future__ import annotations

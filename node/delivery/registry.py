@@ -1,7 +1,4 @@
-"""Lists this node's subscribers, finds those that a secret concerns, and keeps the receipts of those that left. Pure.
-
-A kept secret is one whose file the pod still has from a store that was lost.
-"""
+"""Lists this node's subscribers, finds those that a secret concerns, and keeps departed ones' receipts. Pure."""
 
 from __future__ import annotations
 

@@ -5,8 +5,6 @@ have the secret, takes it, and is connected or may still be reconnecting. So it 
 that names a secret without a grant, or for one that has no space for it. But a pod that loses a secret because of the
 version on trial (the one in a canary) fails that canary.
 
-A secret is pinned in a pod whose application reads it only at startup. Its applier gets each new version first.
-
 The hub holds this node's subscribers, which are the streams of the connected sidecars. A secret is "left out" of a pod
 that has no space for it. `record.trying` is the running canary, which admits pods in waves.
 

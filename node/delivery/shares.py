@@ -6,9 +6,7 @@ names it. Anybody who may write a secret can grant it to every pod, so foreign s
 No step visits more than a few thousand entries, however many secrets are granted.
 
 A pod's own secrets are those of its namespace and those that it names. A footprint is the space that one secret takes.
-A swap is the moment in which the old and the new files both exist. During a canary, only some pods get the version "on
-trial". Effort is the number of index entries visited, by which the caller limits its work per iteration of the event
-loop.
+Effort is the number of index entries visited, by which the caller limits its work per iteration of the event loop.
 """
 
 from __future__ import annotations

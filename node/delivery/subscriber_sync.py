@@ -11,8 +11,7 @@ other namespaces) that no longer fit, the pod's named and own secrets, and the f
 are one batch. They are several if the pod could not hold the old and the new files at once, or if much foreign data
 would delay its own secrets.
 
-A kept secret is one whose file the pod still has from a lost store. The hub schedules the passes and limits the work in
-each slice. Costs are in its units of work.
+The hub schedules the passes and limits the work in each slice. Costs are in its units of work.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Tracks how much of one pod's volume is left for foreign secrets, and which of them get that space. Pure.
 
-A secret is foreign to a pod if it belongs to another namespace and the pod does not name it. The pod's share is the set
-of foreign secrets that fit (shares.py). A swap is the moment in which the old and the new files of a secret both exist.
+The pod's share is the set of foreign secrets that fit (shares.py).
 
 A sidecar states the size of its volume in HELLO. Those of 0.1.0 and 0.2.0 do not, and a volume may be shared with other
 files. So after a receipt with `no_space`, the node assumes a smaller volume, until the files fit.

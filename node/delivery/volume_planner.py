@@ -3,9 +3,8 @@
 A SYNC makes the pod write what it was sent. The pod's share is the set of foreign secrets that fit into its volume;
 those are "admitted". Planning only withholds secrets, and grants none.
 
-A full pass checks every secret, and sends a "full set". A swap is the moment in which the old and the new files of a
-secret both exist. `placed` is what the pod's receipt reports, whereas `held` is what it was sent. The hub schedules the
-passes, and limits their effort in each iteration of the event loop.
+A full pass checks every secret, and sends a "full set". `placed` is what the pod's receipt reports, whereas `held` is
+what it was sent. The hub schedules the passes, and limits their effort in each iteration of the event loop.
 """
 
 from __future__ import annotations

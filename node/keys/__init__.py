@@ -7,4 +7,6 @@ key_status.py        reports what a rotation waits for, and which members may st
 kms.py               encrypts the identity with a KMS plugin; kms_grpc.py calls the plugin
 kms_plan.py          decides when to write the Secret and when to trust a plugin; kms_monitor.py gathers the facts
 kms_switch.py        turns the KMS on and off
+
+The identity is the store's root key, sealing key and CAs, and each change of it is a new revision.
 """

@@ -9,9 +9,8 @@ Members announce their progress to each other:
 
 Version 0.2.0 announces only `keys`. A *leftover* is a member that may still have a retired key in a file.
 
-The identity is the store's root key, sealing key and CAs, and each change of it is a new revision. Data keys encrypt
-the values, are numbered by generation, and are wrapped (encrypted) by the root key. The *ring* of one kind of key has
-the current key, older keys, and during a rotation the next key. Retiring removes the older keys.
+Data keys encrypt the values, are numbered by generation, and are wrapped (encrypted) by the root key. The *ring* of one
+kind of key has the current key, older keys, and during a rotation the next key. Retiring removes the older keys.
 """
 
 from __future__ import annotations

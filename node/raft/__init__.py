@@ -27,4 +27,8 @@ other messages are sent immediately, so that the other members work while this o
     peers.py      decides which peers to dial, accept and add as members
     transport.py  keeps the peers connected; connection.py has the protocol of one connection
     wal.py        stores the log on disk, with wal_writer.py; snapshot.py stores the snapshots
+
+A greeting is the first message on a connection, in which a node describes itself. A member ID is a pod's name followed
+by the identity of its disk. A disk is blank if it belongs to no cluster yet. The log's base is the index before its
+first entry.
 """

@@ -5,8 +5,7 @@ terms. The first pod by name decides the full list of voters, so there is no rac
 no store. A disk that is wiped later finds members that are not blank, and joins them. No store is formed while a
 connected pod has one on its volume, even one that has lost its majority: it may be the only copy.
 
-A greeting is the first message on a connection, in which a node describes itself. `greetings` has the greeting of each
-connected peer, by member ID. A member ID is a pod's name followed by the identity of its disk.
+`greetings` has the greeting of each connected peer, by member ID.
 """
 
 from __future__ import annotations

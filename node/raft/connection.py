@@ -4,8 +4,7 @@ Both sides first send a greeting, and the name in a greeting must be in the send
 dialer's handshake finishes before its certificate is checked, so it waits for the peer's greeting. No message is
 accepted from a peer before its greeting, except a dialed peer's notice that this node was replaced.
 
-A greeting is the message in which a node describes itself. A member ID is a pod's name followed by the identity of its
-disk. A frame is one encoded message.
+A frame is one encoded message.
 """
 
 from __future__ import annotations

@@ -19,10 +19,9 @@ which uses only those listed before it:
     reclaim            replacing the files on a full volume with smaller ones
     pacing             when the next tick is due, and what a late one means
 
-A disk is blank if it belongs to no cluster yet. A pre-vote asks the voters whether an election could succeed, without
-changing any term. In the response to a vote or pre-vote, "term" is the term of the election, and "current" is the
-voter's own term. The commit hint is a commit index that is stored in the log, so that a restarted member can apply
-entries without a leader.
+A pre-vote asks the voters whether an election could succeed, without changing any term. In the response to a vote or
+pre-vote, "term" is the term of the election, and "current" is the voter's own term. The commit hint is a commit index
+that is stored in the log, so that a restarted member can apply entries without a leader.
 """
 
 from __future__ import annotations

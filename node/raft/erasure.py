@@ -7,8 +7,8 @@ erasure at its index.
 
 A round also frees space on the volume: it leaves one snapshot and an empty log.
 
-The driver is the code that performs the I/O for the Raft core. `machine.erased` is the log index of the last command
-that erased data. An LSN is the sequence number of a disk operation.
+`machine.erased` is the log index of the last command that erased data. An LSN is the sequence number of a disk
+operation.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
 """Manage this node's peers: which to dial and accept, when to form a cluster, and when to change its members.
 
-A greeting is the first message on a connection, in which a node describes itself. A blank disk belongs to no cluster.
 An announcement is state that nodes exchange outside the log.
 
-A member ID is a pod's name followed by the identity of its disk. A disk is new if it has never joined under its ID. At
-the first start, blank disks form a cluster by writing the list of voters as log entry 1. In a greeting, "level" is the
-level in use, "reads" is the highest one that the node supports, and "release" is the first release that can read the
-level in use.
+A disk is new if it has never joined under its ID. At the first start, blank disks form a cluster by writing the list of
+voters as log entry 1. In a greeting, "level" is the level in use, "reads" is the highest one that the node supports,
+and "release" is the first release that can read the level in use.
 
 A peer needs a valid certificate, the name of a member or of a pod that belongs to the store, and the store's name.
 Without that, a leftover volume could pass as an up-to-date follower and become leader.

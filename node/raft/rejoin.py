@@ -6,8 +6,7 @@ majority has confirmed its leadership, and a leader has every acknowledged write
 releases.
 
 A read index is the leader's answer to a request for a linearizable read. To set files aside is to rename them as
-damaged, so that the node starts with a blank disk, which belongs to no store. A greeting is the first message on a
-connection, in which a node describes itself.
+damaged, so that the node starts with a blank disk, which belongs to no store.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ counts only its durable entries. The bytes in flight to each peer are bounded.
 Each call to `replicate` is a round with a sequence number, `seq`, which responses repeat. To rewind is to resend from
 an earlier index. A response to a message from before the last rewind causes no further rewind.
 
-A peer's window is the limit on the entries that it has been sent but has not acknowledged. The log's base is the index
-before its first entry. An entry is (data, index, term). Room is the free space that writes may use on a peer's volume.
+A peer's window is the limit on the entries that it has been sent but has not acknowledged. An entry is (data, index,
+term). Room is the free space that writes may use on a peer's volume.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Report Raft's state to operators: the status of a node, and a log line when the leader changes.
 
-A disk is blank if it belongs to no cluster yet. `level_waits_for` has the reasons why the store does not move to the
-next storage level.
+`level_waits_for` has the reasons why the store does not move to the next storage level.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Measures how much the pod's volume can hold. The store node uses this to decide which foreign secrets it sends.
 
-A secret is foreign if it belongs to another namespace and the pod does not name it. Anyone can grant one to this pod,
-so it must never keep the pod's own secrets from working.
+Anyone can grant a foreign secret to this pod, so it must never keep the pod's own secrets from working.
 
 During a *swap*, the old and the new set of files both exist.
 """

@@ -1,7 +1,6 @@
 """Show the state of a development cluster, as a live display or as one line for each change. It shows no values.
 
-A node is stale while it is not in contact with a quorum, so its values may be out of date. A sidecar's report is what
-its node knows about it; `placed` has the version of each secret in its files.
+A sidecar's report is what its node knows about it; `placed` has the version of each secret in its files.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Runs one exposure query: reads the log files, consults the store, and prints the answer.
 
-The *question* has the filters of the query. An *exposure* is the fact that a *holder* (a pod, token or user) had a
-version of a secret. The *ledger* collects the exposures, and the *coverage* tracks which periods the logs cover. A
-*gap* is something that the logs do not show, which may make the answer incomplete. A *copy* is a backup or a replica,
-which holds every secret.
+The *question* has the filters of the query. The *ledger* collects the exposures, and the *coverage* tracks which
+periods the logs cover.
 """
 
 from __future__ import annotations

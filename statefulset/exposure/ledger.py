@@ -1,8 +1,8 @@
 """Records who had which version of a secret, from audit lines in any order and with any number of duplicates.
 
-A *holder* is a pod, token or user that had a value. A *copy* is a backup or a replica, which holds the whole store.
-Only lines that match the question are kept, in a temporary SQLite file, so memory grows with neither the logs nor the
-answer. The file contains only names and numbers, and has no directory entry.
+A *holder* is a pod, token or user that had a value. Only lines that match the question are kept, in a temporary SQLite
+file, so memory grows with neither the logs nor the answer. The file contains only names and numbers, and has no
+directory entry.
 
 A version counts unless the log shows that its holder gave it up before the queried range began. Only a pod can do that:
 by receiving a newer version that it does not pin, or by terminating. Users and tokens without a pod keep their values.

@@ -2,10 +2,8 @@
 
 Rows are produced and printed incrementally, so memory does not grow with the answer.
 
-An *exposure* is the fact that a *holder* (a pod, token or user) had a version of a secret, and the *ledger* has
-collected them from the logs. A *copy* is a backup or a replica, which holds every secret. A *kept* version is one that
-the store still has in the secret's history, which lists the newest first. A *gap* is something that the logs do not
-show.
+The *ledger* has collected the exposures from the logs. A *kept* version is one that the store still has in the secret's
+history, which lists the newest first.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Steps c, d and e: kill nodes, and verify that acknowledged writes survive and that delivery continues.
 
-A node is stale while it is not in contact with a quorum. It still delivers the values that it knows to be committed,
-and its sidecars report them as stale.
+A stale node still delivers the values that it knows to be committed, and its sidecars report them as stale.
 
 The steps print the times that they measure, and assert none.
 """
