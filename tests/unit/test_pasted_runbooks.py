@@ -6,7 +6,10 @@ from pathlib import Path
 
 import pytest
 
-DOCS = Path(__file__).parents[2] / "docs"
+from .manual import PAGES, ROOT
+
+DOCS = ROOT / "docs"
+SAVED = ("raftsafe-key.yaml", "raftsafe-key-replaced.yaml", "audit.key", "newest.backup")
 
 
 def blocks(page: str, text: str) -> list[str]:
@@ -37,3 +40,24 @@ def test_the_paused_schedules_are_kept_until_all_are_resumed(failing: str, is_ke
     (block,) = blocks("new-cluster.md", "rm schedules.txt")
     paste(f'safe() {{ [ "$4" != {failing} ]; }}\n{block}', tmp_path)
     assert schedules.exists() == is_kept
+
+
+def saving_commands() -> list[str]:
+    """Return each command of the manual, the help and the chart's notes that saves a key or a backup from kubectl."""
+    sources = [path for path in (ROOT / "statefulset").rglob("*") if path.suffix in (".py", ".txt")]
+    text = "\n".join(path.read_text("utf-8") for path in (*PAGES, *sources))
+    text = re.sub(r"\\\n|(?<=\) &&)\n", "", text).replace("{{ $namespace }}", "raftsafe")
+    return sorted(set(re.findall(r"^ *(.*(?:raftsafe-identity -o yaml|audit-key /|cat /backups/).* > .*)", text, re.M)))
+
+
+@pytest.mark.parametrize("command", saving_commands())
+def test_a_failed_kubectl_leaves_the_saved_keys_and_backups(command: str, tmp_path: Path) -> None:
+    saved = [tmp_path / name for name in SAVED]
+    for path in saved:
+        path.write_text("earlier")
+    paste(f"kubectl() {{ printf half; return 1; }}\n{command}", tmp_path)
+    assert {path.read_text() for path in saved} == {"earlier"}
+
+    paste(f"kubectl() {{ printf new; }}\n{command}", tmp_path)
+    is_exclusive = "set -C" in command  # it refuses to replace a file
+    assert [path.read_text() for path in saved].count("new") == (0 if is_exclusive else 1)

@@ -43,7 +43,8 @@ def verify(log: Path, key_files: tuple[Path, ...], rotated: bool, as_json: bool)
 
     \b
       kubectl logs -n raftsafe safe-0 | safe audit verify - --rotated
-      (umask 077; kubectl -n raftsafe exec safe-0 -- safe-node audit-key /run/raftsafe/identity > audit.key)
+      (umask 077; kubectl -n raftsafe exec safe-0 -- safe-node audit-key /run/raftsafe/identity > audit.new) &&
+        mv audit.new audit.key
       safe audit verify audit.log --audit-key audit.key
 
     The input can be any log or export that `safe audit exposure` reads, if it has the original lines. Without

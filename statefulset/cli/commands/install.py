@@ -216,7 +216,8 @@ def install(
     With 5 nodes, pass --replicas 5 each time: applying 3 again scales down to 3.
     \b
     Keep a copy of the root key, because the store's volumes cannot be read without it:
-      (umask 077; kubectl -n raftsafe get secret raftsafe-identity -o yaml > ~/raftsafe-key.yaml)
+      (umask 077; kubectl -n raftsafe get secret raftsafe-identity -o yaml > ~/raftsafe-key.new) &&
+        mv ~/raftsafe-key.new ~/raftsafe-key.yaml
     \b
     Review before you apply:
       safe install --review

@@ -55,7 +55,7 @@ class Kubectl:
                 self.cluster.restart(*names)  # the pods were waiting for it
             case ["delete", "configmap", "raftsafe-identity", "--ignore-not-found"]:
                 assert not identity.exists()
-            case ["get", "secret", "raftsafe-identity", "-o", "yaml", ">", name]:
+            case ["get", "secret", "raftsafe-identity", "-o", "yaml", ">", _, "&&", "mv", _, name]:
                 shutil.copytree(identity, self.folder / name, dirs_exist_ok=True)
             case other:
                 raise AssertionError(f"nobody knows what becomes of {other}")
