@@ -49,7 +49,9 @@ def custom_timeout_option(
 
 
 timeout_option = custom_timeout_option(
-    "Keep trying all servers for this long before giving up with exit code 3.", default=10.0, maximum=600
+    "Keep trying for this long before giving up with exit code 3. Reads stop at once if no node is reachable.",
+    default=10.0,
+    maximum=600,
 )
 local_option = click.option(
     "--local",
