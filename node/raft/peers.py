@@ -8,6 +8,9 @@ and "release" is the first release that can read the level in use.
 
 A peer needs a valid certificate, the name of a member or of a pod that belongs to the store, and the store's name.
 Without that, a leftover volume could pass as an up-to-date follower and become leader.
+
+A partitioned host keeps running its store node, so two disks with one name can be connected at once. The old one votes
+until it is removed. Once it reaches a peer after that, it is rejected and exits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""One connection to a store node: TLS 1.3 with host name verification, the protocol state, and error descriptions."""
+"""One connection to a store node: TLS 1.3 with host name verification, the protocol state, and error descriptions.
+
+A sidecar keeps no standby stream. That would double the nodes' memory per sidecar, and a silent partition would affect
+both streams.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,9 @@
                  optionally followed by: within=30 delay=1 timeout=5
 
 An invalid value is never repaired. It raises a ValueError of one line, which quotes only that value.
+
+To add a kind of notification, parse it here, send it in sidecar/notify/send.py before the HTTP fallback, and add what
+it needs in the pod to statefulset/injector/patch.py.
 """
 
 import re

@@ -7,6 +7,18 @@ value enters the pod's spec.
 The sidecar's *mode* is native (a sidecar container, and an init container that waits for its files), classic (an init
 container and a regular container), or init (only an init container, which fetches the files once).
 
+In native mode, the init container runs `safe-sidecar check` until it succeeds. The kubelet starts one init container
+after each of its polls, which are a second apart up to Kubernetes 1.34, so the two containers cost two polls. The
+alternatives have these drawbacks:
+
+- A startup probe on the sidecar costs two polls too. From 1.35, a kubelet that restarts skips it (kubernetes#142305).
+- A kubelet that restarts skips a `postStart` hook on every version. A pod that waits in a hook has no logs, and cannot
+  be deleted.
+- If a launcher waits in the application's container, that counts as running. Without a readiness probe the pod is
+  Ready, so a rolling update deletes the working pods. A liveness probe kills it, with a back-off of up to five minutes.
+- In classic mode, Jobs never complete, and changes stop when the pod begins to shut down. A policy that requires probes
+  of each regular container denies the pod.
+
 Native sidecars: https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/
 """
 

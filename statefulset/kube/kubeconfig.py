@@ -4,7 +4,7 @@ An Endpoint (kube/endpoint.py) is an API server's address, TLS settings and cred
 one request: an Authorization header, a client certificate with its key, or both. A store node accepts only tokens.
 
 A combination of fields that kubectl rejects, but whose meaning is clear, gets a warning.
-tests/packaging/manifests/kubeconfig compares the result with kubectl's requests.
+tests/packaging/manifests/kubeconfig compares the result with kubectl's requests; add a case there for each new field.
 
 https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 """

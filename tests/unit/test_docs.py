@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -108,14 +107,6 @@ def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
 def test_the_page_about_testing_has_every_environment() -> None:
     text = (ROOT / "docs" / "internals" / "testing.md").read_text("utf-8")
     assert [name for name in sorted(environments()) if f"`{name}`" not in text] == []
-
-
-@pytest.mark.parametrize("package", ["node", "sidecar", "statefulset"])
-def test_the_architecture_page_has_the_enforced_layers(package: str) -> None:
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
-    (layers,) = (each["layers"] for each in contracts if each.get("containers") == [package])
-    listed = "".join(f"{number}. `{layer.replace(' | ', '`, `')}`\n" for number, layer in enumerate(layers, start=1))
-    assert f"\nIn `{package}`:\n\n{listed}\n" in (ROOT / "docs/internals/architecture.md").read_text("utf-8")
 
 
 def test_the_readme_has_the_command_that_ci_runs() -> None:

@@ -1,8 +1,9 @@
 """Compares the behavior of this checkout, or of any commit, with that of the last release.
 
 Both stores get the same `safe` commands, and must have the same exit codes, files in their pods, values and version
-numbers. A real API server gives both webhooks the same pods, also under quotas that are nearly full. A pod that the old
-one admitted must still be admitted, get its secrets and wait for them.
+numbers. Canaries end only by a command, and no value is generated. A real API server gives both webhooks the same pods,
+also under LimitRanges and quotas that are nearly full. A pod that the old one admitted must still be admitted, get its
+secrets and wait for them. No pod runs, so its spec shows that it waits.
 
 Both commits must be 0.3.0 or later, whose Python names it uses to start a webhook.
 
