@@ -220,9 +220,10 @@ class StartupStage:
 
     def expects_first_pod(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> bool:
         """Return whether a paused canary has a first pod that is not Ready, or is going to ask for one."""
-        watches = (self._watches.get(first.workload) for first in canary.first_pods if not first.outcome)
-        if any(watch is None or watch.phase is not Phase.OBSERVED for watch in watches):
-            return True
+        for first in (first for first in canary.first_pods if first.outcome in ("", "passed")):
+            view = self._views.get(first.workload)
+            if view is None or view.states.get(first.uid) not in (HolderState.OBSERVED, HolderState.HEALTHY):
+                return True
         return bool(self._due_for_vacancy(canary, excused) or self._last_resort(canary, excused, has_wave_pod))
 
     def _last_resort(self, canary: Canary, excused: Set[str], has_wave_pod: bool) -> str:

@@ -134,9 +134,9 @@ class Cluster(World):
         self.put(b"one")
         self.step(FIRST_REPORT_DELAY_SECONDS)
 
-    def put(self, value: bytes, canary: bool = False) -> None:
+    def put(self, value: bytes, canary: bool = False, pause: bool = False) -> None:
         content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": value}
-        self.do(c.Put, name=NAME, grants=self.grants, canary=canary, **content)
+        self.do(c.Put, name=NAME, grants=self.grants, canary=canary, pause=pause, **content)
 
     def do(self, kind: Any, **more: Any) -> dict[str, Any]:
         return super().do(kind, **{"t": int(self.now * 1000), **more})
