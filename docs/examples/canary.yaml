@@ -41,9 +41,12 @@ spec:
 
               class Shop(BaseHTTPRequestHandler):
                   def do_GET(self):
-                      if self.path == "/checkout":
-                          urlopen(Request("http://payments:8080/", headers={"X-Key": os.environ["API_KEY"]})).close()
-                      self.send_response(200)
+                      try:
+                          if self.path == "/checkout":
+                              urlopen(Request("http://payments:8080/", headers={"X-Key": os.environ["API_KEY"]})).close()
+                          self.send_response(200)
+                      except OSError:
+                          self.send_response(500)
                       self.end_headers()
 
               HTTPServer(("", 8080), Shop).serve_forever()
@@ -56,17 +59,6 @@ spec:
             httpGet: {path: /healthz, port: 8080}
             periodSeconds: 5
             timeoutSeconds: 10
-          startupProbe:
-            exec:
-              command:
-                - python3
-                - -c
-                - |
-                  import os, urllib.request as http
-                  http.urlopen(http.Request("http://payments:8080/", headers={"X-Key": os.environ["API_KEY"]}))
-            periodSeconds: 5
-            timeoutSeconds: 10
-            failureThreshold: 3
 ---
 # The rest stands in for a provider's API, which accepts the keys "first" and "second".
 apiVersion: v1

@@ -6,11 +6,14 @@ it from giving a result leaves the canary paused. Every function raises ClientEr
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
+
+import click
 
 from node.model import requests, routes
 from node.model.answers import HIDDEN, Canary, Secret
@@ -32,6 +35,26 @@ _INTERRUPTED: Final = tuple(128 + number for number in (*signals.STOPPING, signa
 _STANDARD_ERROR: Final = 2
 """The command prints there, because standard output is kept for the result, which may be JSON."""
 _STAYS_PAUSED: Final = "the canary stays paused"
+
+
+class Undone(ClientError):
+    """The value is undone. `message` says why, and `hint` what the undo has left."""
+
+    def __init__(self, why: str, version: int, *, is_deleted: bool) -> None:
+        super().__init__(why, code="undone", exit_code=REFUSED, hint=describe_undo(version, is_deleted=is_deleted))
+
+
+@contextlib.contextmanager
+def printing_undo(*, as_json: bool) -> Iterator[None]:
+    """End with the same lines as `safe rollout status --wait` if the value is undone. In JSON, that is an error."""
+    try:
+        yield
+    except Undone as undone:
+        if as_json:
+            raise
+        output.say(undone.message)
+        output.say(f"undone: {undone.hint}")
+        raise click.exceptions.Exit(REFUSED) from None
 
 
 def require_command(command: str) -> None:
@@ -117,13 +140,12 @@ def decide(client: Client, name: str, version: int, failure: str) -> Written:
             error.message = f"{failure}; it could not be undone: {error.message}"
         raise
     effects.warn_of_old_passwords(answer)
-    outcome = describe_undo(answer.version, is_deleted=answer.deleted)
-    raise _conflict(f"the canary of version {version} was undone: {failure}", outcome)
+    raise Undone(f"the canary of version {version} was undone: {failure}", answer.version, is_deleted=answer.deleted)
 
 
 def _refuse_if_undone(canary: Canary | None, version: int) -> None:
     if canary is not None and canary.state == "undone":
-        raise _conflict(canaries.describe_canary(canary), describe_undo(version, is_deleted=canary.absent))
+        raise Undone(canaries.describe_canary(canary), version, is_deleted=canary.absent)
 
 
 def _conflict(message: str, hint: str) -> ClientError:

@@ -325,7 +325,7 @@ def resume(
 
     if check is not None:
         _check.require_command(check)
-    with options.client(10.0 if check else timeout) as client:
+    with options.client(10.0 if check else timeout) as client, _check.printing_undo(as_json=as_json):
         if check is None:
             answer = client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=if_version))
         else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import tempfile
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -15,6 +16,7 @@ from .namespace import Namespace, require
 README: Final = host.ROOT / "README.md"
 GUIDE: Final = host.ROOT / "docs" / "canary.md"
 SAMPLE: Final = Path("docs/examples/canary.yaml")
+CHECK: Final = Path("docs/examples/smoke-test")
 REPLICAS: Final = 3
 PORT: Final = 8080
 OMITTED: Final = "..."
@@ -61,6 +63,7 @@ class Reader:
     def deploy(self, page: Path) -> None:
         (self.folder / SAMPLE).parent.mkdir(parents=True)
         (self.folder / SAMPLE).write_text(self._renamed((host.ROOT / SAMPLE).read_text("utf-8")))
+        shutil.copy(host.ROOT / CHECK, self.folder / CHECK)
         self._shell(deployment(page))
         self.wait_for_replicas()
 
@@ -89,8 +92,8 @@ class Reader:
             get(pod["status"]["podIP"], PORT, "/checkout", timeout_seconds=self.namespace.patience_seconds)
         return pods
 
-    def try_wrong_key(self, put: Step, status: Step) -> None:
-        """One pod starts with the key, and its startup probe gets it too. Two old pods stay Ready throughout."""
+    def try_wrong_key(self, put: Step, check: Step) -> None:
+        """One pod starts with the key, which only the check notices. Two old pods stay Ready throughout."""
         before, seen = self.pods(), set[str]()
         always_ready = set(before)
 
@@ -101,16 +104,14 @@ class Reader:
 
         with repeating(look, 1):
             self.type(put)
-            printed = self.type(status)
+            printed = self.type(check)
             after = self.wait_for_replicas()
         require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()
         require(len(removed) == 1, f"these new pods were removed again: {removed}")
         (first,) = removed
         require(f"undone: {self.namespace.name}/{first}: " in printed, f"the undo does not name {first}")
-        events = self.namespace.get("events", "--field-selector=reason=Unhealthy")["items"]
-        refused = {event["involvedObject"]["name"] for event in events if "HTTP Error 401" in event["message"]}
-        require(refused == {first}, f"the provider refused the startup probes of {refused}, not only that of {first}")
+        require("failed the check" in printed, "something other than the check has undone the key")
 
     def _renamed(self, text: str) -> str:
         return re.sub(r"\bexample\b", self.namespace.name, text)
@@ -130,12 +131,14 @@ def readme(namespace: Namespace) -> None:
 
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
-    wrong, undone, right, passed, history = steps(GUIDE)
+    require((host.ROOT / CHECK).read_text("utf-8").splitlines()[-1] in GUIDE.read_text("utf-8"), "the check differs")
+    wrong, undone, right, resumed, passed, history = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy(GUIDE)
         reader.try_wrong_key(wrong, undone)
         reader.type(right)
+        reader.type(resumed)
         reader.type(passed)
         reader.wait_for_replicas()
         namespace.wait("the old key can be revoked", lambda: reader.type(history), pause=5)
