@@ -27,7 +27,7 @@ from node.api.limits import MAX_REQUESTS, RequestLimits
 from node.api.pacing import BYTES_PER_COST_UNIT, DELIVERY_COST, REJECTIONS_QUEUE, WRITE_COST, Pacer, QueueKey
 from node.api.window import SLOT_BYTES
 from node.editor import Editor
-from node.errors import Rejected, Retry
+from node.errors import Rejected, Retry, level_too_low
 from node.model.answers_changes import EFFECTS, Written
 from node.model.levels import Level
 from node.model.queries import ReadQuery
@@ -312,6 +312,12 @@ class AdminApi:
             pattern_level.check(store, command)
             command = with_settled_attributes(store.get, command)
         return encode(command, store.level)
+
+    def check_pause(self, pause: bool) -> None:
+        """Raise Retry if a write asks a store for a pause that it cannot make, even if no canary would begin."""
+        if pause and (level := self.services.store.level) < Level.PAUSES:
+            message = f"a pause requires store level {Level.PAUSES}, and the store is at level {level}"
+            raise level_too_low(message, hint="`safe status` shows when the level rises, or what blocks it")
 
     def editor(self, origin: Origin, name: str, grants: tuple[str, ...] | None = None, pause: bool = False) -> Editor:
         """Return an editor that builds commands for the secret `name`, and sets its `grants` if given."""

@@ -58,6 +58,7 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
         len(declared) - 1 + sum(len(secret.sealed) + GENERATE_COST * len(secret.patterns) for secret in declared)
     )
     await _authorize_puts(api, declared)
+    api.check_pause(any(secret.pause for secret in declared))
     await api.admit_to_namespace(declared[0].name.partition("/")[0], len(call.data))
     declared = await _resolve_values(api, declared)
     if call.query.dry_run:

@@ -126,15 +126,19 @@ class PodFilter:
 
 
 async def filter_for(
-    services: Services, records: Sequence[Record], pods: Iterable[Standing | Consumer | CanaryWorkload] = ()
+    services: Services,
+    records: Sequence[Record],
+    pods: Iterable[Standing | Consumer | CanaryWorkload] = (),
+    pause: Pause | None = None,
 ) -> PodFilter:
-    """Return the filter for a response that contains `pods`, and the canaries and rotations of `records`.
+    """Return the filter for a response that contains `pods`, `pause`, and the canaries and rotations of `records`.
 
     The records must all be in one namespace, unless the caller may list all namespaces. The permission to list sidecars
     reveals all pods, and the permission to list a namespace's secrets reveals the pods of that namespace.
     """
     own_namespaces = {record.name.partition("/")[0] for record in records}
-    others = _other_namespaces(records, pods, own_namespaces)
+    named = {pod.namespace for pod in pods} | {pod.partition("/")[0] for pod in (pause.pods if pause else ())}
+    others = _other_namespaces(records, named, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)
     if services.raft.lowest_level() < Level.MARKS:  # a node before 0.3.0 is connected
@@ -151,15 +155,13 @@ async def filter_for(
     return PodFilter(services, visible)
 
 
-def _other_namespaces(
-    records: Iterable[Record], pods: Iterable[Standing | Consumer | CanaryWorkload], own_namespaces: set[str]
-) -> list[str]:
+def _other_namespaces(records: Iterable[Record], of_pods: set[str], own_namespaces: set[str]) -> list[str]:
     """Return the other namespaces whose pods a response would name, starting with those that have a grant.
 
     The order matters because only the first MAX_REVIEWED_NAMESPACES are reviewed.
     """
     excluded = own_namespaces | {""}
-    named = {pod.namespace for pod in pods}
+    named = set(of_pods)
     granted: set[str] = set()
     for record in records:
         if (canary := views.canary(record)) is not None:

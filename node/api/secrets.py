@@ -45,6 +45,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
         context.current().grants[name] = {"set": body.grants}
     await values.require_right_for_applier(api, name, body)
+    api.check_pause(body.pause)
     _reject_if_expired(api, body, origin)
     # A blank field must not replace a value. That cannot happen in a put that only creates, or in a retry.
     if body.blank_fields and body.if_version != 0 and api.services.store.answered(origin["rid"]) is None:

@@ -199,6 +199,7 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         context.current().changes[call.name] = {"fields_set": [], "resumed": True}  # audited even if rejected
         return await api.commit(commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version))
     await require_right_for_applier(api, call.name, call.body)
+    api.check_pause(call.body.pause)
     name, body, guard = call.name, call.body, RepeatGuard(api, call.name)
     findings: list[checks.Finding] | None = None
 
@@ -267,7 +268,8 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         command = promotion(record, origin, body.if_version, api.services.store.level)
         audit_fields["untried"] = command.untried
         return command, {}
-    if body.canary:
+    is_repeat = _repeats_trial(api, record, body)  # RepeatGuard drops it, however far the canary has come
+    if body.canary and not is_repeat:
         _check_canary_can_be_joined(record, body, commands.time_ms(origin))
     change = _attribute_change(record, body)
     _check_expiry_follows_schedule(record, change)
@@ -276,7 +278,7 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         merge(record.attributes, change).patterns if record.rotation is not None or body.generate else {}
     )
     api.limits.charge(GENERATE_COST * len(generated_patterns))
-    editor = api.editor(origin, name, pause=body.pause)
+    editor = api.editor(origin, name, pause=body.pause and not is_repeat)
     edit = functools.partial(
         _edit_version, editor, body, patterns.make_all(generated_patterns), commands.time_ms(origin)
     )
@@ -301,6 +303,17 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         "fields_removed": sorted(field for field, value in body.fields.items() if value is None),
     }
     return patch_command, fields_by_version[max(fields_by_version)]
+
+
+def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
+    """Return whether a patch asks only for what the running canary already tries."""
+    if not body.canary or record.trying is None or repeats.lacks_pause(record, body.pause):
+        return False
+    stored = _fields_to_compare(api, record.name, record) or {}
+    return body.over(record.attributes) == record.attributes and all(
+        value is not None and field in stored and _digest(stored[field]) == _digest(value)
+        for field, value in body.fields.items()
+    )
 
 
 def _check_canary_can_be_joined(record: Record, change: Attributes, now_ms: int) -> None:

@@ -105,7 +105,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     waiting, pause = api.services.canary_waits(record), api.services.canary_pause(record)
     # The filter hides the names of the pods that the caller may not see.
     pod_filter = await privacy.filter_for(
-        api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values()))
+        api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values())), pause
     )
     standings = [pod_filter.pod(call.name, pod) for pod in standings]
     lost = {node: (since, [pod_filter.pod(call.name, pod) for pod in pods]) for node, (since, pods) in lost.items()}

@@ -253,8 +253,8 @@ class Record(Stored, frozen=True):
         return self.canary if self.canary is not None and not self.canary.undone else None
 
     def is_rotation_overdue(self, wall_ms: int) -> bool:
-        """Return whether the next step of the rotation is late. It is not while a user's pause holds it back."""
-        if self.rotation is None or self.deleted or (self.canary is not None and self.canary.is_paused):
+        """Return whether the next step of the rotation is late. It is not behind a canary that a user has paused."""
+        if self.rotation is None or self.deleted or (self.trying is not None and self.trying.pause):
             return False
         return self.rotation.is_overdue(self.name, self.attributes, wall_ms)
 

@@ -25,6 +25,7 @@ ROTATION_STATES = {
     "last wave of next": ("canaries", "stage", "last wave"),
     "canary of previous": ("canaries", "stage", "pass", "force"),
     "canary of a written field": ("stage", "write"),
+    "paused canary of a written field": ("stage", "pause"),
 }
 """The actions that take a new generated secret to each state."""
 
@@ -44,8 +45,8 @@ async def enter(store, state):
             assert (await rotate(store)).status == 200
         elif action == "force":
             assert (await rotate(store, force=True)).status == 200
-        elif action == "write":
-            await apply(store, fields=OTHER, canary=True, **RECIPE | {"rotate_every": "7d"})
+        elif action in ("write", "pause"):
+            await apply(store, fields=OTHER, canary=True, pause=action == "pause", **RECIPE | {"rotate_every": "7d"})
         elif action != "canaries":
             await propose(store, commands.Admit, wave=4 if action == "pass" else 3)
 

@@ -1,0 +1,344 @@
+"""How the routes begin, repeat, show and end the pause of a canary."""
+
+from __future__ import annotations
+
+import base64
+
+import pytest
+
+from node.delivery import policy
+from node.model.answers import HIDDEN, Pause
+from node.model.levels import Level
+from node.store.canary import FirstPod
+
+from .backups import filled, other, restored
+from .canary_steps import PATH, admit, canary
+from .rotation_steps import NAME, OTHER, RECIPE, USER, apply
+
+__all__ = ["other"]  # fixtures
+
+pytestmark = pytest.mark.slow
+
+TEAM = "system:serviceaccount:payments:api"
+PODS = [f"api-{number}" for number in range(12)]
+PAUSE = {"canary": True, "pause": True}
+WAYS = ("put", "patch", "apply")
+YEAR_MS = 365 * 86_400_000
+
+
+@pytest.fixture(autouse=True)
+async def settled(api):
+    await api.put(NAME, b"old", grants=["*/*"])
+
+
+@pytest.fixture
+async def paused(api, settled):
+    await write(api, "put", b"new", **PAUSE)
+    await admit(api, 1, pod="payments/api-0")
+
+
+async def write(api, way, value, query="", **more):
+    body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
+    if way == "apply":
+        return await api.call("POST", f"/v1/apply{query}", {"secrets": [{"name": NAME, **body}]})
+    return await api.call(way.upper(), PATH, body)
+
+
+async def resume(api, **more):
+    return await api.call("PATCH", PATH, {"resume": True, **more})
+
+
+def holders(api, value):
+    """Return the pods to which the store delivers this value."""
+    record, now_ms = api.node.store.get(NAME), api.node.clock.wall_ms()
+
+    def delivered(pod):
+        due = policy.version_for(record, "payments", "api", pod, False, now_ms)
+        return None if due.deleted else api.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
+
+    return [pod for pod in PODS if delivered(pod) == {"value": value}]
+
+
+async def metric(api, name):
+    lines = (await api.call("GET", "/metrics")).body.decode().splitlines()
+    return next(float(line.split()[-1]) for line in lines if line.startswith(f"raftsafe_{name} "))
+
+
+# Beginning and ending
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_store_admits_one_pod_until_the_resume(api, audited, way):
+    assert (await write(api, way, b"new", **PAUSE)).status == 200
+    assert audited[-1]["pause"] is True
+    await admit(api, 1, pod="payments/api-0")
+    assert (await canary(api))["pause"] == "paused"
+    assert (await resume(api)).json["version"] == 2
+    assert (await canary(api))["pause"] == "resumed" and holders(api, b"new") == ["api-0"]
+    await admit(api, 3)
+    assert holders(api, b"new") == PODS
+
+
+@pytest.mark.parametrize(
+    "step",
+    [{"wave": 2, "bound": 1 << 31}, {"wave": 3}, {"wave": 1, "account": "payments/api", "restart_stage": "first"}],
+)
+async def test_leader_cannot_widen_a_paused_canary(api, paused, step):
+    before = api.node.store.get(NAME)
+    await admit(api, **step)
+    assert api.node.store.get(NAME) is before
+
+
+async def test_any_number_of_successors_take_the_place_of_the_first_pod(api, paused):
+    for pod in PODS:
+        await admit(api, 1, pod=f"payments/{pod}")
+        assert holders(api, b"new") == [pod]
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_pause_without_a_canary_is_refused(api, way):
+    assert (await write(api, way, b"new", pause=True)).code == "invalid"
+    assert holders(api, b"old") == PODS
+
+
+async def test_promote_and_undo_keep_their_meaning(api, paused):
+    await api.call("POST", f"{PATH}/undo")
+    assert holders(api, b"old") == PODS and "pause" not in await canary(api)
+    assert (await resume(api)).code == "conflict"
+    await write(api, "put", b"new", **PAUSE)
+    await api.call("PATCH", PATH, {"promote": True})
+    assert holders(api, b"new") == PODS
+
+
+@pytest.mark.parametrize("more", [{"promote": True}, {"expires_ms": None}, {"fields": {"value": "MQ=="}}, PAUSE])
+async def test_resume_changes_nothing_else(api, paused, more):
+    assert (await resume(api, **more)).code == "invalid"
+    assert (await canary(api))["pause"] == "paused"
+
+
+async def test_resume_needs_a_paused_canary(api):
+    assert (await resume(api)).code == "conflict"
+    await write(api, "put", b"new", canary=True)
+    assert (await resume(api)).code == "conflict"
+    await write(api, "put", b"newer", **PAUSE)
+    await api.call("DELETE", PATH)
+    assert (await resume(api)).code == "deleted"
+    await api.call("POST", f"{PATH}/undelete")
+    first, retry = [await api.call("PATCH", PATH, {"resume": True}, Idempotency_Key="k") for _ in range(2)]
+    assert first.status == 200 and first.json == retry.json
+    assert (await resume(api)).code == "conflict"
+
+
+@pytest.mark.parametrize("has_applier", [False, True])
+@pytest.mark.parametrize(("method", "path", "body"), [("PATCH", PATH, {"resume": True}), ("POST", f"{PATH}/undo", {})])
+async def test_verdict_applies_only_to_the_version_that_was_checked(api, has_applier, method, path, body):
+    if has_applier:
+        await api.call("PATCH", PATH, {"applier": "payments/applier"})
+    for value in (b"checked", b"unchecked"):
+        await write(api, "put", value, **PAUSE)
+    before = api.node.store.get(NAME)
+    assert (await api.call(method, path, body | {"if_version": 2})).code == "conflict"
+    assert api.node.store.get(NAME) is before
+    assert (await api.call(method, path, body | {"if_version": 3})).status == 200
+    assert (await canary(api)).get("pause") != "paused"
+
+
+# Rights and audit
+
+
+@pytest.mark.parametrize("verb", ["get", "create", "update", "delete"])
+async def test_resume_needs_the_rights_of_promote(api, paused, verb):
+    api.node.authorizer.rights[TEAM] = {(verb, "safesecrets", "payments", "*")}
+    results = []
+    for body in ({"resume": True}, {"promote": True}):
+        api.node.authorizer.asked.clear()
+        answer = await api.call("PATCH", PATH, body, token="workload-token")
+        results.append((answer.status, list(api.node.authorizer.asked)))
+    assert results[0] == results[1] and results[0][0] == (200 if verb == "update" else 403)
+
+
+async def test_resume_is_audited_even_if_it_is_rejected(api, paused, audited):
+    await resume(api, if_version=1)
+    await resume(api)
+    lines = [(line["event"], line["secret"], line["result"], line["resumed"], line["version"]) for line in audited[-2:]]
+    assert lines == [("admin.secret.patch", NAME, "conflict", True, None), ("admin.secret.patch", NAME, "ok", True, 2)]
+
+
+async def test_pods_of_other_namespaces_are_hidden_only_from_a_team(api, paused):
+    """Those pods are connected to other nodes, and have passed, so nothing else in the response names them."""
+    object.__setattr__(
+        api.node.services, "canary_pause", lambda record: Pause(pods=("bank/vault-0", "payments/api-0"), complete=True)
+    )
+    api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
+    answer = await api.call("GET", f"{PATH}/rollout", token="workload-token")
+    assert [pod.partition("/")[0] for pod in answer.json["pause"]["pods"]] == [HIDDEN, "payments"]
+    assert b"vault" not in answer.body
+    assert (await api.call("GET", f"{PATH}/rollout")).json["pause"]["pods"] == ["bank/vault-0", "payments/api-0"]
+
+
+async def test_pod_that_awaits_a_restart_is_hidden_from_a_team(api, paused):
+    await admit(api, 1, first_pods=(FirstPod("bank/Deployment/vault", "bank/teller", 1, evict="vault-0"),))
+    api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
+    assert (await canary(api))["first_pods"][0]["restart"] == "vault-0"
+    assert b"vault" not in (await api.call("GET", PATH, token="workload-token")).body
+
+
+# A store that cannot pause
+
+
+@pytest.mark.level(Level.FIRST_PODS)
+@pytest.mark.parametrize("state", ["another value", "the settled value", "the value on trial", "purged"])
+@pytest.mark.parametrize("way", [*WAYS, "dry run"])
+async def test_store_that_cannot_pause_refuses_the_write(api, way, state):
+    if state == "the value on trial":
+        await write(api, "put", b"new", canary=True)
+    elif state == "purged":
+        await api.call("POST", f"{PATH}/purge")
+    before, value = api.node.store.get(NAME), b"old" if state == "the settled value" else b"new"
+    way, query = ("apply", "?dry_run=true") if way == "dry run" else (way, "")
+    answer = await write(api, way, value, query, **PAUSE)
+    assert answer.status == 503 and "level 14" in answer.json["detail"]
+    assert api.node.store.get(NAME) is before
+    await api.node.raft.raise_level()
+    assert (await write(api, "put", value, **PAUSE)).status == 200
+
+
+@pytest.mark.level(Level.FIRST_PODS)
+async def test_store_that_cannot_pause_stores_no_secret_of_the_same_file(api):
+    secrets = [{"name": "payments/other", "fields": USER}, {"name": NAME, "fields": USER, **PAUSE}]
+    assert (await api.call("POST", "/v1/apply", {"secrets": secrets})).status == 503
+    assert api.node.store.get("payments/other") is None
+    assert (await resume(api)).status == 503
+
+
+# Repeats and joins
+
+
+@pytest.mark.parametrize("options", [PAUSE, {"canary": True}], ids=["with a pause", "without"])
+@pytest.mark.parametrize("way", WAYS)
+async def test_repeat_of_a_paused_value_changes_nothing(api, paused, way, options):
+    before = api.node.store.get(NAME)
+    assert (await write(api, way, b"new", **options)).status == 200
+    assert api.node.store.get(NAME) is before
+
+
+@pytest.mark.parametrize("wave", [1, 2, 3])
+@pytest.mark.parametrize("way", WAYS)
+async def test_repeat_of_a_resumed_value_does_not_pause_it_again(api, paused, way, wave):
+    await resume(api)
+    if wave > 1:
+        await admit(api, wave)
+    before = api.node.store.get(NAME)
+    assert (await write(api, way, b"new", **PAUSE)).status == 200
+    assert api.node.store.get(NAME) is before
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_repeat_pauses_a_canary_that_had_no_pause(api, way):
+    await write(api, "put", b"new", canary=True)
+    await admit(api, 1, pod="payments/api-0")
+    await write(api, way, b"new", **PAUSE)
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"new") == ["api-0"]
+
+
+@pytest.mark.parametrize("value", [b"new", b"newer"])
+@pytest.mark.parametrize("way", WAYS)
+async def test_pause_never_takes_over_the_many_pods_of_a_canary(api, way, value):
+    await write(api, "put", b"new", canary=True)
+    await admit(api, 2, bound=1 << 31)
+    before, answer = api.node.store.get(NAME), await write(api, way, value, **PAUSE)
+    if way == "patch":  # it would be undone together with the running canary, so it cannot begin again
+        assert answer.code == "conflict" and api.node.store.get(NAME) is before
+    else:
+        assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_repeat_of_the_settled_value_pauses_nothing(api, way):
+    assert (await write(api, way, b"old", **PAUSE)).status == 200
+    assert await canary(api) is None
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_undone_value_is_paused_again(api, paused, way):
+    await api.call("POST", f"{PATH}/undo")
+    await write(api, way, b"new", **PAUSE)
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS
+
+
+@pytest.mark.parametrize("options", [{}, {"canary": True}, PAUSE])
+async def test_patch_joins_a_pause_without_ending_it(api, paused, options):
+    await write(api, "patch", b"newer", **options)
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"newer") == ["api-0"]
+
+
+async def test_patch_with_a_pause_needs_its_own_resume(api, paused):
+    await resume(api)
+    await write(api, "patch", b"newer", **PAUSE)
+    assert (await canary(api))["pause"] == "paused"
+
+
+# Metrics and rotations
+
+
+async def test_metric_counts_the_canaries_that_wait_for_a_resume(api, paused):
+    counts = [await metric(api, "canaries_paused")]
+    for method, path, body in (("DELETE", "", None), ("POST", "/undelete", None), ("PATCH", "", {"resume": True})):
+        await api.call(method, PATH + path, body)
+        counts.append(await metric(api, "canaries_paused"))
+    await write(api, "put", b"newer", **PAUSE)
+    await api.call("POST", f"{PATH}/undo")
+    assert [*counts, await metric(api, "canaries_paused")] == [1, 0, 1, 0, 0]
+
+
+async def test_rotation_that_a_pause_holds_back_is_not_overdue(api):
+    async def is_overdue():
+        shown = (await api.call("GET", PATH)).json["rotation"]["overdue"]
+        assert await metric(api, 'rotations{state="overdue"}') == shown
+        return shown
+
+    await apply(api, fields=USER, **RECIPE)
+    await apply(api, fields=OTHER, **RECIPE, **PAUSE)
+    later_ms = api.node.clock.wall_ms() + YEAR_MS
+    api.node.clock.wall_ms = lambda: later_ms
+    assert not await is_overdue()
+    await resume(api)
+    assert not await is_overdue(), "the remaining stages can take longer than the alert waits"
+    await admit(api, 4)
+    assert await is_overdue()
+
+
+async def test_rotation_does_not_pause(api):
+    declared = {"fields": USER, "rotate_canary": True, **RECIPE, **PAUSE}
+    await apply(api, **declared)
+    await api.call("PATCH", PATH, {"promote": True})
+    await api.call("POST", f"{PATH}/rotate", {})
+    assert await apply(api, **declared) == "unchanged"
+    shown = await canary(api)
+    assert shown["is_rotation"] and "pause" not in shown
+
+
+# Backups
+
+
+@pytest.mark.parametrize("target", ["an empty store", "a store with another value", "the store after an undo"])
+async def test_restore_gives_a_paused_value_to_no_pod(api, other, paused, target):
+    backup, store = await filled(api), api if target == "the store after an undo" else other
+    if target == "a store with another value":
+        await other.put(NAME, b"other")
+    await api.call("POST", f"{PATH}/undo")
+    await restored(store, backup, replace="true")
+    assert holders(store, b"old") == PODS and (await resume(store)).code == "conflict"
+
+
+async def test_restore_of_a_paused_value_without_a_settled_one_delivers_nothing(api, other, paused):
+    await api.call("DELETE", PATH)
+    await write(api, "put", b"newer", **PAUSE)
+    await restored(other, await filled(api))
+    assert (await other.call("POST", f"{PATH}/undelete")).code == "conflict"
+    assert holders(other, b"newer") == holders(other, b"new") == []
+
+
+async def test_restore_into_the_same_store_keeps_the_pause(api, paused):
+    await restored(api, await filled(api), replace="true")
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"new") == ["api-0"]
