@@ -325,9 +325,27 @@ class NewestStoreMachine(StoreMachine):
         index = self.model.secrets.get(name, {"index": 0})["index"]
         self.run(c.Batch(expect=((name, index),), changes=changes, **common))
 
+    @precondition(filled)
+    @rule(pick=PICKS, t=TIMES)
+    def pause(self, pick: int, t: int) -> None:
+        content = {"fields": (("k", 1),), "generation": 1, "write_id": b"p%d" % len(self.sent), "sealed": b"s"}
+        self.run(c.Put(name=self.name(pick), canary=True, pause=True, **content, **self.common(t)))
+
+    @precondition(filled)
+    @rule(pick=PICKS, t=TIMES, guard=GUARDS)
+    def resume(self, pick: int, t: int, guard: int | None) -> None:
+        name = self.name(pick)
+        self.run(c.Resume(name=name, if_version=self.below(name, guard), **self.common(t)))
+
     @invariant()
     def the_same_as_the_model(self) -> None:
         assert self.store.stored_bytes == sum(record.weight for record in self.store.list(limit=1000))
+
+    @invariant()
+    def a_paused_canary_has_one_pod_at_most(self) -> None:
+        for record in self.store.canaries():
+            if (canary := record.trying) and canary.is_paused:
+                assert (canary.wave, canary.second, canary.third) == (1, 0, 0) and len(canary.pods) <= 1
 
 
 TestStore = pytest.mark.extended(StoreMachine.TestCase)

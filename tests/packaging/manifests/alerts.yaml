@@ -32,6 +32,8 @@ tests:
       - {series: 'raftsafe_audit_dropped_total{namespace="raftsafe", pod="safe-0", to="file"}', values: '0x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="running"}', values: '1x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="undone"}', values: '0x400'}
+      - {series: 'raftsafe_canaries_paused{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
+      - {series: 'raftsafe_canary_waves{namespace="raftsafe", pod="safe-0", wave="1"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="running"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="overdue"}', values: '0x400'}
       - {series: 'raftsafe_logins_at_risk{namespace="raftsafe", pod="safe-0"}', values: '0x400'}

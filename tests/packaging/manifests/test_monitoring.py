@@ -298,3 +298,15 @@ def test_the_first_row_of_the_dashboard_shows_the_current_health(documents, tmp_
     test = {"interval": "1m", "input_series": series, "promql_expr_test": expected}
     (tmp_path / "dashboard.yaml").write_text(yaml.safe_dump({"rule_files": [], "tests": [test]}))
     promtool(tmp_path / "dashboard.yaml")
+
+
+def test_the_dashboard_counts_a_paused_canary_once(documents, tmp_path):
+    name = 'raftsafe_canaries_paused{namespace="raftsafe",pod="safe-%d"}'
+    series = [{"series": name % number, "values": "2x5"} for number in range(3)]
+    (text,) = the(documents, "ConfigMap")["data"].values()
+    targets = [target for panel in json.loads(text)["panels"] for target in panel.get("targets", ())]
+    (query,) = (target["expr"] for target in targets if target.get("legendFormat") == "paused")
+    expected = {"expr": query.replace("$namespace", "raftsafe"), "exp_samples": [{"labels": "{}", "value": 2}]}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [expected | {"eval_time": "5m"}]}
+    (tmp_path / "dashboard.yaml").write_text(yaml.safe_dump({"rule_files": [], "tests": [test]}))
+    promtool(tmp_path / "dashboard.yaml")

@@ -254,6 +254,18 @@ def test_pod_that_waits_for_a_secret_is_reported_with_a_remedy(verdict: dict[str
     assert levels(facts(sidecars=[replace(waits, since_ms=NOW)]), "sidecars") == ["ok"], "it has just come"
 
 
+def test_paused_canary_is_named_with_both_commands_and_is_no_stall() -> None:
+    waiting = {"state": "running", "pause": "paused", "restarting": "shop/web", "since_ms": NOW - 9 * DAY_MS}
+    found = facts(canaries={"shop/db": made(Canary, **waiting)})
+    assert levels(found, "canaries") == ["warn"]
+    for text in ("paused", "9 days ago", "safe rollout resume shop/db", "safe rollout undo shop/db"):
+        assert text in said(found, "canaries")
+    many = facts(canaries={f"shop/{letter}": made(Canary, **waiting) for letter in "abcdefghijkl"})
+    assert "also paused: " in said(many, "canaries")
+    resumed = facts(canaries={"shop/db": made(Canary, state="running", pause="resumed")})
+    assert levels(resumed, "canaries") == ["ok"]
+
+
 def test_running_or_long_undone_canary_gets_no_warning() -> None:
     old, running = made(Canary, **UNDONE | {"since_ms": NOW - 2 * DAY_MS}), made(Canary, state="running")
     found = facts(canaries={"shop/db": old, "shop/key": running})
