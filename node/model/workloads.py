@@ -40,6 +40,19 @@ def not_replaced(name: str, spec: Mapping[str, Any], pods: list[Metadata]) -> tu
     return kept, f"its partition keeps the pods below ordinal {first_replaced}; lower the partition, or delete them"
 
 
+def waits_for_unready_pods(kind: str, spec: Mapping[str, Any]) -> bool:
+    """Return whether one pod that is not Ready stops a workload's update, and the creation of its higher ordinals.
+
+    safe-control does not delete such a pod for a new value, because it may be a database that is recovering.
+    """
+    is_rolling = (spec.get("updateStrategy") or {}).get("type") != "OnDelete"
+    return kind == "StatefulSet" and is_rolling and spec.get("podManagementPolicy") != "Parallel"
+
+
+def delete_command(namespace: str, *pods: str) -> str:
+    return f"kubectl -n {shell.names(namespace)} delete pod {shell.names(*pods)}"
+
+
 def wants_pods(kind: str, workload: Mapping[str, Any]) -> bool:
     """Return whether a Deployment, StatefulSet or DaemonSet is meant to have at least one pod."""
     if kind == "DaemonSet":

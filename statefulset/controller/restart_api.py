@@ -9,7 +9,7 @@ RESTARTED_AT in its pod template, as `kubectl rollout restart` does.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from node.model import kube_paths, restart_rights
@@ -55,6 +55,7 @@ class Namespace:
         self._owners: dict[Workload, Workload] = {}
         listed = api.items(self._pods_path, NAMES_ONLY, labelSelector=INJECTED)
         self.pods: list[Metadata] = [restart_plan.summary(pod["metadata"]) for pod in listed]
+        self.evicted_from: set[Workload] = set()
 
     def workload_of(self, pod: Metadata) -> Workload:
         """Return the pod's controller, or that controller's owner if it is a ReplicaSet with one."""
@@ -72,6 +73,13 @@ class Namespace:
         query = {"labelSelector": INJECTED, "fieldSelector": kube_paths.by_account(account)}
         listed = self._api.items(self._pods_path, NAMES_ONLY, **query)
         return [restart_plan.summary(pod["metadata"]) for pod in listed]
+
+    def readiness(self, workload: Workload) -> Iterator[tuple[Metadata, bool]]:
+        """Read the workload's pods again, and yield each that is not terminating, with whether it is Ready."""
+        for pod in self._api.items(self._pods_path, labelSelector=INJECTED):
+            metadata = restart_plan.summary(pod["metadata"])
+            if not metadata.get("deletionTimestamp") and self.workload_of(metadata) == workload:
+                yield metadata, pod_status.is_ready(pod)
 
     def path(self, workload: Workload) -> str:
         kind, name = workload

@@ -11,9 +11,9 @@ from typing import Any, Final, NamedTuple
 
 from node.model import rolling_update
 from node.model.answers import Sidecar
-from node.model.workloads import not_replaced
+from node.model.workloads import delete_command, not_replaced, waits_for_unready_pods
 from statefulset.controller import restart_plan
-from statefulset.controller.restart_api import Namespace, ObstacleReporter
+from statefulset.controller.restart_api import MAX_PODS_PER_WORKLOAD, Namespace, ObstacleReporter
 from statefulset.controller.restart_foreign import ForeignSteps
 from statefulset.controller.restart_pauses import Pauses, SecretVersion
 from statefulset.controller.restart_plan import Metadata, Workload
@@ -90,6 +90,21 @@ class RestartSteps:
         if kept:
             self.obstacles.report(namespace.name, workload, kept, why)
         return restart_plan.without(pods, kept)
+
+    def report_unready(self, namespace: Namespace, workload: Workload, pods: list[Metadata]) -> None:
+        """Say how to replace those of a StatefulSet's outdated `pods` that keep it from replacing any."""
+        document = self.read(namespace, workload, pods) if pods and workload[0] == "StatefulSet" else None
+        if document is None or not waits_for_unready_pods(workload[0], document["spec"]):
+            return
+        if rolling_update.available(workload[0], document) >= document["spec"].get("replicas", 1):
+            return
+        outdated = {pod["uid"] for pod in pods}
+        unready = [pod for pod, is_ready in namespace.readiness(workload) if pod["uid"] in outdated and not is_ready]
+        for pod in unready[:MAX_PODS_PER_WORKLOAD]:
+            why = "it waits for this pod to be Ready; if the pod needs the new value for that, delete it"
+            self.obstacles.report(
+                namespace.name, workload, [pod], f"{why}: {delete_command(namespace.name, pod['name'])}"
+            )
 
     def restart(
         self,

@@ -33,16 +33,31 @@ class CanaryRestarts:
     ) -> None:
         """Evict and restart what a canary waits for in one namespace. `admitted` has service accounts by namespace."""
         evictions = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
+        awaited = [each for name, each in restart_evictions.awaited_stateful_sets(canary) if name == namespace.name]
         accounts = admitted.get(namespace.name)
         # A version is held, and cannot be tried, until it has been applied to the secret's external system.
-        if not (evictions or accounts) or self._versions.is_held(secret):
+        if not (evictions or awaited or accounts) or self._versions.is_held(secret):
             return
         for first in evictions:
             make_room = self._restart_for_first_pod if first.restart else self._make_room
             make_room(namespace, receipts, first, secret, canary)
+        for workload in awaited:
+            self._report_unready(namespace, receipts, workload, secret, canary)
         if accounts:
             candidates = list(self._candidates(namespace, accounts, receipts, secret, canary))
             self._try_version(namespace, receipts, candidates, secret, canary)
+            for each in candidates:
+                if each.skipped_as != "last":
+                    self._steps.report_unready(namespace, each.workload, list(each.waiting))
+
+    def _report_unready(
+        self, namespace: Namespace, receipts: Receipts, workload: Workload, secret: str, canary: Canary
+    ) -> None:
+        """Report the pods that hold a StatefulSet up, while the replacement of one would become its first pod."""
+        pods = [pod for pod in namespace.pods if restart_plan.controller_of(pod) == workload]
+        reported = (receipts.get(pod["name"]) for pod in pods)
+        if all(each and restart_canary.waits_for(each, secret, canary.version) for each in reported):
+            self._steps.report_unready(namespace, workload, pods)
 
     def _restart_for_first_pod(
         self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary

@@ -94,6 +94,7 @@ class Restarts:
         affected = {receipt.namespace for receipt in receipts if receipt.connected and _may_need_restart(receipt)}
         running = self._versions.refresh()
         affected.update(first.namespace for canary in running.values() for first in restart_evictions.orders(canary))
+        affected.update(name for each in running.values() for name, _ in restart_evictions.awaited_stateful_sets(each))
         if any(canary.is_replacing_pods for canary in running.values()):
             self._steps.note_activity()
         canaries = {name: canary for name, canary in running.items() if canary.restarting}
@@ -114,11 +115,12 @@ class Restarts:
         self._steps.obstacles.refresh()
         for namespace in namespaces:
             connected = by_namespace.get(namespace.name, {})
+            # A pod with an undone version goes first, so that the next canary does not take a good one instead.
+            with this_pass.step(f"restarts in {namespace.name}"):
+                self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected, this_pass)
             for secret, canary in running.items():
                 with this_pass.step(f"the canary of {secret} in {namespace.name}"):
                     self._canaries.follow(namespace, admitted.get(secret, {}), connected, secret, canary)
-            with this_pass.step(f"restarts in {namespace.name}"):
-                self._replace_outdated(namespace, _of_listed_pods(namespace, stranded) | connected, this_pass)
 
     def _replace_outdated(self, namespace: Namespace, receipts: Receipts, this_pass: Pass) -> None:
         """Replace the namespace's pods that started with an undone version, or whose secrets have changed."""
@@ -216,6 +218,8 @@ class Restarts:
         path, now = namespace.path(workload), self._clock()
         rollbacks = self._steps.pauses.admit_rollbacks(path, now, self._versions.rolled_back_in(asking))
         paced |= rollbacks
+        if workload[0] == "StatefulSet" and not rollbacks and self._is_settled(outdated, account):
+            self._steps.report_unready(namespace, workload, outdated.pods)
         if not (rollbacks or self._steps.pauses.is_over(path, now) or self._steps.pauses.may_skip(path, paced)):
             return
         if (document := self._steps.read(namespace, workload, outdated.pods)) is None:
@@ -225,13 +229,14 @@ class Restarts:
         if restart_plan.is_under_way(document["spec"], pods):
             self._unblock_update(namespace, receipts, workload, document, pods if rollbacks else [])
             return
-        # A version is *settled* if a new pod of this service account would get it.
-        if all(
-            self._versions.is_settled(name, version, account) for name, version in (outdated.versions or {}).items()
-        ):
+        if self._is_settled(outdated, account):
             # The value that a rollback replaces may be what keeps the last rolling update from completing.
             cause, is_urgent = "because its secrets have changed", self._steps.pauses.may_skip(path, rollbacks)
             self._steps.restart(namespace, workload, document, pods, paced, cause, changed, urgent=is_urgent)
+
+    def _is_settled(self, outdated: Outdated, account: str) -> bool:
+        """Return whether a new pod of the service account would get the versions that these pods have."""
+        return all(self._versions.is_settled(*version, account) for version in (outdated.versions or {}).items())
 
     def _recover(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: list[Metadata], rejected: Set[str]

@@ -70,6 +70,8 @@ class Workload:
         about = {"name": name, "namespace": self.namespace, "labels": {"raftsafe.io/injected": "true"}}
         about |= {"annotations": found["spec"]["template"]["metadata"]["annotations"], "ownerReferences": [owner]}
         self.cluster.put("", "pods", {"metadata": about, "spec": {"nodeName": "machine"}})
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
+        self.cluster.patch(("", "pods", self.namespace, name), {"status": status}, "status")
         self.tells(name, due)
 
     def tells(self, name: str, due: bool, version: int = 1, **more: Any) -> None:

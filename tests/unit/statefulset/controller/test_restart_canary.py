@@ -351,18 +351,19 @@ def test_ready_pod_that_cannot_render_still_prevents_the_restart(api, server, st
 def test_eviction_that_a_budget_forbids_is_reported_and_repeated(api, server, start_control, put, admit):
     web = Workload(api, server)
     web.create_pod(0, 1, ready=False)
+    web.create_pod(2, 1)
     for name in web.pods():
         api.cluster.patch(("", "pods", "shop", name), {"metadata": {"labels": {"app.kubernetes.io/component": "web"}}})
     put("dHdv", canary=True)
     order_eviction(web, admit)
     start_control().reconcile()
     (event,) = api.cluster.list("", "events", "shop")
-    assert web.pods() == ["web-0", "web-1"] and "disruption budget" in event["message"]
+    assert web.pods() == ["web-0", "web-1", "web-2"] and "disruption budget" in event["message"]
     assert event["message"].endswith("status 429: the budget needs the others")
     web.create_pod(0, 1)
     api.cluster.patch(("", "pods", "shop", "web-1"), {"metadata": {"labels": {"app.kubernetes.io/component": None}}})
     start_control().reconcile()
-    assert web.pods() == ["web-0"]
+    assert web.pods() == ["web-0", "web-2"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
