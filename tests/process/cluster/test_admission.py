@@ -12,17 +12,13 @@ import json
 import os
 import random
 import re
-import shutil
 import ssl
-import subprocess
 
+import httpx
 import pytest
-import trustme
-import urllib3
 from aiohttp import web
 
 from statefulset import manifests
-from statefulset.dev.processes import bound
 from statefulset.injector.patch import InjectorSettings
 from statefulset.injector.policies import PolicyReader
 from statefulset.injector.server import application
@@ -30,14 +26,10 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 
 from ... import waiting
-from ...lab.host import PATH
-from .webhook import listener, serving
+from ..integrations.control_plane import control_plane
+from .webhook import serving
 
-ETCD, API_SERVER = (shutil.which(name, path=PATH) for name in ("etcd", "kube-apiserver"))
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(not (ETCD and API_SERVER), reason="needs etcd and kube-apiserver: run tests/lab/install"),
-]
+pytestmark = pytest.mark.slow
 NAMESPACES = int(os.environ.get("ADMISSION_NAMESPACES", "20"))
 HOOKS = "/apis/admissionregistration.k8s.io/v1"
 INJECT = {"raftsafe.io/inject": "true"}
@@ -45,16 +37,15 @@ SIGNAL = {**INJECT, "raftsafe.io/notify": "signal HUP nginx"}
 
 
 class Cluster:
-    def __init__(self, port, authority):
-        self.url, self.authority = f"https://127.0.0.1:{port}", authority.cert_pem.bytes().decode()
-        self._pool = urllib3.PoolManager(ca_cert_data=self.authority, retries=False, timeout=30)
+    def __init__(self, plane):
+        self._http, self.authority = plane.http, plane.ca_file.read_text()
 
     def request(self, method, path, body=None):
-        return self._pool.request(method, self.url + path, json=body, headers={"Authorization": "Bearer admin"})
+        return self._http.request(method, path, json=body)
 
     def create(self, path, body, method="POST"):
         response = self.request(method, path, body)
-        assert response.status < 300, response.data
+        assert response.is_success, response.text
         return response.json()
 
     def dry_run(self, namespace, spec, annotations):
@@ -62,7 +53,9 @@ class Cluster:
         pod = {"metadata": {"name": "web", "annotations": annotations}, "spec": {**spec, "serviceAccountName": "a"}}
         response = self.request("POST", f"/api/v1/namespaces/{namespace}/pods?dryRun=All", pod)
         said = response.headers.get("Warning", "")
-        return (response.json(), said) if response.status == 201 else (None, f"{said} {response.json()['message']}")
+        return (
+            (response.json(), said) if response.status_code == 201 else (None, f"{said} {response.json()['message']}")
+        )
 
     def workload_warnings(self, kind, namespace, spec, annotations):
         """Creates a workload in a dry run, which has to succeed, and returns its warnings."""
@@ -75,7 +68,7 @@ class Cluster:
             body = {"schedule": "@daily", "jobTemplate": {"spec": body}}
         path = f"/apis/{group}/v1/namespaces/{namespace}/{kind.lower()}s?dryRun=All"
         response = self.request("POST", path, {"metadata": {"name": "web"}, "spec": body})
-        assert response.status == 201, response.data
+        assert response.status_code == 201, response.text
         return response.headers.get("Warning", "")
 
     def policies(self, namespace):
@@ -101,7 +94,7 @@ class Cluster:
         self.create(f"{HOOKS}/{configuration['kind'].lower()}s", configuration)
 
 
-until = functools.partial(waiting.until, seconds=120, pause=0.2, ignore=urllib3.exceptions.HTTPError)
+until = functools.partial(waiting.until, seconds=120, pause=0.2, ignore=httpx.TransportError)
 
 
 def webhook_warnings(header):
@@ -141,36 +134,16 @@ def patching(review, patch):
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory):
-    folder, authority = tmp_path_factory.mktemp("apiserver"), trustme.CA()
-    certificate = authority.issue_cert("127.0.0.1")
-    certificate.private_key_and_cert_chain_pem.write_to_path(folder / "server.pem")
-    (folder / "tokens").write_text(
-        "admin,admin,1,system:masters\ncontrol,system:serviceaccount:raftsafe:safe-control,2\n"
-    )
-    with listener() as one, listener() as two, listener() as three:
-        etcd, peer, port = (each.getsockname()[1] for each in (one, two, three))
-    commands = [
-        f"""{ETCD} --data-dir=etcd --unsafe-no-fsync --listen-client-urls=http://127.0.0.1:{etcd}
-            --advertise-client-urls=http://127.0.0.1:{etcd} --listen-peer-urls=http://127.0.0.1:{peer}""",
-        f"""{API_SERVER} --etcd-servers=http://127.0.0.1:{etcd} --bind-address=127.0.0.1 --secure-port={port}
-            --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24
-            --tls-cert-file=server.pem --tls-private-key-file=server.pem --token-auth-file=tokens
-            --service-account-key-file=server.pem --service-account-signing-key-file=server.pem
-            --service-account-issuer=test --authorization-mode=RBAC --disable-admission-plugins=ServiceAccount""",
-    ]
+    folder = tmp_path_factory.mktemp("apiserver")
     with contextlib.ExitStack() as stack:
-        log = stack.enter_context((folder / "log").open("wb"))
-        for command in commands:
-            process = stack.enter_context(subprocess.Popen(bound(command.split()), cwd=folder, stdout=log, stderr=log))
-            stack.callback(process.kill)
-        cluster = Cluster(port, authority)
-        until(lambda: cluster.request("GET", "/readyz").status == 200)
-        control = Api(Endpoint(cluster.url, lambda: Login("Bearer control"), authority=cluster.authority))
+        plane = stack.enter_context(control_plane(folder, "--disable-admission-plugins=ServiceAccount"))
+        cluster, login = Cluster(plane), Login(f"Bearer {plane.token('raftsafe', 'safe-control')}")
+        control = Api(Endpoint(plane.url, lambda: login, authority=cluster.authority))
         app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(control))
         app.router.add_post("/mesh", mesh)
         app.router.add_post("/deadline", deadline)
         app.router.add_post("/shipper", log_shipper)
-        certificate.configure_cert(context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+        (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
         cluster.webhook = stack.enter_context(serving(app, context))
         stack.enter_context(pytest.MonkeyPatch.context()).setattr("statefulset.injector.policies.TIMEOUT_SECONDS", 20)
         for each in manifests.load():
@@ -247,7 +220,7 @@ def random_namespace(api, dice, name):
     whole = {"min": pick(0.15, 1, 3), "max": pick(0.25, 3, 5), "maxLimitRequestRatio": ratios(0.15)}
     for kind, item in (("Container", container), ("Pod", whole)):
         body = {"metadata": {"name": kind.lower()}, "spec": {"limits": [{"type": kind, **item}]}}
-        if api.request("POST", f"{inside}/limitranges", body).status != 201:  # it contradicts itself
+        if api.request("POST", f"{inside}/limitranges", body).status_code != 201:  # it contradicts itself
             item.clear()
     hard = {f"{kind}.{what}": text for kind in ("requests", "limits") for what, text in pick(0.2, 3, 6).items()}
     if hard:

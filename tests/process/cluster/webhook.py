@@ -10,13 +10,9 @@ import threading
 from aiohttp import web
 
 
-def listener():
-    return socket.create_server(("127.0.0.1", 0))
-
-
 @contextlib.contextmanager
 def serving(app, context):
-    loop, runner, sock = asyncio.new_event_loop(), web.AppRunner(app), listener()
+    loop, runner, sock = asyncio.new_event_loop(), web.AppRunner(app), socket.create_server(("127.0.0.1", 0))
     loop.run_until_complete(runner.setup())
     loop.run_until_complete(web.SockSite(runner, sock, ssl_context=context).start())
     (thread := threading.Thread(target=loop.run_forever)).start()
