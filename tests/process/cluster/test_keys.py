@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import base64
-import itertools
 import json
 import re
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -22,12 +19,12 @@ from node.raft.files import Folder
 from node.raft.wal import Wal
 from node.store.levels import NEWEST
 from node.store.store import Store
-from statefulset.client.errors import ClientError
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.folders import contents
 from .patience import poll
+from .writer import Writer
 
 pytestmark = pytest.mark.slow
 
@@ -41,35 +38,6 @@ def cluster() -> Iterator[DevCluster]:
         yield made
 
 
-class Writer:
-    """Puts one value after the other; `last` is the newest that was acknowledged."""
-
-    def __init__(self, cluster: DevCluster) -> None:
-        self._client = cluster.client(30.0)
-        self._stop = threading.Event()
-        self.last = 0
-        self.errors: list[str] = []
-        self._thread = threading.Thread(target=self._run)
-        self._thread.start()
-
-    def _run(self) -> None:
-        for number in itertools.count(1):
-            if self._stop.is_set():
-                return
-            value = base64.b64encode(b"%d" % number).decode()
-            try:
-                self._client.change("PUT", "/v1/secrets/demo/busy", body={"fields": {"value": value}})
-                self.last = number
-            except ClientError as error:
-                self.errors.append(str(error))
-
-    def end(self) -> int:
-        self._stop.set()
-        self._thread.join()
-        assert self.errors == []
-        return self.last
-
-
 def rings(cluster: DevCluster) -> dict[str, Any]:
     return {ring["kind"]: ring for ring in json.loads(cluster.safe("keys", "status", "--json").out)["keys"]}
 
@@ -81,8 +49,9 @@ def test_it_waits_for_all_nodes_to_know_how(cluster: DevCluster) -> None:
     assert (cluster.folders.identity / "root.key").read_bytes().hex() not in text
 
 
-def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster) -> None:
-    web, before, writer = cluster.workloads["web"], rings(cluster), Writer(cluster)
+def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster, request: pytest.FixtureRequest) -> None:
+    web, before, writer = cluster.workloads["web"], rings(cluster), Writer(cluster, "demo/busy", timeout=30.0)
+    request.addfinalizer(writer.stop)
     assert cluster.safe("put", "demo/kept", "--for", "demo/web", stdin=b"kept").code == 0
     for kind in KINDS:
         begun = cluster.safe("keys", "rotate", kind, "--no-wait")
@@ -97,12 +66,13 @@ def test_all_keys_are_turned_while_a_node_dies(cluster: DevCluster) -> None:
             assert "old sealing keys are kept" in cluster.safe("keys", "retire", kind).err
         else:
             assert poll(lambda kind=kind: cluster.safe("keys", "retire", kind).code == 0)
-    last = writer.end()
+    writer.stop()
+    assert writer.errors == []
     cluster.kill_all()
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
     assert {kind for kind, ring in rings(cluster).items() if ring["older"]} == {"sealing"}
-    assert cluster.safe("get", "demo/busy", "--reveal").out == str(last)
+    assert cluster.safe("get", "demo/busy", "--reveal").out == writer.acknowledged["demo/busy"].decode()
     # A sidecar that was there all the time goes on.
     assert Path(web.mount, "kept").read_bytes() == b"kept"
     assert cluster.safe("put", "demo/kept", stdin=b"new").code == 0
