@@ -2,8 +2,8 @@
 
 Parts start in dependency order and stop in reverse. If a background task or Raft fails, the process ends.
 
-The store's *level* is the version of its storage format. The *data keys* encrypt the values, and are stored in the log,
-wrapped by the *root key* of the node's identity. The *hub* decides which sidecar gets which change.
+The *data keys* encrypt the values, and are stored in the log, wrapped by the *root key* of the node's identity. The
+*hub* decides which sidecar gets which change.
 """
 
 from __future__ import annotations

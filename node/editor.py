@@ -1,13 +1,12 @@
 """Builds the commands that edit a stored secret, as node/store/rules.py prescribes.
 
-During a canary, a secret has two versions in use: the *trial* version in some pods, and the *settled* one in the
-others. A caller describes its edit for one version at a time. Only this module decides which versions get it, so that
-the fields, attributes and rotation of every new version come from one older version.
+During a canary, a secret has two versions in use. A caller describes its edit for one version at a time. Only this
+module decides which versions get it, so that the fields, attributes and rotation of every new version come from one
+older version.
 
 The rules give a running canary a *fate*: an edit *joins* it if only the trial version gets the edit, and it is
-*continued* if both versions do. An *applier* is the workload that must confirm a new value, for example by setting it
-in a database, before other pods get it. The *released* version is the one that those other pods have. With an
-applier, every version that is built here goes on accepting the *logins* that pods use (node/store/overlap.py).
+*continued* if both versions do. With an applier, every version that is built here goes on accepting the *logins* that
+pods use (node/store/overlap.py).
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ it has "ok", and on failure "code", "message" and "hint". Values are encrypted b
 
 *Pacing* (node.api.pacing) makes a busy namespace wait in a queue while other namespaces make changes. A namespace's
 *window* (node.api.window) limits how many of its changes are in flight. A caller's *team* is the namespace of its
-service account, or the user alone. The store's *level* is the version of its storage format; the store applies only the
-rules of that level, so this module makes the checks that older levels lack.
+service account, or the user alone. The store applies only the rules of its level, so this module makes the checks that
+older levels lack.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 The store cannot compare encrypted values, so the node that proposes a write does it. This module sees no value either:
 `is_same` tells it whether two versions have the same fields.
 
-The *settled* version is the one that pods outside a canary have. The *way back* is the last different value before it.
+The *way back* is the last different value before the settled version.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Handles the routes that write, delete, roll back or grant one secret. None of them returns a value.
 
-Checks that depend on stored data are made by the store, in log order. An *applier* is the workload that must confirm a
-new value before other pods get it, and with *overlap* the old value stays valid beside the new one.
+Checks that depend on stored data are made by the store, in log order.
 
-The store's *level* is the version of its storage format. `store.answered(rid)` is the result of an earlier attempt of
-the same request, or None if the store has seen none.
+`store.answered(rid)` is the result of an earlier attempt of the same request, or None if the store has seen none.
 """
 
 from __future__ import annotations

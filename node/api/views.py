@@ -1,8 +1,7 @@
 """Converts the store's records to API responses. These hold only metadata, never a value or its ciphertext.
 
-An *applier* is the workload that must confirm a new version before other pods get it. A rotation goes through *steps*:
-NEXT delivers the new value before it becomes current, PREVIOUS keeps the old value for a time afterwards, and CLEANUP
-keeps the other value of a cancelled rotation for that time.
+A rotation goes through *steps*: NEXT delivers the new value before it becomes current, PREVIOUS keeps the old value for
+a time afterwards, and CLEANUP keeps the other value of a cancelled rotation for that time.
 """
 
 from __future__ import annotations

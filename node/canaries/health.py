@@ -4,9 +4,8 @@ A pod that was Ready must stay Ready and restart no container. A pod that starte
 without a crash. No other pod can fail the canary, and neither can one that is terminating, Pending, or on a NotReady
 Kubernetes node.
 
-A version is on trial while a canary gives it to more and more pods, in waves. A pod either reads its files while it
-runs, or reads the secret only at startup. A pod's baseline is its status from before it got the version. `verify` is an
-optional check of the application that the sidecar runs.
+A pod either reads its files while it runs, or reads the secret only at startup. A pod's baseline is its status from
+before it got the version. `verify` is an optional check of the application that the sidecar runs.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 A command that breaks a limit cannot be encoded, so the log holds no command that every node would refuse. Checks that
 depend on stored data are in transitions.py.
 
-A field that is marked `since(LEVEL)` exists from that storage level (levels.py). A canary is a new version that a few
-pods try first; that version is "on trial", and the other pods keep the "settled" one. An applier is the workload that
-makes another system accept each new version.
+A field that is marked `since(LEVEL)` exists from that storage level (levels.py).
 """
 
 from __future__ import annotations

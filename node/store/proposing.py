@@ -1,8 +1,7 @@
 """Checks and adjusts a command against the node's local state before it is proposed. Nothing here is replicated.
 
-A canary is a new version that a few pods try first. That version is "on trial", and the other pods keep the "settled"
-one. `Record.trying` is the running canary, or None, and has the attributes of the settled version. MARKS and
-CHANGE_RULES are storage levels, which are versions of the stored format and of the rules (levels.py).
+`Record.trying` is the running canary, or None, and has the attributes of the settled version. MARKS and CHANGE_RULES
+are storage levels, which are versions of the stored format and of the rules (levels.py).
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ During a canary, the newest version is "on trial", and pods outside the canary k
 has an applier, applications keep the "released" version until the applier has confirmed a newer one. A "mark" records
 how a version ended. A "weight" is the number of bytes that count against `Limits.stored_bytes`.
 
-An applier is the workload that makes another system accept each new version. A "recipe" holds the rotation settings of
-a version. A field that is marked `since(LEVEL)` is stored only from that storage level (levels.py).
+A "recipe" holds the rotation settings of a version. A field that is marked `since(LEVEL)` is stored only from that
+storage level (levels.py).
 
 docs/internals/delivery.md#the-views-of-a-record relates `settled`, `released`, `for_applier` and the other views.
 """

@@ -11,9 +11,8 @@ level, the release and the columns. A missing column takes the default of Record
 A snapshot comes from a disk or from a peer of another release. Anything incomplete or malformed in it is Fatal, because
 a state that is wrong on one node would stay wrong.
 
-A level is a version of the stored format (levels.py). A column is a stored field, with each attribute of a secret as a
-column of its own. A tombstone is the last version number of a purged secret, and the floor is the highest version of
-any tombstone that was dropped.
+A column is a stored field, with each attribute of a secret as a column of its own. A tombstone is the last version
+number of a purged secret, and the floor is the highest version of any tombstone that was dropped.
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 The write has already succeeded, so a check that fails or takes too long causes only a warning.
 
-A *canary* gives a new value to a few pods first. Pods that reload the secret get it in *waves*. For pods that read it
-only at startup, safe-control replaces them. `HIDDEN` replaces the namespace of a pod that the user may not see.
+`HIDDEN` replaces the namespace of a pod that the user may not see.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 A secret may have no Kubernetes object, so the Events go to the first pod that tried the version. If there is no such
 pod, they refer to the secret's SafeSecret, whether or not that exists.
 
-A *canary* gives a new version of a secret to a growing share of its pods, in *waves*. It is *undone* if the pods are
-returned to the previous version. Each wave, and the undoing, is a *step*. A version is *untried* if its canary ended
-without any pod trying it.
+Each wave of a canary, and its undoing, is a *step*.
 
 The store is polled, so a step shorter than 5 s may be only in the audit log.
 """

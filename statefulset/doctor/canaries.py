@@ -1,4 +1,4 @@
-"""Checks the canaries. One tries a new version on some pods first, and is *undone* if they fail with it."""
+"""Checks the canaries. Pure."""
 
 from __future__ import annotations
 
