@@ -23,6 +23,6 @@ def test_every_example_uses_the_fields_that_the_first_put_creates() -> None:
 
 def test_the_request_of_the_api_page_stores_the_value_that_the_page_names() -> None:
     page = (ROOT / "docs/reference/api.md").read_text("utf-8")
-    (body,) = re.findall(r"-X PUT --json '(.*)'", page)
+    (body,) = re.findall(r" -d '(.*)'", page)
     (value,) = re.findall(r"this writes `(\w+)`", page)
     assert msgspec.json.decode(body, type=requests.Put).fields == {"value": value.encode()}
