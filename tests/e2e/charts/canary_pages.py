@@ -105,11 +105,12 @@ class Reader:
         with repeating(look, 1):
             self.type(put)
             printed = self.type(check)
+            (first,) = re.findall(r"^checking \S+/(\S+)", printed, re.MULTILINE)
+            self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
             after = self.wait_for_replicas()
         require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()
-        require(len(removed) == 1, f"these new pods were removed again: {removed}")
-        (first,) = removed
+        require(removed == {first}, f"these new pods were removed again: {removed}")
         require(f"undone: {self.namespace.name}/{first}: " in printed, f"the undo does not name {first}")
         require("failed the check" in printed, "something other than the check has undone the key")
 
