@@ -59,7 +59,7 @@ class Pipeline(Shop):
         for driver in self.drivers.values():
             driver._checker = TrialChecker(plaintext)
 
-    def put(self, value: bytes, canary: bool = False) -> None:
+    def put(self, value: bytes, canary: bool = False, pause: bool = False) -> None:
         fields = {"EXTRA": "new", "KEY": "old"} if canary else {"KEY": "old"}
         sealed, sizes = json.dumps(fields).encode(), tuple((field, 3) for field in fields)
         self.do(
@@ -67,6 +67,7 @@ class Pipeline(Shop):
             name=NAME,
             grants=self.grants,
             canary=canary,
+            pause=pause,
             fields=sizes,
             generation=1,
             write_id=sealed,
