@@ -110,7 +110,12 @@ class PodFilter:
 
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
         """Return the workloads, with pseudonyms for those that are hidden."""
-        return tuple(replace(entry, workload=self._pod_name(secret, entry.workload)) for entry in workloads)
+        return tuple(
+            replace(entry, workload=self._pod_name(secret, entry.workload), blocking_pods=())
+            if self._hides(secret, entry.namespace)
+            else entry
+            for entry in workloads
+        )
 
     def pause(self, secret: str, pause: Pause) -> Pause:
         """Return the pods of a pause, with pseudonyms for those that are hidden."""

@@ -10,6 +10,7 @@ store continues from the last one.
     trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
     startup.py    decides the last stage, for pods that read at startup, with first_pods.py and updates.py
     _pause.py     keeps a paused canary at its first pods
+    _suspects.py  finds what else may have caused the failure for which a version is undone
     cut_off.py    holds a canary for a pod without a connection; podless.py finds workloads whose pod is to come
     consumers.py  tells users how the workloads of a secret are configured
 """

@@ -16,19 +16,20 @@ from msgspec.structs import replace
 
 from node.canaries._bystanders import is_bystander
 from node.canaries.cut_off import must_connect
-from node.canaries.health import STATUS_DELAY_SECONDS
+from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
-from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
+from node.canaries.updates import is_unready
+from node.canaries.workloads import MAX_WORKLOADS, Document, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
-from node.model import cut_off, kube_paths, pods
+from node.model import cut_off, kube_paths, pods, rolling_update
 from node.model._timestamps import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
 from node.model.levels import Level
-from node.model.workloads import wants_pods
+from node.model.workloads import waits_for_unready_pods, wants_pods
 from node.rotations.census import Census, Pod, list_objects, probes_of, reading_of, scopes
 from node.store.records import Record
 from node.tokens.kube_api import ApiUnavailable, KubeApi
@@ -107,6 +108,8 @@ class ConsumerFinder:
                 serviceaccount=pod.serviceaccount,
                 probe_seconds=self._probe_seconds(pod),
                 if_disconnected=causes.get(pod.full_name, ""),
+                blocks_update=_blocks_update(pod, documents.get(pod.group)),
+                needs_min_ready=_needs_min_ready(pod, documents.get(pod.group)),
             )
             for pod in listed
         ]
@@ -183,6 +186,16 @@ class ConsumerFinder:
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
             return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"], is_wanting)
         return None
+
+
+def _blocks_update(pod: Pod, workload: Document | None) -> bool:
+    return workload is not None and is_unready(pod) and waits_for_unready_pods(pod.kind, workload["spec"])
+
+
+def _needs_min_ready(pod: Pod, workload: Document | None) -> bool:
+    if workload is None or rolling_update.first_step(pod.kind, workload).stops_all:
+        return False
+    return bool((workload["spec"].get("minReadySeconds") or 0) < OBSERVATION_SECONDS)
 
 
 def _creation(account: Mapping[str, Any]) -> tuple[str, int]:

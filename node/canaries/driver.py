@@ -35,6 +35,7 @@ from node.model.answers import CanaryWorkload, Pause, Standing
 from node.model.field_changes import FieldChanges
 from node.model.levels import Level
 from node.raft.node import RaftNode
+from node.rotations.census import Pod
 from node.staleness import current_members
 from node.store import commands
 from node.store.canary import FirstPod, Wave
@@ -65,6 +66,7 @@ FIRST_REPORT_DELAY_SECONDS: Final = 20.0
 NODE_AWAY_SECONDS: Final = 10.0
 """The time for the pods of a disconnected or stale store node to move to another one."""
 _MAX_REMEMBERED_PASSES: Final = 1000
+_MAX_SUSPECTED_SECRETS: Final = 1000
 _NO_PODS: Final = Listing(error="there is no API server")
 
 
@@ -289,7 +291,7 @@ class CanaryDriver:
         restarts, together = self._store.level >= Level.APPLICATIONS, self._store.level >= Level.EVIDENCE
         has_first_pods = self._store.level >= Level.FIRST_PODS
         replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
-        return trial.decide(
+        step = trial.decide(
             record,
             reports,
             pods,
@@ -300,6 +302,13 @@ class CanaryDriver:
             changes=self._changes.get(record.name),
             connected=connected,
         )
+        return trial.with_suspects(record, step, pods, self._secrets_of) if isinstance(step, Rollback) else step
+
+    def _secrets_of(self, pod: Pod) -> list[Record]:
+        """Return the secrets that a pod names, and the first ones of its namespace."""
+        named = pod.variables.union(*(sidecar.named for sidecar in pod.sidecars))
+        own = self._store.list(pod.namespace, limit=_MAX_SUSPECTED_SECRETS)
+        return [*own, *filter(None, map(self._store.get, named))]
 
     async def _advance(
         self, record: Record, reports: dict[str, CanaryReport | None], connected: set[bytes] | None, defect: str

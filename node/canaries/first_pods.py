@@ -22,7 +22,7 @@ from node.canaries.health import HolderState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import MIN_READY_PODS, Replicas
-from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_leaving, is_pending
+from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_leaving, is_pending, is_unready
 from node.rotations.census import Pod
 from node.store.canary import FirstPod
 
@@ -65,6 +65,22 @@ class WorkloadView:
         with_previous = [pod for pod in self.pods if pod.uid in self.connected and pod.uid not in self.states]
         working = {pod.revision for pod in self.ready if pod.uid not in self.states}
         return [pod for pod in with_previous if pod.revision not in working and self.readers.may_lack_field(pod)]
+
+    @property
+    def blocking(self) -> list[Pod]:
+        """The pods with the previous version that a StatefulSet waits for, and that only a user may delete."""
+        if self.replicas is not None and self.replicas.is_unordered:
+            return []
+        unready = [pod for pod in self.pods if pod.kind == "StatefulSet" and is_unready(pod)]
+        with_previous = [pod for pod in unready if pod.uid in self.connected and pod.uid not in self.states]
+        return [pod for pod in with_previous if pod not in self.stuck]
+
+    @property
+    def replaceable(self) -> list[Pod]:
+        """The Ready pods that would come back. A StatefulSet creates no pod above the ordinal of a blocking one."""
+        lowest = max(map(_eviction_order, self.blocking), default=None)
+        pods = [pod for pod in self.ready if pod.uid not in self.kept]
+        return pods if lowest is None else [pod for pod in pods if _eviction_order(pod) > lowest]
 
     def pod(self, uid: str) -> Pod | None:
         return next((pod for pod in self.pods if pod.uid == uid), None)
@@ -130,7 +146,8 @@ class FirstPodWatch:
         return first if isinstance(result, Rollback) else result
 
     def _idle_seconds(self, first: FirstPod, view: WorkloadView, now: float) -> float:
-        progress = first, {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
+        pods = {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
+        progress = first, pods, bool(first.is_vacant and view.blocking)
         if progress != self._progress:
             self._progress, self._progress_at = progress, now
         return now - self._progress_at
@@ -175,12 +192,13 @@ class FirstPodWatch:
     def _make_room(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Name the pod to evict. A second one is named only after the workload has replaced the last."""
         may_evict = view.is_calm or (not first.steps and idle_seconds >= CALM_SECONDS)
-        replaceable = [pod for pod in view.ready if pod.uid not in view.kept]
-        if candidates := view.stuck or (replaceable if may_evict and view.can_spare_pod else []):
+        if candidates := view.stuck or (view.replaceable if may_evict and view.can_spare_pod else []):
             pod = min(candidates, key=_eviction_order)
             return first._replace(evict=pod.name, evict_uid=pod.uid, steps=first.steps + 1)
         if view.replicas is not None and view.replicas.obstacle is not None:
             return first._replace(evict="", evict_uid="", outcome="dropped")
+        if view.blocking and (first.steps or view.can_spare_pod):
+            return first  # it could not restart either, and the replacement of such a pod fills the vacancy
         if not first.steps:
             has_nothing_to_lose = view.is_calm and not view.ready
             is_hopeless = has_nothing_to_lose or idle_seconds >= UNSCHEDULED_SECONDS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from node.canaries.workloads import WORKLOADS_PER_PAGE, Document
@@ -12,6 +12,7 @@ from node.clock import Clock
 from node.model import kube_paths, rolling_update, weight
 from node.model.evidence import NoFirstPod
 from node.model.labels import selects
+from node.model.workloads import waits_for_unready_pods
 from node.rotations.census import scopes
 from node.rotations.object_list import ObjectList, Turns
 from node.rotations.shared_lists import SharedLists
@@ -32,6 +33,8 @@ class Replicas:
     """Why no pod can go first, however long the canary waits."""
     has_budget: bool = True
     """Its disruption budgets allow an eviction at the moment."""
+    is_unordered: bool = False
+    """It is a StatefulSet that does not wait for its unready pods."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +83,9 @@ class ReplicaReader:
             budgets = await self._budgets.items([namespace for namespace, _ in namespaces])
             for name in permitted:
                 found[name] = _within_budgets(from_spec[name].desired, _budgets_of(name, documents[name], budgets))
+        for name in found.keys() & documents.keys():
+            if "/StatefulSet/" in name and not waits_for_unready_pods("StatefulSet", documents[name]["spec"]):
+                found[name] = replace(found[name], is_unordered=True)
         return found
 
     def _new_list(self, namespace: str) -> ObjectList[_Budget]:

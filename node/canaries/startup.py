@@ -8,6 +8,8 @@
 The canary ends when each workload has passed or was skipped (updates.py). A pod can name any owner, so a workload's
 name never gives the version to a pod that lacks a grant.
 
+A StatefulSet replaces no pod while one is not Ready. The canary names that pod, and is not undone for the wait.
+
 A paused canary takes only step 1. If no other pod can try the version, it restarts one workload to get a first pod,
 and that workload's other new pods get the previous version.
 
@@ -38,6 +40,8 @@ from sidecar.wire import names
 
 RECOVERY_SECONDS: Final = 60.0
 """How long the canary waits for an unhealthy workload, which may just be recovering from the last undone version."""
+MAX_BLOCKING_PODS: Final = 10
+"""How many of the pods that a StatefulSet waits for are named."""
 _WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
 
 
@@ -174,6 +178,15 @@ class StartupStage:
         phases = {name: self._watches[name].phase for name in awaited if name in self._watches}
         return phases | dict.fromkeys(canary.last, Phase.LAST)
 
+    def blocking_pods(self, canary: Canary) -> dict[str, tuple[str, ...]]:
+        """Return the pods that hold each StatefulSet up, if a replacement of them would get the version."""
+        vacant = {first.workload for first in canary.first_pods if first.is_vacant}
+        admitted = {name for name in self._views if canary.restarts(self.updates[name].account)} - set(canary.last)
+        blocking = {name: view.blocking for name, view in self._views.items() if name in vacant or name in admitted}
+        return {
+            name: tuple(sorted(pod.name for pod in pods)[:MAX_BLOCKING_PODS]) for name, pods in blocking.items() if pods
+        }
+
     def advance_first_pods(self, canary: Canary, excused: Set[str], now: float) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
         advanced, excused = [], excused | self._giving_way()
@@ -304,7 +317,8 @@ class StartupStage:
             for name, update in unfinished.items()
             if canary.restarts(update.account) and name not in canary.last
         }
-        progress = canary.accounts, canary.restart_stage, canary.first_pods, bool(error), admitted
+        blocked = self.blocking_pods(canary).keys()
+        progress = canary.accounts, canary.restart_stage, canary.first_pods, bool(error), admitted, blocked
         if progress != self._progress:
             self._progress, self._progress_at = progress, now
         is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS
@@ -312,6 +326,8 @@ class StartupStage:
             return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None
         if not all(first.outcome for first in canary.first_pods):
             return None
+        if blocked and blocked >= admitted.keys():  # the wait for a user is no reason to undo
+            is_overdue = False
         if not canary.accounts and (step := self._open_vacancies(canary, excused)):
             return step
         if canary.last and not any(unfinished[name].has_old_pods for name in admitted):

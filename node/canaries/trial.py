@@ -12,12 +12,13 @@ not name the secret cannot (_bystanders.py). A paused canary stops at its first 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import Final
 
 from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries._pause import PausedWave
+from node.canaries._suspects import Suspects
 from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import HolderState, Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
@@ -37,6 +38,7 @@ from sidecar.wire.reasons import is_absence
 
 FIRST_LIST_SECONDS: Final = 3.0
 """How long the choice of the first pod waits for the first list of pods."""
+_BEFORE_NEW_PODS: Final = (Phase.NOT_RESTARTED, Phase.NOT_EVICTED, Phase.UPDATING)
 
 Step = Admission | WorkloadStep | Rollback
 
@@ -63,7 +65,7 @@ class Trial:
         """Forget what was observed of the previous version. `put_index` is the log index of the write on trial."""
         self._put_index, self._began = put_index, now
         self._health, self._startup, self._unhealthy = PodHealth(), StartupStage(), AlreadyUnhealthy(skipped)
-        self._cut_off, self._bystanders = CutOffPods(), Bystanders()
+        self._cut_off, self._bystanders, self._suspects = CutOffPods(), Bystanders(), Suspects()
         self._unawaited: list[Pod] = []
         """The bystanders that the canary does not wait for."""
         self._tried = self._excuses = False
@@ -219,6 +221,15 @@ class Trial:
         step = self._progress.decide(record, by_node, now, evidence)
         return None if self._cut_off.holds_waves(record, list(filter(None, by_node.values()))) else step
 
+    def with_suspects(
+        self, record: Record, undo: Rollback, pods: Listing, secrets_of: Callable[[Pod], Iterable[Record]]
+    ) -> Rollback:
+        """Add the other suspects to an undo. Its reason begins with the pod that has failed, if there is one."""
+        blamed = undo.why.partition(" ")[0].rstrip(":,")
+        if (pod := next((pod for pod in pods.pods if pod.full_name == blamed), None)) is None:
+            return undo
+        return Rollback("; ".join([undo.why, *self._suspects.describe(record, pod, secrets_of(pod))]))
+
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the first few workloads that the canary waited for at the last decision."""
         canary = record.trying
@@ -232,11 +243,15 @@ class Trial:
             if is_last_hope or (name in unfinished and canary.restarts(update.account)):
                 phases[name] = update.phase
         phases |= self._startup.waiting_for(canary)
+        blocking = self._startup.blocking_pods(canary)
+        phases |= {name: Phase.STALLED for name in blocking if phases.get(name) in _BEFORE_NEW_PODS}
         reasons = {name: phase.value for name, phase in phases.items()}
         reasons |= {name: SLOW_PROBES for name in self._health.slow_workloads() if phases.get(name) is Phase.OBSERVED}
         reasons |= {pod.group: CUT_OFF for pod in self._cut_off.lasting}
         return [
-            CanaryWorkload(workload=name, reason=reason, seconds=remaining.get(name, 0))
+            CanaryWorkload(
+                workload=name, reason=reason, seconds=remaining.get(name, 0), blocking_pods=blocking.get(name, ())
+            )
             for name, reason in sorted(reasons.items())[:MAX_SKIPPED]
         ]
 
@@ -259,6 +274,7 @@ class Trial:
         holders = [holder for report in reports for holder in report.holders]
         if is_complete:
             self._find_unhealthy(record, reports, pods)
+        self._suspects.update(record, pods, self._unhealthy.workloads)
         readers = list(filter(self._readers.includes, pods.pods))
         self._excuses = self._tried or any(self._can_try(record, pod) for pod in readers or pods.pods)
         for pod in pods.pods:

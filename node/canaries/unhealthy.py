@@ -48,7 +48,7 @@ class AlreadyUnhealthy:
             self._update_pods(record, judged, health, holders)
             if not holders.isdisjoint(health):
                 continue
-            if without_version := [pod for pod in judged if not _may_have_version(record, pod)]:
+            if without_version := [pod for pod in judged if not may_have_version(record, pod)]:
                 self.workloads.discard(name)
                 if self._is_failing(without_version, was_listed=(name, UNHEALTHY) in record.skipped, health=health):
                     self.workloads.add(name)
@@ -61,9 +61,9 @@ class AlreadyUnhealthy:
             if health[pod.uid]:
                 if pod.uid not in holders:
                     self._uids.discard(pod.uid)
-                    if not (pod.restarts or pod.is_job or _may_have_version(record, pod)):
+                    if not (pod.restarts or pod.is_job or may_have_version(record, pod)):
                         self._serving.add(pod.uid)
-            elif _was_unready_at(pod, record.written_ms) or not (holders or _may_have_version(record, pod)):
+            elif _was_unready_at(pod, record.written_ms) or not (holders or may_have_version(record, pod)):
                 self._uids.add(pod.uid)
 
     def _is_failing(self, pods: Sequence[Pod], *, was_listed: bool, health: dict[str, bool | None]) -> bool:
@@ -98,7 +98,7 @@ def _was_unready_at(pod: Pod, at_ms: int) -> bool:
     return pod.created_ms <= at_ms if status.is_starting else status.ready_changed_ms + 1000 <= at_ms
 
 
-def _may_have_version(record: Record, pod: Pod) -> bool:
+def may_have_version(record: Record, pod: Pod) -> bool:
     """Return whether the canary has admitted the pod, even if no node has reported that it has the version."""
     assert record.trying is not None
     if pod.restarts:

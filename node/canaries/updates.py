@@ -144,6 +144,11 @@ def is_leaving(pod: Pod) -> bool:
     return pod.status is not None and pod.status.leaving
 
 
+def is_unready(pod: Pod) -> bool:
+    """Return whether the pod has started, and is not Ready because of its application."""
+    return pod.status is not None and not (pod.status.ready or is_pending(pod) or is_disrupted(pod))
+
+
 def is_pending(pod: Pod) -> bool:
     """Return whether the pod waits for a Kubernetes node, an image or a volume."""
     return pod.status is not None and not (pod.status.running or pod.status.leaving or pod.status.crashes)

@@ -28,7 +28,15 @@ MAX_RESPONSE_BYTES: Final = 4 << 20
 
 Spec = Mapping[str, Any]
 Document = Mapping[str, Any]
-_NEEDED: Final = ("replicas", "paused", "strategy", "updateStrategy", "ordinals", "minReadySeconds")
+_NEEDED: Final = (
+    "replicas",
+    "paused",
+    "strategy",
+    "updateStrategy",
+    "ordinals",
+    "minReadySeconds",
+    "podManagementPolicy",
+)
 
 
 class _Key(NamedTuple):

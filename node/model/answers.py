@@ -119,7 +119,7 @@ WORKLOAD_STATES: Final = {
     "not_evicted": "has not made room for a first pod yet",
     "last": "stops its only pod, and so goes last",
     "gone": "was scaled to zero or deleted",
-    "updating": "is replacing its pods",
+    "updating": "has yet to create its new pods",
     "starting": "has a new pod that is not healthy yet",
     "observed": "is being observed",
     "pending": "has a pod that has yet to start or stop",
@@ -140,6 +140,7 @@ class CanaryWorkload(Answer, frozen=True, kw_only=True):
     workload: Annotated[str, doc("namespace/Kind/name; for the reason unread, namespace/field/NAME.")]
     reason: Annotated[str, one_of(*WORKLOAD_STATES)]
     seconds: Annotated[int, doc("How much longer it is observed; 0 if it is not.")] = 0
+    blocking_pods: Annotated[tuple[str, ...], doc("The unready pods that keep a StatefulSet from replacing any.")] = ()
 
     @property
     def namespace(self) -> str:

@@ -44,6 +44,10 @@ class Consumer(Answer, frozen=True, kw_only=True):
     unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
     probe_seconds: Annotated[int, doc("How long its probes, or its replacement's, can take to show a wrong value.")] = 0
     pending: Annotated[bool, doc("Its application has not started, or it is a workload that lacks its pods.")] = False
+    blocks_update: Annotated[bool, doc("It is not Ready, so its StatefulSet replaces no pod.")] = False
+    needs_min_ready: Annotated[
+        bool, doc("A longer minReadySeconds would keep old pods while a new one is observed.")
+    ] = False
 
     @property
     def reading(self) -> Reading:

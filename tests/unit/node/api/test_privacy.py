@@ -11,7 +11,7 @@ import pytest
 from node.api import privacy
 from node.delivery.rollout import standing_of
 from node.errors import Retry
-from node.model.answers import HIDDEN, Rollout
+from node.model.answers import HIDDEN, CanaryWorkload, Rollout
 from node.model.answers_consumers import Consumer, Consumers
 from sidecar.wire.messages import Report
 from statefulset.client import merge
@@ -152,3 +152,12 @@ async def test_consumers_of_another_namespace_have_the_pseudonyms_of_the_rollout
     answer = await seen(shared, f"{PATH}/consumers")
     assert not FOREIGN.search(answer.body)
     assert answer.json["consumers"][0]["pod"] == (await seen(shared)).json["pods"][1]["pod"]
+
+
+async def test_pod_that_holds_up_a_statefulset_of_another_namespace_is_not_named(shared):
+    waiting = [
+        CanaryWorkload(workload=f"{namespace}/StatefulSet/db", reason="stalled", blocking_pods=("db-0",))
+        for namespace in ("payments", "bank")
+    ]
+    vars(shared.node.services)["canary_waits"] = lambda record: waiting
+    assert [each["blocking_pods"] for each in (await seen(shared)).json["waiting"]] == [["db-0"], []]
