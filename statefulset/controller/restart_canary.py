@@ -95,13 +95,15 @@ def _is_being_restarted(candidate: Candidate, canary: Canary) -> bool:
     """
     if candidate.waiting and not candidate.needs_restart:
         return True
-    if candidate.is_rolled_out:
-        return False
+    return not candidate.is_rolled_out and is_restarted_since(candidate.document["spec"], canary.since_ms)
+
+
+def is_restarted_since(spec: Mapping[str, Any], since_ms: int) -> bool:
+    """Return whether a workload's last restart was after a time of the store's clock."""
     try:
-        restarted_ms = pod_status.ms(restart_plan.restarted_at(candidate.document["spec"]))
+        return pod_status.ms(restart_plan.restarted_at(spec)) >= since_ms - CLOCK_SKEW_MS
     except ValueError:  # anybody may write this annotation
         return False
-    return restarted_ms >= canary.since_ms - CLOCK_SKEW_MS
 
 
 def _risk(candidate: Candidate) -> tuple[bool, bool, float, int, Workload]:

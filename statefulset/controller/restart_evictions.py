@@ -55,15 +55,17 @@ def _is_last_ready(namespace: Namespace, workload: Workload, pod: Metadata) -> b
     return list(itertools.islice(ready, 2)) == [pod["uid"]]
 
 
-def evict(namespace: Namespace, workload: Workload, pod: Metadata, cause: str, obstacles: ObstacleReporter) -> None:
-    """Evict a pod, or report why that failed. `cause` completes the log line."""
+def evict(namespace: Namespace, workload: Workload, pod: Metadata, cause: str, obstacles: ObstacleReporter) -> bool:
+    """Evict a pod, or report why that failed. Return whether it was refused. `cause` completes the log line."""
     try:
         if workload in namespace.evicted_from or _is_last_ready(namespace, workload, pod):
-            return
+            return False
         if namespace.evict(pod):
             namespace.evicted_from.add(workload)
             log.info("pod %s/%s is evicted, %s", namespace.name, pod["name"], cause)
+        return False
     except ThrottledError as error:
         obstacles.report_refusal(namespace.name, workload, [pod], _NO_BUDGET, error)
     except (ForbiddenError, UnavailableError) as error:
         obstacles.report_refusal(namespace.name, workload, [pod], _REFUSED, error)
+    return True

@@ -136,6 +136,13 @@ class Versions:
         started = (receipt.started or {}).items()
         return {(name, version) for name, version in started if version and version in self._rejected_versions(name)}
 
+    def rejected_since_ms(self, receipt: Sidecar) -> int:
+        """Return when the first version was written that `rejected_in` finds in a pod. There must be one."""
+        rejected = self.rejected_in(receipt)
+        return min(
+            each.created_ms for name, number in rejected for each in self._history(name) if each.version == number
+        )
+
     def has_lost_field(self, receipt: Sidecar) -> bool:
         """Return whether a pod cannot render its files since the undo of a version that had added a field."""
         for name, version in self.rejected_in(receipt) if receipt.render else ():

@@ -36,7 +36,7 @@ from node.model.answers import Sidecar
 from sidecar.wire import _sentences
 from statefulset.client import merge
 from statefulset.client.errors import ClientError
-from statefulset.controller import restart_evictions, restart_plan
+from statefulset.controller import restart_canary, restart_evictions, restart_plan
 from statefulset.controller.isolation import Pass
 from statefulset.controller.restart_api import Namespace, may_evict, may_restart
 from statefulset.controller.restart_cut_off import CutOffRestarts
@@ -243,9 +243,9 @@ class Restarts:
     ) -> None:
         """Replace a workload's `rejected` pods, which started with a version that never passed its canary.
 
-        A first pod is removed by itself. Otherwise, the pod template is changed. In a later call, the unready pods that
-        the workload's controller would not replace are deleted. New pods no longer get that version, so this cannot
-        repeat and needs no pause.
+        A first pod is removed by itself, unless it came from a restart and cannot be evicted. Otherwise, the pod
+        template is changed. In a later call, the unready pods that the workload's controller would not replace are
+        deleted. New pods no longer get that version, so this cannot repeat and needs no pause.
         """
         if (document := self._steps.read(namespace, workload, outdated)) is None:
             return
@@ -254,7 +254,10 @@ class Restarts:
         replaceable = self._steps.replaceable(namespace, workload, document, pods)
         first = restart_evictions.first_pod(spec, replaceable, namespace.pods)
         if first is not None and may_evict(self._api, namespace.name):
-            self._remove_first_pod(namespace, workload, document, first, receipts[first["name"]].serviceaccount)
+            receipt = receipts[first["name"]]
+            is_refused = self._remove_first_pod(namespace, workload, document, first, receipt.serviceaccount)
+            if is_refused and restart_canary.is_restarted_since(spec, self._versions.rejected_since_ms(receipt)):
+                self._replace_rejected(namespace, workload, document, outdated, rejected)
         elif not restart_plan.is_under_way(spec, replaceable):
             self._replace_rejected(namespace, workload, document, outdated, rejected)
         elif rolling_update.is_observed(document):  # otherwise the replacement would have the old template
@@ -265,11 +268,16 @@ class Restarts:
 
     def _remove_first_pod(
         self, namespace: Namespace, workload: Workload, document: Mapping[str, Any], pod: Metadata, account: str
-    ) -> None:
-        """Remove a rejected pod without changing its workload. One that still serves needs another that does."""
+    ) -> bool:
+        """Remove a rejected pod without changing its workload. One that still serves needs another that does.
+
+        Return whether its eviction was refused.
+        """
         self._steps.note_activity()
-        if not self._delete(namespace, workload, pod, account) and rolling_update.available(workload[0], document) > 1:
-            restart_evictions.evict(namespace, workload, pod, "because its version was undone", self._steps.obstacles)
+        if self._delete(namespace, workload, pod, account) or rolling_update.available(workload[0], document) <= 1:
+            return False
+        cause = "because its version was undone"
+        return restart_evictions.evict(namespace, workload, pod, cause, self._steps.obstacles)
 
     def _replace_rejected(
         self,

@@ -299,6 +299,68 @@ def test_only_the_named_pod_is_evicted_and_not_its_successor(api, server, start_
     assert (web.pods(), web.restarted, api.cluster.denied) == (["web-0", "web-1"], None, [])
 
 
+def order_restart(web, put, admit):
+    """The canary is paused, and the workload can spare no pod."""
+    put("dHdv", canary=True, pause=True)
+    admit(1, first_pods=(FirstPod(f"shop/{web.kind}/web", "shop/web", 1, evict="web-1"),))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_pause_restarts_only_the_named_workload_and_only_once(api, server, start_control, put, admit, kind):
+    web, neighbor = Workload(api, server, kind), Workload(api, server, name="a")
+    order_restart(web, put, admit)
+    assert start_control().reconcile()
+    moment = web.restarted
+    start_control().reconcile()
+    assert moment and web.pods() == ["a-0", "a-1", "web-0", "web-1"]
+    admit(1, first_pods=(FirstPod(f"shop/{kind}/web", "shop/web", 1, uid="first"),))
+    web.create_pod(1, 2)
+    start_control().reconcile()
+    web.create_pod(0, 1)
+    web.set_status(available=2)
+    start_control().reconcile()
+    assert (web.restarted, neighbor.restarted, api.cluster.denied) == (moment, None, [])
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["the same safe-control", "another"])
+@pytest.mark.parametrize("obstacle", ["one replica", "budget"])
+@pytest.mark.parametrize("kind", KINDS)
+def test_undo_replaces_a_ready_first_pod_that_cannot_be_evicted(
+    api, server, store, start_control, put, admit, kind, obstacle, is_replaced
+):
+    web, control = Workload(api, server, kind), start_control()
+    order_restart(web, put, admit)
+    control.reconcile()
+    moment, control = web.restarted, start_control() if is_replaced else control
+    web.create_pod(0, 1)
+    undo(store, web, ready=True)
+    if obstacle == "budget":
+        forbid_evictions(api)
+    else:
+        api.cluster.delete(("", "pods", "shop", "web-0"))
+        web.set_status(available=1)
+    control.reconcile()
+    replacing = web.restarted
+    control.reconcile()
+    assert replacing != moment and web.restarted == replacing and "web-1" in web.pods()
+
+
+def test_undo_waits_for_the_budget_if_the_canary_has_not_restarted_the_workload(api, server, store, start_control, put):
+    web = Workload(api, server)
+    put("dHdv", canary=True)
+    undo(store, web, ready=True)
+    forbid_evictions(api)
+    start_control().reconcile()
+    assert "web-1" in web.pods() and web.restarted is None
+
+
+def forbid_evictions(api):
+    """An unready pod that is not the workload's uses up the budget."""
+    labels = {"labels": {"app.kubernetes.io/component": "web"}}
+    api.cluster.patch(("", "pods", "shop", "web-1"), {"metadata": labels})
+    api.cluster.put("", "pods", {"metadata": {"name": "down", "namespace": "shop", **labels}, "spec": {}})
+
+
 def add_field_for_release(web, put, ready=False):
     """Pod 1 is of a release that names a field which only the version on trial has."""
     put("", fields={"value": "b25l", "extra": "dHdv"}, canary=True)
