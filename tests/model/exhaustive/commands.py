@@ -78,37 +78,41 @@ def is_on_trial(answer: dict) -> bool:
 @command("put --keep-window", keep_window=True)
 @command("put --generate", settings=OVERLAP)
 @command("put --canary", canary=True)
+@command("put --canary --pause", canary=True, pause=True)
 @command("put --canary --generate", canary=True, settings=OVERLAP | TRIED)
 @command("put --canary --generate --not-before", canary=True, settings=OVERLAP | TRIED, starts_in=FAR_MS)
-async def put(world, intent, settings=None, canary=False, keep_window=False, starts_in=None, ends_in=None):
+async def put(world, intent, settings=None, canary=False, pause=False, keep_window=False, starts_in=None, ends_in=None):
     fields = {"password": world.new_value()}
     window = (starts_in and world.now_ms + starts_in, ends_in and world.now_ms + ends_in)
     bounds = {key: at for key, at in zip(("not_before_ms", "expires_ms"), window, strict=True) if at}
     body = requests.Put(
-        fields=fields, grants=(GRANT,), canary=canary, keep_window=keep_window, **bounds, **settings or {}
+        fields=fields, grants=(GRANT,), canary=canary, pause=pause, keep_window=keep_window, **bounds, **settings or {}
     )
     answer = await send(world, routes.PUT_SECRET, body)
     expected = Expected(fields, intent.kept_window if keep_window else window)
-    intent = intent.on_trial(expected, answer.get("untried", False)) if canary else intent.for_all_pods(expected)
+    untried = answer.get("untried", False)
+    intent = intent.on_trial(expected, untried, pause=pause) if canary else intent.for_all_pods(expected)
     action = Action.PUT_CANARY if canary and not skips_canary(intent, answer) else Action.PUT
     return Done(intent.but(granted=True), action, answer)
 
 
 @command("put the newest password again")
 @command("put --canary the newest password again", canary=True)
-async def put_again(world, intent, canary=False):
+@command("put --canary --pause the newest password again", canary=True, pause=True)
+async def put_again(world, intent, canary=False, pause=False):
     record = world.record
     if record is None or record.deleted or intent.newest is None:
         raise NotApplicable
     fields = {"password": intent.newest.written["password"]}
     if fields["password"].startswith(TRUNCATED):
         raise NotApplicable
-    answer = await send(world, routes.PUT_SECRET, requests.Put(fields=fields, grants=(GRANT,), canary=canary))
+    body = requests.Put(fields=fields, grants=(GRANT,), canary=canary, pause=pause)
+    answer = await send(world, routes.PUT_SECRET, body)
     intent, expected = intent.but(granted=True), Expected(fields, ALWAYS)
     if answer["version"] == record.version:  # its canary goes on
-        return Done(intent, None, answer)
-    is_tried = canary and not answer.get("nothing_to_try")
-    intent = intent.on_trial(expected, answer.get("untried", False)) if is_tried else intent.for_all_pods(expected)
+        return Done(intent.repeated(pause=pause), None, answer)
+    is_tried, untried = canary and not answer.get("nothing_to_try"), answer.get("untried", False)
+    intent = intent.on_trial(expected, untried, pause=pause) if is_tried else intent.for_all_pods(expected)
     action = Action.PUT_CANARY if is_tried and not skips_canary(intent, answer) else Action.PUT
     return Done(intent, action, answer, names_old_values=not canary)
 
@@ -117,24 +121,27 @@ async def put_again(world, intent, canary=False):
 @command("apply without overlap", settings=SCHEDULE)
 @command("apply with canary", settings=OVERLAP | TRIED, canary=True)
 @command("apply the newest password", settings=OVERLAP, repeat=True)
-async def apply(world, intent, settings, canary=False, repeat=False):
-    if repeat and intent.newest is None:
+@command("apply with a pause", settings=OVERLAP | TRIED, canary=True, pause=True)
+@command("apply the newest password with a pause", settings=OVERLAP | TRIED, canary=True, pause=True, repeat=True)
+async def apply(world, intent, settings, canary=False, pause=False, repeat=False):
+    if repeat and (intent.newest is None or (canary and intent.newest.written["password"].startswith(TRUNCATED))):
         raise NotApplicable
     fields = {"password": intent.newest.written["password"] if repeat else world.new_value()}
-    declared = requests.Declared(name=NAME, fields=fields, grants=(GRANT,), canary=canary, **settings)
+    declared = requests.Declared(name=NAME, fields=fields, grants=(GRANT,), canary=canary, pause=pause, **settings)
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
-    intent = intent.but(granted=True)
-    if is_on_trial(answer) or canary:
+    intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
+    if is_on_trial(answer) and not wrote_values:
+        intent = intent.repeated(pause=pause)
+    elif is_on_trial(answer) or (canary and wrote_values):
         window = intent.trial.window if intent.trial else intent.kept_window
-        intent = intent.on_trial(Expected(fields, window), answer.get("untried", False))
+        intent = intent.on_trial(Expected(fields, window), answer.get("untried", False), pause=pause)
     elif answer.get("in_progress", {}).get("canary") == "continued":
         intent = intent.edited(lambda old: old._replace(written=fields))
     else:
         intent = intent.for_all_pods(Expected(fields, intent.kept_window))
-    wrote_values = answer["result"] in ("created", "updated")
     is_tried = canary and not skips_canary(intent, answer)
     action = (Action.APPLY_CANARY if is_tried else Action.APPLY) if wrote_values else None
-    names_old_values = repeat and wrote_values
+    names_old_values = repeat and wrote_values and not is_tried
     return Done(
         intent,
         action,
@@ -207,12 +214,14 @@ async def patch_field(world, intent, field):
 
 @command("patch --canary password", field="password")
 @command("patch --canary key", field="key")
-async def patch_with_canary(world, intent, field):
+@command("patch --canary --pause password", field="password", pause=True)
+async def patch_with_canary(world, intent, field, pause=False):
+    """It joins a paused canary without ending the pause."""
     change = {field: world.new_value()}
-    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=True))
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=True, pause=pause))
     expected = intent.newest._replace(written=intent.newest.written | change)
     action = Action.PATCH if skips_canary(intent, answer) else Action.PATCH_CANARY
-    intent = intent.on_trial(expected, answer.get("untried", False))
+    intent = intent.on_trial(expected, answer.get("untried", False), pause=pause or intent.pause == "paused")
     return Done(intent, action, answer, may_end_change=field == "key" and action is Action.PATCH)
 
 
@@ -316,6 +325,12 @@ async def purge(world, intent):
 # Canaries
 
 
+@command("rollout resume")
+async def resume(world, intent):
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(resume=True))
+    return Done(intent.but(pause="resumed"), Action.RESUME, answer)
+
+
 @command("rollout promote")
 async def promote(world, intent):
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(promote=True))
@@ -346,7 +361,7 @@ async def next_wave(world, intent):
     await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), world.store.level))
     if wave == OVER:
         return Done(intent.for_all_pods(intent.newest), Action.PROMOTE, world.audit[-1])
-    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
+    return Done(intent, None if wave == 1 and canary.is_paused else Action.NEXT_WAVE, world.audit[-1])
 
 
 async def admit_account(world, intent):
@@ -363,7 +378,7 @@ async def admit_first_pod(world, intent):
     first = FirstPod("shop/Deployment/web", f"shop/{APPLICATION}", 1, uid="first", steps=1)
     step = WorkloadStep(Admission(record.trying.wave), (first,))
     await world.commit(*audited_command(step, record, world.origin(), world.store.level))
-    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
+    return Done(intent, None if record.trying.is_paused else Action.NEXT_WAVE, world.audit[-1])
 
 
 async def admit_all_accounts(world, intent):

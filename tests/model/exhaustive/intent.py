@@ -36,6 +36,8 @@ class Intent:
     """The values that the applier has confirmed, or that were released without it. None without an applier."""
     undone: frozenset[bytes] = frozenset()
     """Those of the values that are gone that never passed a canary."""
+    pause: str = ""
+    """Whether the version on trial is "paused" or "resumed". Empty if nobody has asked to pause it."""
 
     @property
     def newest(self) -> Expected | None:
@@ -53,14 +55,18 @@ class Intent:
     def for_all_pods(self, expected: Expected) -> Intent:
         return self.but(settled=expected, trial=None, before_deletion=None, deleted=False, withheld=False)
 
-    def on_trial(self, expected: Expected, untried: bool) -> Intent:
+    def on_trial(self, expected: Expected, untried: bool, *, pause: bool = False) -> Intent:
         """A deleted value is never the fallback of a canary."""
         if untried:
             return self.for_all_pods(expected)
+        intent = self.but(trial=expected, pause="paused" if pause else "")
         if self.deleted:
-            last = self.settled or self.before_deletion
-            return self.but(settled=None, before_deletion=last, trial=expected, deleted=False)
-        return self.but(trial=expected)
+            return intent.but(settled=None, before_deletion=self.settled or self.before_deletion, deleted=False)
+        return intent
+
+    def repeated(self, *, pause: bool) -> Intent:
+        """A repeat of the value on trial neither ends its pause, nor asks for a second decision."""
+        return self.but(pause=self.pause or ("paused" if pause else ""))
 
     def edited(self, edit, *, only_trial: bool = False) -> Intent:
         settled = self.settled if only_trial or self.settled is None else edit(self.settled)

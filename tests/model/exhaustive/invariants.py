@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
+from node.delivery import policy
 from node.store.rules import Action, Fate, Phase, state_of
 
 from .commands import TRUNCATED, Done
 from .intent import Expected, Intent
-from .world import NAME, PINNED_POD, PODS, SECOND_MS, Version, View
+from .world import APPLICATION, NAME, PINNED_POD, PODS, SECOND_MS, Version, View
 
 COMPANIONS = (".previous", ".next")
 NOTICE_MS = 3600 * SECOND_MS
@@ -68,6 +69,21 @@ def only_a_passed_canary_reaches_all_pods(step: Step) -> None:
     only_accepted = after.settled.attributes.companions if after.settled.attributes.applier else ()
     leaked = on_trial & {value for field, value in after.settled.fields.items() if field not in only_accepted}
     require(not leaked or step.done.names_old_values, "a value that has not passed its canary reaches all pods")
+
+
+def paused_value_stays_in_one_pod(step: Step) -> None:
+    """Only a resume, or a command that ends or replaces the canary, changes that. No other canary is paused."""
+    after, is_paused = step.after, step.done.intent.pause == "paused"
+    if after.trial is None:
+        return
+    require(after.record.trying.is_paused == is_paused, "a pause is lost" if is_paused else "a canary pauses unasked")
+    if not is_paused:
+        return
+    pods = (*PODS, *(f"web-{number}" for number in range(16)))
+    due = [policy.version_for(after.record, "shop", APPLICATION, pod, False, after.now_ms) for pod in pods]
+    require(sum(each.version == after.trial.number for each in due) <= 1, "a paused value reaches a second pod")
+    starts = policy.starts_on_trial(after.record, "shop", APPLICATION, 0, is_new=True, pod_uid="another")
+    require(not starts, "every new pod starts with a paused value")
 
 
 def old_values_return_only_on_request(step: Step) -> None:
@@ -131,7 +147,7 @@ def service_account_is_admitted_for_one_version(step: Step) -> None:
 def canary_keeps_its_pods(step: Step) -> None:
     if (
         step.report.get("canary") in ("continued", "joined")
-        and step.done.action is not Action.NEXT_WAVE
+        and step.done.action not in (Action.NEXT_WAVE, None)
         and step.intent_before.applied is None
     ):
         for pod in PODS:
@@ -252,6 +268,7 @@ def the_table_is_followed(step: Step) -> None:
 CHECKS = (
     acknowledged_writes_are_in_effect,
     only_a_passed_canary_reaches_all_pods,
+    paused_value_stays_in_one_pod,
     old_values_return_only_on_request,
     now_replaces_every_generated_value,
     pods_lose_the_secret_only_on_request,

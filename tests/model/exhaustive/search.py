@@ -15,7 +15,7 @@ from .invariants import CHECKS, Step, Violation
 from .world import HOUR_MS, SECOND_MS, View, World, audit_lines
 
 WAVE, STEP = "the store starts the next wave", "the store takes the next rotation step"
-CONFIRM = "the applier confirms"
+CONFIRM, RESUME = "the applier confirms", "rollout resume"
 SETUP = {
     "patch --applier": commands.set_applier,
     "put with a schedule": functools.partial(commands.put, settings=SCHEDULE),
@@ -32,6 +32,7 @@ BACKUP = "take a backup"
 
 _ROTATING = ["put --generate", STEP]
 _CANARY = ["put --generate", "apply with canary"]
+_PAUSED = ["put --generate", "apply with a pause"]
 _PROMOTING = ["put with overlap and canaries", STEP, "rollout promote", STEP]
 STATES = {
     "idle": ["put", "put"],
@@ -54,6 +55,10 @@ STATES = {
     "canary that was undone": [*_CANARY, WAVE, "rollout undo"],
     "canary of a defective certificate": ["put --generate", "put --canary a truncated certificate"],
     "first version with a defective certificate": ["put --canary a truncated certificate"],
+    "paused canary": ["put", "put --canary --pause", WAVE, "admit a first pod"],
+    "paused canary that has joined a rotation step": [*_PROMOTING, WAVE, "patch --canary --pause password"],
+    "paused canary with an applier": ["put --generate", "patch --applier", "apply with a pause", CONFIRM, WAVE],
+    "resumed canary in wave 2": [*_PAUSED, WAVE, RESUME, WAVE],
     "rotation step next": _ROTATING,
     "rotation step previous": [*_ROTATING, STEP],
     "rotation waiting for its overlap": [*_ROTATING, STEP, STEP],
@@ -160,8 +165,8 @@ class Search:
         return _remembered(step)
 
     async def _check_that_it_rotates_again(self, intent: Intent) -> None:
-        """Leave the secret to the store, with healthy pods. The outcome does not depend on the values, so it is
-        checked once for each shape of a secret."""
+        """Leave the secret to the store, with healthy pods, and resume a pause. The outcome does not depend on the
+        values, so it is checked once for each shape of a secret."""
         world, view = self.world, self.world.view()
         if view.record is None or view.record.deleted or not view.record.attributes.period_ms:
             return
@@ -169,13 +174,14 @@ class Search:
             return
         saved = world.save()
         world.now_ms = max(world.now_ms, view.record.attributes.window[0] or 0)
-        for _ in range(30):
+        for _ in range(40):
             now = world.view()
             if now.trial is None and not now.settled.rotation.step and now.settled.fields["key"] not in view.values:
                 break
+            on_trial = RESUME if intent.pause == "paused" else WAVE
             try:
                 intent = await self._run(
-                    COMMANDS[CONFIRM if now.record.applying else WAVE if now.trial else STEP], intent, now
+                    COMMANDS[CONFIRM if now.record.applying else on_trial if now.trial else STEP], intent, now
                 )
             except REFUSALS:
                 if now.record.applying and now.applier_files is None:
@@ -197,14 +203,15 @@ def _shape(view: View) -> tuple:
 
     canary = view.record.trying
     applier = bool(view.record.attributes.applier), bool(view.record.applying), view.record.is_held
-    return tuple(map(of_version, view.versions)), applier, canary and (canary.wave, bool(canary.pods), canary.contents)
+    stage = canary and (canary.wave, bool(canary.pods), canary.contents, canary.is_paused)
+    return tuple(map(of_version, view.versions)), applier, stage
 
 
 def _remembered(step: Step) -> Intent:
     """Return the intent with what its user has seen come and go."""
     intent, before, after = step.done.intent, step.before, step.after
     if after.trial is None:
-        intent = intent.but(trial=None)
+        intent = intent.but(trial=None, pause="")
     versions = [(after.settled, intent.settled), (after.trial, intent.newest)]
     known = intent.known | {version.number: expected for version, expected in versions if version and expected}
     if before.trial and after.record and (settled := step.intent_before.settled):

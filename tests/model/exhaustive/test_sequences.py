@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from node.store import canary_transitions
+from node.store.canary import Canary
 from node.store.rules import TABLE, WHILE_PAUSED, Action, Fate, Phase, Row
 
-from .search import BACKUP, CONFIRM, STATES, STEP, Findings, search
+from .search import BACKUP, CONFIRM, STATES, STEP, WAVE, Findings, search
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rotation.md"
 
@@ -39,7 +40,7 @@ async def test_every_command_in_every_state_keeps_the_invariants_and_reaches_its
         for phase, fate in zip(Phase, row[: len(Phase)], strict=True)
         if fate is not Fate.REFUSED
     }
-    assert findings.applied == allowed
+    assert findings.applied == allowed | {(Phase.CANARY, Action.RESUME)}
 
 
 @pytest.mark.parametrize(
@@ -60,6 +61,24 @@ async def test_edit_continues_a_restored_rotation_that_lacks_a_login_in_use(step
     restored = [*rotating, BACKUP, "rotate --now", CONFIRM, "backup restore --replace"]
     monkeypatch.setitem(STATES, "restored", restored)
     assert (await search("restored", depth=1)).shortest == {}
+
+
+@pytest.mark.parametrize(
+    "sequence", [[], ["delete"], ["delete", "undelete"], ["rotate --now"], ["patch password", "rollout resume"]]
+)
+async def test_every_command_keeps_the_invariants_later_in_a_pause(sequence, monkeypatch):
+    monkeypatch.setitem(STATES, "later", ["put --generate", "apply with a pause", WAVE, BACKUP, *sequence])
+    assert (await search("later", depth=1)).shortest == {}
+
+
+async def test_search_reports_an_edit_that_ends_a_pause(monkeypatch):
+    monkeypatch.setattr(canary_transitions, "_pause", lambda _running, put: "paused" if put.pause else "")
+    assert list((await search("paused canary", depth=1)).shortest) == ["a pause is lost"]
+
+
+async def test_search_reports_a_pause_that_takes_over_many_pods(monkeypatch):
+    monkeypatch.setattr(Canary, "is_too_wide_to_pause", False)
+    assert list((await search("canary in wave 2", depth=1)).shortest) == ["a paused value reaches a second pod"]
 
 
 async def test_search_reports_a_canary_that_loses_its_pods(monkeypatch):
