@@ -50,7 +50,8 @@ class PausedWave:
 
     def ready_pods(self, reports: Sequence[CanaryReport], health: PodHealth) -> tuple[str, ...]:
         """Return the pods that are Ready with what the version changes. Another team's count only if no other does."""
-        if not self._has_list:  # only the sidecar of the wave's pod can tell
+        # Without a list, or in `safe dev`, whose pods have no status, only the sidecar of the wave's pod can tell.
+        if not self._has_list or (self._admitted in self._pods and self._pods[self._admitted].status is None):
             is_healthy = sum(report.admitted_count - report.waiting_count for report in reports) > 0
             return (self._admitted,) if is_healthy else ()
         ready = [
