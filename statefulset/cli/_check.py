@@ -69,6 +69,8 @@ def why_not_needed(secret: Secret, if_version: int | None) -> str:
     """Return why there is nothing to check, or "" if the secret has a paused canary."""
     name, version, canary = secret.name, secret.version, secret.canary
     _refuse_if_undone(canary, version)
+    if secret.deleted:
+        raise ClientError(f"{name} is deleted", code="deleted", exit_code=REFUSED, hint="undelete it, or put a value")
     if if_version not in (None, version):
         raise _conflict(f"{name} has version {version}, not {if_version}", "nothing was checked")
     if canary is None:
@@ -134,6 +136,8 @@ def decide(client: Client, name: str, version: int, failure: str) -> Written:
         if error.code == "conflict":
             secret = client.get(routes.GET_SECRET, name).data
             _refuse_if_undone(secret.canary, secret.version)
+            if secret.version == version and not failure:  # somebody else has resumed or promoted it
+                return Written(name=name, version=version, index=secret.index)
             result = "failed" if failure else "passed"
             error.message = f"version {version} has {result} the check, but its pause had ended: {error.message}"
         elif failure:
