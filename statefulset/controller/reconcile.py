@@ -32,7 +32,7 @@ from node.model.attributes import KEPT, NONE, merge
 from node.model.requests import Declared
 from statefulset import output
 from statefulset.client import appliers, attributes, rotations
-from statefulset.client.canaries import describe_canary
+from statefulset.client.canaries import describe_canary, describe_decision
 
 GROUP: Final = "raftsafe.io"
 VERSION: Final = "v1alpha1"
@@ -278,7 +278,9 @@ def pending_status(resource: Resource, stored: Secret | None) -> dict[str, Any] 
         sealed_hash(resource),
     )
     before = stored.version - 1 if same_trial else stored.version
-    return status | {PENDING_CANARY: {"generation": resource["metadata"]["generation"], "before": before}}
+    pending = {"generation": resource["metadata"]["generation"], "before": before}
+    # The CRD requires this note, so that an older safe-control cannot write the values without their pause.
+    return status | {PENDING_CANARY: pending | ({"pause": True} if resource["spec"].get("pause") else {})}
 
 
 def applied_status(resource: Resource, version: int, now: str) -> dict[str, Any]:
@@ -312,6 +314,7 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
             return _stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
         progress = describe_canary(own_canary, resource["metadata"]["namespace"])
+        progress += f"; {describe_decision(name_of(resource))}" if own_canary.is_paused else ""
         return _with_ready_condition(resource, None, TRYING, progress, now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":

@@ -31,6 +31,16 @@ async def test_running_canary_is_shown(tried: Any) -> None:
     assert await canary(tried) is None
 
 
+async def test_paused_value_stays_at_one_pod(api: Any) -> None:
+    await api.put("payments/db", b"one", grants=["payments/api"])
+    await api.put("payments/db", b"two", canary=True, pause=True)
+    await admit(api, 1, pod="payments/first")
+    await admit(api, 3)
+    for pod in ("first", "second"):
+        api.node.sidecars.add(pod, {"payments/db": 1})
+    assert [pod["in_canary"] for pod in (await api.call("GET", f"{PATH}/rollout")).json["pods"]] == [True, False]
+
+
 async def test_plain_put_starts_no_canary(tried: Any) -> None:
     await tried.put("payments/db", b"three")
     assert await canary(tried) is None

@@ -55,6 +55,18 @@ def test_each_step_is_one_event_at_the_first_pod(api, store, admit, replica):
     assert api.cluster.denied == []
 
 
+def test_pause_and_resume_are_one_event_each(api, store, admit, replica):
+    store.change("PUT", PATH, {"fields": {"value": "YWJj"}, "canary": True, "pause": True})
+    admit(1, first_pods=(FirstPod("shop/Deployment/web", "shop/web", 1, uid="first"),))
+    for _ in range(2):
+        replica().reconcile()
+    ((kind, _, paused),) = said(api)
+    assert kind == "Normal" and "paused" in paused
+    store.change("PATCH", PATH, {"resume": True})
+    replica().reconcile()
+    assert sorted("paused" in message for _, _, message in said(api)) == [False, True]
+
+
 def test_only_recent_canaries_in_served_namespaces_get_events_even_without_their_pod(api, admit, replica):
     admit(1, pod="shop/web")
     replica(served=()).reconcile()

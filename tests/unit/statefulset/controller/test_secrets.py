@@ -10,8 +10,11 @@ from typing import Any
 
 import pytest
 
+from node.generated.steps import next_step
 from node.model.attributes import KEPT
 from node.model.levels import Level
+from node.store import commands
+from node.store.command_bytes import encode
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.controller.secrets import POLL_SECONDS, RESYNC_SECONDS, SecretReconciler
@@ -217,6 +220,56 @@ def test_canary_from_git_is_followed_to_its_end_after_rotate_now(
     assert look().startswith("Unknown Canary: version 4 is in a canary")
     admit(4)
     assert look() == "True Stored: version 4 is in the store" and server.node.value("shop/db")["pw"] == b"three"
+
+
+def test_paused_value_is_not_ready_until_it_is_resumed_and_has_passed(look: Any, admit: Any, store: Store) -> None:
+    said = look(b"three", pause=True)
+    assert said.startswith("Unknown Canary: version 3 is in a paused canary")
+    assert "safe rollout resume shop/db" in said and "safe rollout undo shop/db" in said
+    for edit in ({"grants": ["shop/job"]}, {"pause": False}, {"canary": False}, {"canary": True, "pause": True}):
+        assert look(**edit) == said, "only a decision ends the pause"
+    store.change("PATCH", "/v1/secrets/shop/db", {"resume": True})
+    admit(2)
+    assert look(grants=["shop/web"]).startswith("Unknown Canary: version 3 is in a canary, wave 2")
+    admit(4)
+    assert look() == "True Stored: version 3 is in the store"
+
+
+def test_adding_a_pause_to_the_spec_pauses_the_running_canary(look: Any, admit: Any, store: Store) -> None:
+    admit(2)
+    assert "is in a paused canary" in look(pause=True)
+    assert "is in a paused canary" in look()
+    store.change("PATCH", "/v1/secrets/shop/db", {"promote": True})
+    assert look().startswith("True Stored")
+
+
+def test_value_that_has_failed_its_check_is_not_paused_again(look: Any, server: Any, store: Store) -> None:
+    look(b"three", pause=True)
+    store.change("POST", "/v1/secrets/shop/db/undo", {"why": "it failed the check", "if_version": 3})
+    assert look().startswith("False CanaryUndone") and look().startswith("False CanaryUndone")
+    assert server.node.value("shop/db") == {"pw": b"one"}
+
+
+def test_rotation_of_a_safesecret_with_a_pause_does_not_pause(look: Any, admit: Any, server: Any, store: Store) -> None:
+    look(b"three", pause=True, generate={"key": "bytes:16"}, rotateEvery="30d")
+    store.change("PATCH", "/v1/secrets/shop/db", {"promote": True})
+    assert look().startswith("True Stored")
+    node, record = server.node, server.node.store.get("shop/db")
+    step = next_step(node.keyring, node.keyring, node.clock, commands.node_origin(node.clock, "safe-0"), record)
+    server.call(node.raft.propose(encode(step.command, node.store.level), 1.0))
+    assert look().startswith("True Stored") and node.store.get("shop/db").trying is not None
+    for wave in (2, 3, 4):
+        admit(wave)
+    assert look().startswith("True Stored") and node.store.get("shop/db").trying is None
+
+
+@pytest.mark.level(Level.FIRST_PODS)
+def test_store_that_cannot_pause_gets_the_value_only_once_it_can(look: Any, server: Any, store: Store) -> None:
+    store._timeout = 0.5  # the client retries until then
+    assert look(b"three", pause=True).startswith("False Unavailable: ") and "level 14" in look()
+    assert server.node.value("shop/db") == {"pw": b"two"}
+    server.call(server.node.raft.raise_level())
+    assert "is in a paused canary" in look()
 
 
 def test_status_says_when_a_canary_starts_later(look: Any) -> None:
