@@ -5,22 +5,19 @@ all pods even if the leader dies. The applications are notified by HTTP.
 from __future__ import annotations
 
 import base64
-import contextlib
 import re
 import shlex
-import threading
-import time
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import Program
+from statefulset.dev.harness import Options
 
+from .applications import Applications, Cluster, Watcher, applications
 from .patience import poll
+
+__all__ = ["applications"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
@@ -43,82 +40,6 @@ $ safe history demo/db --pods
 all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check:
 you can revoke any other value, unless an application keeps one in memory or its pod is in mode init
 """
-
-
-class Applications:
-    """Of all pods. Each says 500 to a bad password, is not well with a wrong one, and hangs over a doubtful one."""
-
-    def __init__(self) -> None:
-        applications = self
-        self.mounts: dict[str, Path] = {}
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                while applications.password(self.path[1:]) == b"doubtful":
-                    time.sleep(0.05)
-                bad = applications.password(self.path[1:]).startswith(b"bad")
-                self.send_response(500 if bad else 200)
-                self.end_headers()
-
-            def do_GET(self) -> None:
-                self.send_response(503 if applications.password(self.path[1:]) == b"wrong" else 200)
-                self.end_headers()
-
-            def log_message(self, *_: object) -> None:
-                pass
-
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
-
-    def password(self, pod: str) -> bytes:
-        with contextlib.suppress(OSError, KeyError):
-            return (self.mounts[pod] / "db").read_bytes()
-        return b""
-
-
-class Watcher:
-    """Looks at the files of all pods all the time: `seen` is each value that a pod has ever had."""
-
-    def __init__(self, applications: Applications) -> None:
-        self.seen: dict[str, set[bytes]] = {pod: set() for pod in applications.mounts}
-        self._applications, self._stop = applications, threading.Event()
-        self._thread = threading.Thread(target=self._run)
-        self._thread.start()
-
-    def _run(self) -> None:
-        while not self._stop.is_set():
-            for pod, seen in self.seen.items():
-                seen.add(self._applications.password(pod))
-            time.sleep(0.002)
-
-    def end(self) -> None:
-        self._stop.set()
-        self._thread.join()
-
-    def having(self, value: bytes) -> list[str]:
-        return [pod for pod, seen in self.seen.items() if value in seen]
-
-
-class Cluster(DevCluster):
-    def __init__(self, options: Options, applications: Applications) -> None:
-        super().__init__(options)
-        self._applications = applications
-
-    def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
-        if (pod := env.get("SAFE_POD")) is not None:
-            self._applications.mounts[pod] = Path(env["SAFE_TARGET"])
-            port = self._applications.server.server_address[1]
-            env = {**env, "SAFE_NOTIFY": f"http POST http://127.0.0.1:{port}/{pod} retries=0 debounce=0.1 timeout=60"}
-            env["SAFE_VERIFY"] = f"http GET http://127.0.0.1:{port}/{pod} within=2 delay=0 timeout=60"
-        return super()._program(name, argv, env, cwd)
-
-
-@pytest.fixture(scope="module")
-def applications() -> Iterator[Applications]:
-    made = Applications()
-    yield made
-    made.server.shutdown()
-    made.server.server_close()
 
 
 @pytest.fixture(scope="module")
