@@ -111,7 +111,10 @@ def _completed(container: Container, fitted: gate.Resources, required: list[str]
             quantity = fitted.get(kind, {}).get(resource)
             if quantity is None or declared_amount(container, kind, resource) is not None:
                 continue
-            if request and request > (parse_amount(resource, quantity) or 0):  # no limit may be below its request
+            amount = parse_amount(resource, quantity) or 0
+            if request and not amount:  # the quota leaves nothing
+                completed["requests"] = {**completed["requests"], resource: quantity}
+            elif request and request > amount:  # no limit may be below its request
                 quantity = completed["requests"][resource]
             completed[kind] = {**(completed.get(kind) or {}), resource: quantity}
     return completed

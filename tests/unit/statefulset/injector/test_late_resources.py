@@ -162,3 +162,9 @@ def test_sidecar_is_fitted_to_the_quota_of_a_pod_whose_priority_class_a_later_we
     del moved["spec"]["priorityClassName"]
     assert memory_limits(moved) > 192 << 20
     assert memory_limits(reviewed(moved, policies)) == 192 << 20
+
+
+def test_sidecar_gives_up_its_request_if_a_late_limit_fills_the_quota():
+    _, after = sized_later(quota({"limits.cpu": "4"}, {"limits.cpu": "3"}), BOTH, REQUESTS)
+    resources = container(after, "raftsafe-sidecar")["resources"]
+    assert resources["limits"]["cpu"] == resources["requests"]["cpu"] == "0"
