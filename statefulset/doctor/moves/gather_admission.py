@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -18,6 +19,7 @@ from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Answer, Scene, Trial
 from statefulset.doctor.target import Target
 from statefulset.injector import pods
+from statefulset.injector.annotations import PREFIX
 from statefulset.kube import scheduling
 from statefulset.kube.errors import CredentialsError, ForbiddenError, UnavailableError, error_for_status
 from statefulset.kube.session import MAX_IDLE, Session
@@ -29,6 +31,7 @@ _NAMES_PODS: Final = re.compile(r'"(pods|Pod|\*)"')
 _NAMES_KINDS: Final = re.compile(r'"(resources|kinds)": \[')
 _POD_SECURITY: Final = "pod-security.kubernetes.io/"
 _PREAMBLE: Final = re.compile(r'pods? "[^"]*" is (forbidden|invalid): ', re.IGNORECASE)
+_RUN_ONCE: Final = {"Job": kube_paths.Resource("batch/v1", "jobs"), "Pod": kube_paths.PODS}
 _MAX_NAME_PREFIX: Final = 58
 """The API server shortens `generateName` to this, and appends five characters."""
 
@@ -54,6 +57,7 @@ def complete(target: Target, scene: Scene, workloads: Sequence[Workload]) -> Sce
         new_policies=[each for each in scene.manifests if is_new[each] is not False],
         live_pods=live_pods,
         daemon_counts=daemon_counts,
+        unchangeable=_unchangeable(session, sources),
         outages=[*scene.outages, *why_unavailable(answers)],
     )
 
@@ -156,6 +160,21 @@ def _is_part(declared: object, live: object) -> bool:
     if isinstance(declared, list) and isinstance(live, list):
         return len(declared) == len(live) and all(map(_is_part, declared, live))
     return declared == live or not (declared or live)
+
+
+def _unchangeable(session: Session, sources: Sequence[Object]) -> list[Object]:
+    """Return the Jobs and Pods that exist with other annotations of ours. Hooks are created anew each time."""
+    found = []
+    for source in (each for each in sources if each.kind in _RUN_ONCE and not each.hooks):
+        with contextlib.suppress(UnavailableError, ForbiddenError):  # their lists have failed too, which is reported
+            live = session.get(_RUN_ONCE[source.kind].one(source.namespace, source.name))
+            changed = (
+                Workload(source).annotations.items() - Workload(Object(*source.key, live or {})).annotations.items()
+            )
+            is_recreated = "Force=true" in source.annotations.get("argocd.argoproj.io/sync-options", "")
+            if live and not is_recreated and any(key.startswith(PREFIX) for key, _ in changed):
+                found.append(source)
+    return found
 
 
 def _live_pods(session: Session, namespace: str) -> list[LivePod] | Unknown:

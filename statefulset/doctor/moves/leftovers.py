@@ -131,7 +131,7 @@ def _replaces_any(source: Object) -> bool:
 
 
 @functools.lru_cache(maxsize=1)
-def _runs_database_image(source: Object) -> bool:
+def runs_database_image(source: Object) -> bool:
     """Jobs and init containers do not count, because they use such an image for its client."""
     images = (str(container.get("image")) for container in source.template["spec"].get("containers") or ())
     return source.kind not in ("Job", "CronJob") and any(map(_DATABASE_IMAGE.fullmatch, images))
@@ -140,12 +140,12 @@ def _runs_database_image(source: Object) -> bool:
 def _is_rotated_database(scene: Scene, source: Object, reference: Reference) -> bool:
     secret = scene.secret(reference.secret)
     has_applier = isinstance(secret, Secret) and bool(secret.applier)
-    return has_applier and reference.use == "replaceable" and _runs_database_image(source)
+    return has_applier and reference.use == "replaceable" and runs_database_image(source)
 
 
 def _advice_for_database(source: Object, reference: Reference, is_broken: bool) -> str:
     """Return the start of the remedy for a workload that may be the server for the secret's login, or else ""."""
-    if reference.use != "replaceable" or not (source.kind == "StatefulSet" or _runs_database_image(source)):
+    if reference.use != "replaceable" or not (source.kind == "StatefulSet" or runs_database_image(source)):
         return ""
     return (
         "if this is the database itself, and an applier is to rotate this login, do not annotate it, and "

@@ -12,6 +12,7 @@ from statefulset.doctor.egress import Destination
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.moves.charges import Charge, LivePod
 from statefulset.doctor.moves.objects import Key, Object
+from statefulset.injector.entrypoint import Entrypoint
 from statefulset.injector.patch import InjectorSettings
 from statefulset.kube.secret_writers import Writer
 
@@ -79,6 +80,10 @@ class Scene:
     """How many pods each DaemonSet among the manifests of those namespaces has."""
     outages: Sequence[str] = ()
     """Why requests to the store or the API server went unanswered. The checks that needed them have not passed."""
+    entrypoints: Mapping[str, Entrypoint] = field(default_factory=dict)
+    """What each image runs, if that has been read."""
+    unchangeable: Sequence[Object] = ()
+    """The Jobs and Pods among the manifests that already exist, with other annotations of raftsafe."""
 
     @functools.cached_property
     def objects(self) -> Mapping[Key, Object]:

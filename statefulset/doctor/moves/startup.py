@@ -27,6 +27,8 @@ ENTRYPOINT: Final = PREFIX + "entrypoint"
 _LAUNCH_FAILURES: Final = {126: "cannot be run", 127: "is not found"}
 """The exit codes of the launcher, and of shells."""
 _INSPECT: Final = "`docker inspect -f '{{json .Config.Entrypoint}} {{json .Config.Cmd}}' IMAGE`"
+_CAUSE_AND_REMEDY: Final = re.compile(r"((?:`[^`]*`|; (?=[\w-]+=)|(?!; ).)*+)(?:; )?(.*)", re.DOTALL)
+"""Splits at the first semicolon that is neither in backticks nor part of a list such as `a=X; b=Y`."""
 _RELEASE_TAG: Final = re.compile(r":v?([0-9]+\.[0-9]+\.[0-9]+)$")
 
 
@@ -38,7 +40,7 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             what = f"{each.source.at()} gets no sidecar: {each.unserved}"
             yield about(each.source, "admission", "FAIL", what, remedy, cause=each.unserved)
         if each.denial:
-            cause, _, remedy = each.denial.partition("; ")
+            cause, remedy = _CAUSE_AND_REMEDY.findall(each.denial)[0]
             what = f"{each.at_annotation(each.denial)}: new pods are denied: {cause}"
             yield quoting(each.source, "FAIL", what, remedy or "correct the pod template", message=cause)
         elif each.replaced:
@@ -47,8 +49,12 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             what = f"{each.source.title}: {each.unchecked}"
             yield about(each.source, "admission", "skipped", what, cause=each.unchecked)
         for warning in each.warnings if scene.manifests or each.is_moved else ():
-            cause, _, remedy = warning.partition("; ")
+            cause, remedy = _CAUSE_AND_REMEDY.findall(warning)[0]
             yield quoting(each.source, "warn", f"{each.at_annotation(warning)}: {cause}", remedy, message=cause)
+    for source in scene.unchangeable:
+        what = f"{source.at()} already exists, and Kubernetes cannot add or remove the sidecar in its pod"
+        remedy = "delete it first, if it may run again; otherwise leave it out of this deployment"
+        yield about(source, "admission", "FAIL", what, remedy, cause="it already exists")
     count = output.counted(sum(bool(each.options) for each in workloads), "workload")
     scope = f" in the namespace {scene.only_namespace}" if scene.only_namespace else ""
     scope += ", and the API server's dry run admits them" if scene.trials else ""
@@ -142,6 +148,8 @@ def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding
             if code := codes.get(container):
                 what = f"{subject} exits with code {code}: a command {_LAUNCH_FAILURES[code]} in {image}"
                 yield about(workload.source, "entrypoints", "FAIL", what, remedy, cause=f"{code} in {image}")
+            elif workload.options and scene.entrypoints.get(image, ()) == workload.options.entrypoint.get(container):
+                continue
             elif earlier is None:
                 unverified.add(image)
             elif earlier_images.get(container) != image:

@@ -12,8 +12,22 @@ import pytest
 from statefulset.cli.input.manifest_files import parse
 from statefulset.doctor.moves import renderings
 from statefulset.doctor.moves.scene import LiveSecret
+from statefulset.injector.entrypoint import Entrypoint
 
-from .documents import ALL_KEYS, DECLARED, HOOK, NIGHTLY, OPTIONAL, WEB, manifest, problems, secret
+from .documents import (
+    ALL_KEYS,
+    DECLARED,
+    HOOK,
+    NIGHTLY,
+    NO_COMMAND,
+    OPTIONAL,
+    WEB,
+    annotated,
+    examine,
+    manifest,
+    problems,
+    secret,
+)
 
 KEPT = {"live_secrets": {"shop/db": LiveSecret(1)}}
 MOVED = 'metadata: {annotations: {raftsafe.io/inject: "true", raftsafe.io/replace-secrets: db}}, '
@@ -165,3 +179,24 @@ def test_verdict_decides_the_finding_and_no_value_is_printed(verdict, head):
     said = problems(text, WEB, changes={"shop/db": {"password": verdict}}, **KEPT)
     assert said.partition(" ")[0] == head
     assert "hunter2" not in said
+
+
+SECOND_CONTAINER = "        - {name: second, image: other, envFrom: [{secretRef: {name: db}}]}\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "whole"),
+    [
+        (NO_COMMAND + SECOND_CONTAINER, "append `; second=OUTPUT`"),
+        (annotated(NO_COMMAND, "entrypoint: /serve") + SECOND_CONTAINER, "app=COMMAND; second=COMMAND"),
+        (annotated(NO_COMMAND, "entrypoint: app="), "CONTAINER=COMMAND; CONTAINER=COMMAND"),
+    ],
+)
+def test_a_denial_is_not_split_within_an_example(text, whole):
+    assert f"{whole} -> correct the pod template" in problems(text)
+
+
+@pytest.mark.parametrize(("read", "level"), [("/serve", "ok"), ("/other", "skipped")])
+def test_an_entrypoint_is_proved_if_its_image_has_the_same(read, level):
+    found = examine(annotated(NO_COMMAND, "entrypoint: app=/serve"), entrypoints={"web:1": Entrypoint((read,))})
+    assert [each.level for each in found if each.check == "entrypoints"] == [level]
