@@ -143,8 +143,8 @@ def _output_argument(output_format: str, options: Sequence[click.Option], args: 
     formats = next((getattr(option.type, "choices", ()) for option in options if "-o" in option.opts), ["json"])
     if output_format not in formats:
         raise click.UsageError(f"-o takes {' or '.join(formats)}; YAML parsers also read the output of --json")
-    if output_format == "name" and wants_json(args):
-        raise click.UsageError("-o name and --json cannot be combined")
+    if output_format in ("name", "secret") and wants_json(args):
+        raise click.UsageError(f"-o {output_format} and --json cannot be combined")
     return "--json" if output_format == "json" else f"--output={output_format}"
 
 

@@ -64,7 +64,8 @@ def describe(record: Secret) -> str:
 @click.option("--ignore-not-found", is_flag=True, help="Print nothing and succeed if the secret does not exist.")
 @options.local_option
 @printing.headers_option
-@options.name_json_and_timeout
+@printing.output_option("name: print only NAMESPACE/NAME. secret: with --reveal, print a Kubernetes Secret.", "secret")
+@options.json_and_timeout
 def get(
     name: str,
     reveal: bool,
@@ -81,6 +82,7 @@ def get(
     \b
       safe get payments/db
       safe get payments/db --reveal --field password | xclip
+      safe get payments/db --reveal -o secret | kubectl create -f -
 
     --reveal writes the value, byte for byte and without a newline; with --json it writes all fields in base64. It needs
     permission to get safesecrets/value, and the audit log records who read which version. Writing to a terminal also
@@ -91,6 +93,8 @@ def get(
             raise usage("--reveal cannot be combined with -o name or --ignore-not-found", "omit one of them")
         _reveal(name, field, version, to_terminal, local, as_json, timeout)
         return
+    if printing.output_format() == "secret":
+        raise usage("-o secret needs --reveal", "the manifest contains the values")
     if field is not None or version is not None or to_terminal:
         raise usage("--field, --version and --to-terminal need --reveal", "or omit them to see its metadata")
     with options.client(timeout) as client:
@@ -116,7 +120,7 @@ def _reveal(
     as_json: bool,
     timeout: float,
 ) -> None:
-    """Write the exact value of one field to standard output, or with --json the fields in base64. Raises
+    """Write the exact value of one field to standard output, or all fields as JSON or as a Secret. Raises
     ClientError.
     """
     is_terminal = sys.stdout is not None and sys.stdout.isatty()
@@ -134,6 +138,11 @@ def _reveal(
         output.note(f"note: this version waits for the applier; `safe get {name}` shows the one that applications have")
     if as_json:
         output.say_json(to_json(answer.data) | {"encoding": "base64"})
+        return
+    if printing.output_format() == "secret":
+        from statefulset.cli.input import kubernetes  # slow to import
+
+        output.say_json(kubernetes.manifest(name, fields))
         return
     if len(fields) != 1:
         raise usage(f"{name} has several fields: {', '.join(sorted(fields))}", "select one with --field, or use --json")

@@ -6,6 +6,7 @@ apply` contains the values.
 
 from __future__ import annotations
 
+import base64
 import itertools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
@@ -32,6 +33,10 @@ _SKIPPED_TYPES: Final = {
     "helm.sh/release.v1": "a Helm release, which Helm reads from there",
 }
 """The types of Secret that are skipped, with the reasons."""
+_TYPICAL_KEYS: Final = {
+    "kubernetes.io/tls": {"tls.crt", "tls.key"},
+    "kubernetes.io/dockerconfigjson": {".dockerconfigjson"},
+}
 _HINTS: Final = {
     "SafeSecret": "apply a SafeSecret to the cluster: kubectl apply -f FILE",
     "SealedSecret": "its controller has created a Secret from it: kubectl get secret NAME -o yaml | safe apply -f -",
@@ -41,6 +46,14 @@ _HINTS: Final = {
 def is_object(document: Mapping[str, Any]) -> bool:
     """Return whether a document is a Kubernetes object, and not in our own format."""
     return "kind" in document or "apiVersion" in document
+
+
+def manifest(name: str, values: Mapping[str, bytes]) -> dict[str, Any]:
+    """Return the Secret with these values. It has a type only if its keys show one, because the store keeps none."""
+    metadata = dict(zip(("namespace", "name"), name.split("/"), strict=True))
+    kind = next(({"type": kind} for kind, keys in _TYPICAL_KEYS.items() if keys <= values.keys()), {})
+    data = {key: base64.b64encode(value).decode() for key, value in values.items()}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, **kind, "data": data}
 
 
 def to_declarations(

@@ -169,6 +169,7 @@ def test_reveal_to_a_terminal_requires_to_terminal(safe, server):
     safe("put", "a/b", stdin=b"s3cret\x1b[31m")
     code, shown = screen(safe, "get", "a/b", "--reveal")
     assert code == 2 and b"s3cret" not in shown and b"--to-terminal" in shown
+    assert screen(safe, "get", "a/b", "--reveal", "-o", "secret") == (code, shown)
     code, shown = screen(safe, "get", "a/b", "--reveal", "--to-terminal")
     assert code == 0 and shown == b"s3cret?[31m\r\n"
 
