@@ -27,6 +27,7 @@ COMMANDS = {
     "put": "statefulset.cli.commands.put:put",
     "patch": "statefulset.cli.commands.put:patch",
     "apply": "statefulset.cli.commands.apply:apply",
+    "move": "statefulset.cli.commands._move:move",
     "get": "statefulset.cli.commands.read:get",
     "list": "statefulset.cli.commands.read:list_",
     "history": "statefulset.cli.commands.versions:history",
@@ -76,6 +77,7 @@ SECTIONS = {
         "audit": "Verify audit logs, and find who had a secret.",
     },
     "Delivery": {
+        "move": "Move a Helm release to the store, or back.",
         "rollout": "Follow a new version to the pods.",
         "sidecars": "Show which pods hold which version.",
     },

@@ -248,6 +248,8 @@ def parse_path(path: str) -> tuple[str, str, str, str, str]:
     parts = path.strip("/").split("/")
     group, rest = ("", parts[2:]) if parts[0] == "api" else (parts[1], parts[3:])
     namespace = ""
+    if not rest:  # there is no discovery
+        raise Refusal(404)
     if rest[0] == "namespaces" and len(rest) > 2:
         namespace, rest = rest[1], rest[2:]
     plural, name, part = (*rest, "", "")[:3]
@@ -287,6 +289,9 @@ def _negotiated(found: Any, accept: str) -> Any:
             event if event is None or event["type"] == "ERROR" else {**event, "object": _metadata(event["object"])}
             for event in found
         )
+    if word == "Table":  # with the columns of Secrets
+        rows = [{"cells": [each["metadata"]["name"], len(each.get("data") or ())]} for each in found["items"]]
+        return {"metadata": found["metadata"], "columnDefinitions": [{"name": "Name"}, {"name": "Data"}], "rows": rows}
     if (word == "PartialObjectMetadataList") is not ("items" in found):
         raise Refusal(406, f"you requested {word}")
     return {**found, "items": list(map(_metadata, found["items"]))} if "items" in found else _metadata(found)

@@ -237,7 +237,7 @@ def _object(document: _Document, value: Any, path: FieldPath, namespace: str) ->
     place, rendering = document.locate(path, ()), Rendering(values, document.inputs)
     # Other annotations can hold the values.
     hooks = {key: text for key, text in (metadata.get("annotations") or {}).items() if key in HOOK_ANNOTATIONS}
-    body = {"metadata": {"name": name, "annotations": hooks}, "keys": sorted(values)}
+    body = {"metadata": {"name": name, "annotations": hooks}, "keys": sorted(values), "type": body.get("type")}
     return [Object(kind, namespace, name, body, lambda _: place, rendering=rendering, operation=document.operation)]
 
 

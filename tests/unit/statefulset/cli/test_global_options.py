@@ -32,6 +32,7 @@ CONNECTING = {
     ),
     **dict.fromkeys(("list", "status", "sidecars", "doctor", "recover", "keys status", "quota list"), ""),
     "apply": "-f secrets.yaml",
+    "move": "a/b -- helm upgrade web chart",
     "purge": "a/b --yes",
     "grant": "a/b a/c",
     "revoke": "a/b a/c",
@@ -61,8 +62,10 @@ def commands(group: click.Group = root, prefix: str = "") -> Iterator[tuple[str,
         )
 
 
-def words(command: str) -> list[str]:
-    return f"{command} {(CONNECTING | LOCAL)[command]}".split()
+def words(command: str, *more: str) -> list[str]:
+    """Return a command line, with more options before any `--`."""
+    own, separator, rest = (CONNECTING | LOCAL)[command].partition(" -- ")
+    return [*f"{command} {own}".split(), *more, *(separator + rest).split()]
 
 
 @pytest.fixture
@@ -141,7 +144,7 @@ def test_a_global_option_after_the_command_is_refused(opened, capsys, command):
     own = {word for option in dict(commands())[command].params for word in option.opts}
     assert not own & {option for option, _, _ in OPTIONS.values()}
     for option, _, value in OPTIONS.values():
-        assert run([*words(command), option, value]) == 2 and not opened
+        assert run(words(command, option, value)) == 2 and not opened
         error = capsys.readouterr().err
         assert f"safe {option} VALUE COMMAND" in error and "did you mean" not in error
 
@@ -150,7 +153,7 @@ def test_a_global_option_after_the_command_is_refused(opened, capsys, command):
     "command", [name for name, found in commands() if any("-n" in one.opts for one in found.params)]
 )
 def test_a_namespace_after_the_command_never_selects_the_store(opened, command):
-    run(["-n", "other", *words(command), "-n", "a"])
+    run(["-n", "other", *words(command, "-n", "a")])
     assert {cluster.namespace for cluster in opened} == {"other"}
 
 
