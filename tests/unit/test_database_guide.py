@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from .database_guide import DOCS, GUIDE, code, step_3_of
+from .database_guide import GUIDE, code, step_3_of
 
 STEPS = [f"## {number}." for number in range(1, 7)]
 
@@ -33,9 +33,3 @@ def test_another_server_needs_no_more_commands():
 def test_the_appliers_step_names_all_that_other_names_require():
     before_the_manifest = GUIDE.partition("\n## 5.")[2].partition("```")[0]
     assert all(word in before_the_manifest for word in ("annotation", "`SECRET`", "`USER_FIELD`", "`PASSWORD_FIELD`"))
-
-
-def test_moving_back_first_gives_rotation_up():
-    move_back = (DOCS / "helm.md").read_text("utf-8").partition("\n## Move back\n")[2]
-    before_the_copy = move_back.partition("--reveal")[0]
-    assert "--rotate-every never" in before_the_copy and "databases.md#give-rotation-up" in before_the_copy

@@ -138,6 +138,7 @@ def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
     [
         ("Install in a cluster", "install.md"),
         ("Deliver a secret", "canary.md"),
+        ("Move a Helm release", "helm.md"),
     ],
 )
 def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:

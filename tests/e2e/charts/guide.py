@@ -11,8 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import yaml
-
 from ...lab import host
 from ...lab.host import LabError
 from ..applications.load import get, repeating, say
@@ -20,7 +18,7 @@ from ..applications.pods import is_ready
 from .guide_chart import BACKUP_HOOK, Chart
 from .manifests import Document
 from .namespace import Namespace, require
-from .report import Report
+from .report import PLAIN, Report
 from .scenarios import PORT, service_address
 
 PAGE: Final = host.ROOT / "docs" / "helm.md"
@@ -36,22 +34,19 @@ CHARTS: Final = (
     Chart("Recreate", takes_existing=False, helm=4),
     Chart("Recreate", keeps_writing=True, helm=4),
 )
-ROLL_BACK: Final = {3: "--atomic", 4: "--rollback-on-failure"}
+CRANE: Final = f"#!/bin/sh\necho '{json.dumps({'config': {'Entrypoint': PLAIN.entrypoint}})}'\n"
+"""The lab has no registry, so this stands in for the program that reads the image."""
 
 
 class Blocks(NamedTuple):
     """The page's code blocks, in their order."""
 
-    copy: str
-    values: str
+    prepare: str
     backup_hook: str
-    check: str
-    move: str
+    upgrade: str
     verify: str
     delete: str
     change: str
-    upgrade: str
-    copy_back: str
     move_back: str
 
     @classmethod
@@ -68,10 +63,15 @@ class Release:
         self.page = Blocks.read(namespace.name)
         self.password, self.version_and_color = b"", b"1.0.0 red"
         self.pods = self.requests = 0
+        self.values: dict[str, str] = {}
+        self.file = folder / "raftsafe.yaml"
 
     def follow_guide(self) -> None:
         self.chart.write(self.folder / "chart", "1.0.0")
-        self.shell(f"helm install web ./chart -n {self.namespace.name} --set color=red --wait")
+        (self.folder / "crane").write_text(CRANE)
+        (self.folder / "crane").chmod(0o755)
+        self.set_values(color="red")
+        self.shell(f"helm install web ./chart -n {self.namespace.name} -f values.yaml --wait")
         address = service_address(self.namespace)
         self.password = get(address, PORT).split()[0]
         self.require_one_rollout(injected=False)
@@ -82,8 +82,8 @@ class Release:
             response = get(address, PORT)
             require(response.startswith(passwords) and response.endswith(passwords), f"it serves {response!r}")
 
-        for step in (self.check, self.move, self.delete, self.change, self.upgrade, self.move_back):
-            stays_up = self.chart.replicas > 1 or step in (self.check, self.delete)
+        for step in (self.prepare, self.move, self.delete, self.change, self.upgrade, self.move_back):
+            stays_up = self.chart.replicas > 1 or step in (self.prepare, self.delete)
             with repeating(request, 0.2) if stays_up else contextlib.nullcontext():
                 step()
             say(f"{self.namespace.name}: {step.__name__} passed")
@@ -91,23 +91,21 @@ class Release:
 
     # The steps
 
-    def check(self) -> None:
-        self.shell(self.page.copy)
+    def prepare(self) -> None:
         self.namespace.put({"other": {"password": b"of another release"}})
+        self.set_values(existingSecret="db")
+        said = self.shell(self.page.prepare)
+        require(f"{BACKUP_HOOK} runs without" in " ".join(said.split()), f"the backup hook is not mentioned: {said}")
         require(not NOT_NEEDED.search(self.verify()), "the verification passes before the move")
-        file = self.folder / "raftsafe.yaml"
-        file.write_text(self.page.values + self.page.backup_hook)
-        said = self.failure_of(self.page.check)
-        require(re.search(r"FAIL +references: [^>]*cleanup", said), f"the check misses the CronJob: {said}")
-        annotations = yaml.safe_load(self.page.values)["podAnnotations"]
-        file.write_text(file.read_text() + yaml.safe_dump({"cleanup": {"podAnnotations": annotations}}))
-        said = self.shell(self.page.check)
+        self.file.write_text(
+            self.file.read_text().replace("\npodAnnotations:\n", f"\npodAnnotations:\n{self.page.backup_hook}")
+        )
+        said = self.shell(self.page.prepare)
         require(not OF_WORKLOADS.search(said), f"a correct move has a finding: {said}")
+        require(said.endswith(f"next: {self.page.upgrade}"), f"the guide has another command: {said}")
 
     def move(self) -> None:
-        move, flag = self.page.move.rstrip(), ROLL_BACK[self.chart.helm]
-        require(self.page.check.startswith(move) and flag in PAGE.read_text(), "the guide checks another command")
-        self.shell(f"{move} {flag}")
+        self.shell(self.page.upgrade)
         self.require_one_rollout(injected=True)
         require(self.has_secret(), "Helm has deleted the Secret before the move was verified")
         said, count = self.verify(), self.chart.replicas
@@ -122,10 +120,8 @@ class Release:
         return self.shell(f"{self.page.verify.rstrip()} || [ $? = 1 ]")
 
     def delete(self) -> None:
-        if self.chart.keeps_writing:  # the guide says to keep such a Secret
-            return
         failure = self.failure_of(self.page.delete)
-        must_stay = self.chart.demands_secret or not self.chart.takes_existing
+        must_stay = self.chart.demands_secret or self.chart.keeps_writing or not self.chart.takes_existing
         require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {failure}")
         self.namespace.kubectl("create", "job", "once", "--from=cronjob/cleanup")
         self.namespace.wait("the CronJob runs", lambda: self.namespace.get("job", "once")["status"].get("succeeded"), 2)
@@ -142,24 +138,19 @@ class Release:
     def upgrade(self) -> None:
         self.chart.write(self.folder / "chart", "2.0.0")
         if not self.chart.takes_existing:
-            said = self.failure_of(self.page.upgrade.replace("--wait", f"--wait --set password={IGNORED}"))
+            said = self.failure_of(f"{self.page.prepare.rstrip()} --set password={IGNORED}")
             require(re.search("FAIL +writers", said), f"a password that reaches no pod passes the check: {said}")
-        said = self.shell(self.page.upgrade.replace("--wait", "--wait --set color=blue"))
+        self.set_values(color="blue")
+        said = self.shell(self.page.prepare + self.page.upgrade)
         require(not OF_WORKLOADS.search(said), f"a correct upgrade has a finding: {said}")
         self.version_and_color = b"2.0.0 blue"
         self.require_one_rollout(injected=True)
 
     def move_back(self) -> None:
-        self.shell(self.page.copy_back)
-        file = self.folder / "back.json"
-        values = json.loads(file.read_text())
-        left = values["cleanup"]["podAnnotations"]  # null would remove the chart's default annotations too
-        require(left == {}, f"the CronJob's annotations are {left}")
-        values["podAnnotations"][BACKUP_HOOK] = json.dumps(json.loads(values["podAnnotations"][BACKUP_HOOK])[3:])
-        file.write_text(json.dumps(values))
+        self.file.write_text(self.file.read_text().replace(self.page.backup_hook, ""))
         if self.chart.keeps_writing or not self.chart.takes_existing:
-            require("false" in self.failure_of(self.page.move_back), "it moves back to another password")
-            file.write_text(json.dumps(values | {"password": NEW_PASSWORD}))
+            require("would overwrite" in self.failure_of(self.page.move_back), "it moves back to another password")
+            self.set_values(password=NEW_PASSWORD)
         self.shell(self.page.move_back)
         self.require_one_rollout(injected=False)
         if not self.chart.takes_existing:  # Helm 4 must still own the Secret's keys
@@ -199,9 +190,13 @@ class Release:
 
     # The terminal
 
+    def set_values(self, **values: str) -> None:
+        self.values |= values
+        (self.folder / "values.yaml").write_text(json.dumps(self.values))
+
     def shell(self, commands: str, stdin: str = "") -> str:
         env = self.namespace.lab.env | {"HOME": str(self.folder)}
-        env["PATH"] = f"{host.HELM[self.chart.helm].parent}{os.pathsep}{env['PATH']}"
+        env["PATH"] = os.pathsep.join(map(str, (self.folder, host.HELM[self.chart.helm].parent, env["PATH"])))
         return host.run("env", "-C", self.folder, "bash", "-eo", "pipefail", "-c", commands, stdin=stdin, env=env)
 
     def failure_of(self, commands: str) -> str:
