@@ -19,7 +19,7 @@ from .patience import poll
 pytestmark = pytest.mark.slow
 
 RUNBOOK = (Path(__file__).parents[3] / "docs" / "audit.md").read_text().partition("\n## After a compromise\n")[2]
-LOGS = "kubectl -n raftsafe logs -l app.kubernetes.io/component=node -c node --tail=-1 --prefix --ignore-errors > "
+LOGS = "kubectl -n raftsafe logs -l app.kubernetes.io/component=node -c node --tail=-1 --prefix --ignore-errors >"
 
 
 def logs(cluster):
@@ -39,11 +39,12 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path):
 
         def type_(line, stdin=""):
             if line.startswith(LOGS):
-                return (tmp_path / line.removeprefix(LOGS)).write_text(logs(cluster))
+                return (tmp_path / line.split()[-1]).write_text(logs(cluster))
             if line == "kubectl delete node worker-3":
                 return cluster.end_workload("api-1")
+            assert line.startswith("safe "), line
             done = subprocess.run(line, shell=True, cwd=tmp_path, env=env, input=stdin, capture_output=True, text=True)
-            assert done.returncode == 0 and line.startswith("safe "), (line, done)
+            assert done.returncode == 0, (line, done)
             return done.stdout
 
         type_("safe put payments/db --from-json - --for payments/api", '{"host": "db", "password": "stolen-1"}')
