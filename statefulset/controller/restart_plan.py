@@ -71,11 +71,13 @@ def outdated(
     receipts: Mapping[str, Sidecar],
     workload: Callable[[Metadata], Workload] = controller_of,
     rejected: Container[str] = (),
+    paused: Container[str] = (),
 ) -> dict[Workload, Outdated]:
     """Return the workloads with a pod that asks for a restart, or that is in `rejected` because it started with an
     undone version. `receipts` holds those of connected sidecars, by pod name.
 
-    `workload` returns the workload that a pod belongs to. A version is *undone* if its canary failed.
+    `workload` returns the workload that a pod belongs to. A version is *undone* if its canary failed. The versions of
+    the `paused` secrets are left out, because a restart for another secret cannot wait until those are the same.
     """
     workloads: dict[Workload, Outdated] = {}
     for pod in pods:
@@ -89,9 +91,8 @@ def outdated(
         if receipt.error not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
             versions = state.versions = state.versions or {}
             # Record the first version that is seen of each secret, and note whether this pod has another.
-            state.mixed |= any(
-                versions.setdefault(name, version) != version for name, version in merge.relied_on(receipt).items()
-            )
+            relied_on = {name: version for name, version in merge.relied_on(receipt).items() if name not in paused}
+            state.mixed |= any(versions.setdefault(name, version) != version for name, version in relied_on.items())
     for state in workloads.values():
         if state.versions is None:
             state.cannot_start = state.cannot_start or "none of its pods can write the current files"

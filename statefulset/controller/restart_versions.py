@@ -33,6 +33,8 @@ class Versions:
         self._histories: dict[str, Sequence[Version]] = {}
         self._ended: dict[str, set[int]] = {}  # secret -> the versions in use whose login has ended
         self._ending: dict[str, int] = {}  # secret -> the version with which its canary or rotation ends
+        self.paused: set[str] = set()
+        """The secrets whose canary is paused."""
 
     def refresh(self) -> dict[str, Canary]:
         """Forget the store's responses, and return the running canaries by secret, or {} if listing them is
@@ -46,6 +48,7 @@ class Versions:
                 raise
             return {}
         running = {name: canary for name, canary in canaries.items() if canary.state == "running"}
+        self.paused = {name for name, canary in running.items() if canary.is_paused}
         self._ending |= {name: canary.version for name, canary in running.items()}
         return running
 

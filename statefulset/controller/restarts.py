@@ -131,7 +131,8 @@ class Restarts:
         blocking = (pod for pod in reporting if restart_plan.cannot_start(receipts[pod["name"]]))
         concerned = set(map(restart_plan.controller_of, (*asking, *blocking)))
         pods = [pod for pod in reporting if restart_plan.controller_of(pod) in concerned]
-        for workload, outdated in restart_plan.outdated(pods, receipts, namespace.workload_of, rejected).items():
+        workloads = restart_plan.outdated(pods, receipts, namespace.workload_of, rejected, self._versions.paused)
+        for workload, outdated in workloads.items():
             with this_pass.step(f"a workload in {namespace.name}"):
                 self._replace_pods(namespace, receipts, workload, outdated, rejected)
 

@@ -282,6 +282,18 @@ def test_wait_for_an_applier_does_not_block_the_restart_for_another_secret(api, 
     assert web.restarted is not None
 
 
+@pytest.mark.parametrize("versions", [(1, 1), (1, 2)], ids=["no first pod", "a first pod"])
+def test_a_pause_does_not_block_the_restart_for_another_secret(api, server, start_control, put, versions):
+    web = Workload(api, server)
+    put("dHdv", canary=True, pause=True)
+    server.node.sidecars.all.clear()
+    report = Report(notify=RESTART_DUE, started={"shop/other": 1})
+    for number, version in enumerate(versions):
+        server.node.sidecars.add(f"web-{number}", {SECRET: version, "shop/other": 2}, namespace="shop", report=report)
+    start_control().reconcile()
+    assert web.restarted is not None
+
+
 def order_eviction(web, admit, pod="web-1"):
     uid = web.cluster.get(("", "pods", "shop", pod))["metadata"]["uid"]
     admit(1, first_pods=(FirstPod(f"shop/{web.kind}/web", "shop/web", 1, evict=pod, evict_uid=uid),))
