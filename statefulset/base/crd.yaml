@@ -63,6 +63,13 @@ spec:
           description: A secret with sealed values, which can be committed to Git; `safe seal` writes one.
           type: object
           required: [spec]
+          x-kubernetes-validations:
+            # An older safe-control ignores `pause`, but writes no value before it has recorded it as pending.
+            - rule: >-
+                !has(self.spec.pause) || !self.spec.pause || !has(self.status) || !has(self.status.pendingCanary) ||
+                has(self.status.pendingCanary.pause) ||
+                has(oldSelf.status) && has(oldSelf.status.pendingCanary) && oldSelf.status.pendingCanary == self.status.pendingCanary
+              message: pause requires safe-control 0.9.0 or later
           properties:
             apiVersion:
               type: string
@@ -218,6 +225,8 @@ spec:
                     before:
                       type: integer
                       format: int64
+                    pause:
+                      type: boolean
                 rotation:
                   description: The state of the generated fields. Times are in RFC 3339.
                   type: object
