@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import subprocess
 import threading
 from pathlib import Path
@@ -57,7 +58,8 @@ class Dev:
 
     def safe(self, *arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         """Run `safe` with the variables that `safe dev` printed."""
-        exported = dict(line.split()[1].split("=", 1) for line in self.lines if line.startswith("  export "))
+        words = (word for line in self.lines if line.startswith("  export ") for word in shlex.split(line)[1:])
+        exported = dict(word.split("=", 1) for word in words if not word.startswith("PATH="))
         return subprocess.run(
             [*programs.command("safe"), *arguments],
             input=stdin,

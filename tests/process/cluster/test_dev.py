@@ -6,6 +6,7 @@ import contextlib
 import functools
 import itertools
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -129,6 +130,19 @@ def test_a_demo_runs_beside_another_and_its_applications_end_with_it(dev: Start,
         other.signal(signal.SIGKILL)
         shutil.rmtree(data, ignore_errors=True)
     assert poll(lambda: not [pid for pid, start in starts.items() if born(pid) == start])
+
+
+def test_a_check_decides_a_paused_canary_in_the_demo(dev: Start) -> None:
+    running = dev("--demo", "--port", "0").ready()
+    log, key = running.folders / "logs" / "web.log", (running.folders / "new.key").read_bytes()
+    check = f'until grep "$POD_NAME .*(32 bytes)" {shlex.quote(str(log))}; do sleep 0.1; done | grep accepted'
+    assert running.safe("put", "demo/payments", "--canary", "--pause", stdin=key).returncode == 0
+    assert running.safe("rollout", "status", "demo/payments", "--wait").returncode == 3
+    assert poll(lambda: log.read_text().count("(32 bytes)") == 1)
+    resumed = running.safe("rollout", "resume", "demo/payments", "--check", check)
+    assert resumed.returncode == 0 and b"warning" not in resumed.stderr, resumed.stderr
+    assert running.safe("rollout", "status", "demo/payments", "--wait").returncode == 0
+    assert poll(lambda: log.read_text().count("(32 bytes): accepted") == 3)
 
 
 def test_what_dir_keeps_is_there_the_next_time(dev: Start, memory: Path, tmp_path: Path) -> None:
