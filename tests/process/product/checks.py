@@ -35,9 +35,10 @@ def store(world, state, changed):
         actual = found["version"], found["deleted"], set(found["grants"]), window_of(found)
         expected = secret.current.number, secret.deleted, set(secret.grants), secret.window
         require(actual == expected, "state", f"{name} has (version, deleted, grants, window) {actual}, not {expected}")
-        actual = canary and (canary["state"] == "undone", canary["before"], canary["wave"])
-        expected = secret.canary and (secret.canary.undone, secret.canary.before, secret.canary.wave)
-        require(actual == expected, "state", f"the canary of {name} is (undone, before, wave) {actual}, not {expected}")
+        actual = canary and (canary["state"] == "undone", canary["before"], canary["wave"], canary.get("pause", ""))
+        expected = (own := secret.canary) and (own.undone, own.before, own.wave, own.pause)
+        what = f"the canary of {name} is (undone, before, wave, pause)"
+        require(actual == expected, "state", f"{what} {actual}, not {expected}")
         if name in changed:
             _history(world, name, secret)
     return max((one["index"] for one in listed.values()), default=0)
@@ -147,6 +148,8 @@ def _unexplained(lines, old, new):
             if events & ({"delete", "removed"} if new.deleted else {"undelete", "rollback"})
             else "the deletion or its undoing"
         )
+    if old is not None and model.is_paused(old) and new.trial and new.trial.pause == "resumed":
+        return "" if said.get("resumed") else "the resume"
     if old is None or old.current.number != new.current.number:
         if said.get("version") != new.current.number:
             return "the new version"

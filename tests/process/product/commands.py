@@ -13,6 +13,8 @@ from . import checks, model
 from .model import KEEP, Refused
 from .world import require, until
 
+PAUSE_SECONDS = 0.8
+
 
 class Commands:
     """`state`: the model. `seen`: how often each outcome was met."""
@@ -160,7 +162,7 @@ class Commands:
 
     # -- steps ------------------------------------------------------------------------------------------------------
 
-    def put(self, name, grants=None, window=model.ALWAYS, canary=False, same=False, **content):
+    def put(self, name, grants=None, window=model.ALWAYS, canary=False, pause=False, same=False, **content):
         """`same`: it repeats the newest value, as a CI job does."""
         fields, window, there = self.fields(name, **content), self.window(window), self.state.get(name)
         if same and there and not there.deleted and there.released is None:
@@ -168,9 +170,9 @@ class Commands:
             self.seen["repeated put"] += 1
         grants = grants and frozenset(grants) | (there.grants if there else frozenset())  # --for must name them all
         words = ["put", name, "--from-json", "-", *self.window_options(window)]
-        words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary
+        words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary + ["--pause"] * pause
         words += [word for grant in sorted(grants or ()) for word in ("--for", grant)]
-        options = {"grants": grants, "window": window, "canary": canary, **self.new(name)}
+        options = {"grants": grants, "window": window, "canary": canary, "pause": pause, **self.new(name)}
         said = self.change(name, words, lambda one: model.put(one, fields, **options), dict(fields), named=not canary)
         if said and canary:
             tried = bool(self.state[name].trial)
@@ -180,13 +182,21 @@ class Commands:
     def canary(self, name, **options):
         self.put(name, canary=True, **options)
 
-    def patch(self, name, remove, window, canary=False, **content):
+    def pause(self, name, **options):
+        """The leader gets two turns: to admit a pod, and to leave it at that."""
+        self.put(name, canary=True, pause=True, **options)
+        for _ in range(2):
+            if name in self.state and model.is_paused(self.state[name]):
+                self.wave(name)
+
+    def patch(self, name, remove, window, canary=False, pause=False, **content):
         changes = dict(self.fields(name, **content)[-1:])
         remove, window = None if remove in changes else remove, self.window(window)
         words = ["patch", name, "--from-json", "-", *self.window_options(window), *["--remove", remove] * bool(remove)]
         every = changes | ({remove: None} if remove else {})
-        words += ["--canary"] * canary
-        said = self.change(name, words, lambda one: model.patch(one, every, window, canary, checks.now()), changes)
+        words += ["--canary"] * canary + ["--pause"] * pause
+        options = canary, checks.now(), pause
+        said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
         self.seen["patch with a canary"] += bool(said and canary)
 
     def window_step(self, name, window):
@@ -207,6 +217,12 @@ class Commands:
     def undo(self, name):
         said = self.change(name, ["rollout", "undo", name], model.undo, free=True)
         require(not said or ("deleted" in said) == self.state[name].deleted, "result", f"it is not so: {said}")
+
+    def resume(self, name):
+        """Prefers a secret whose canary is paused."""
+        paused = (each for each in (name, *self.state) if each in self.state and model.is_paused(self.state[each]))
+        name = next(paused, name)
+        self.seen["canary resumed"] += bool(self.change(name, ["rollout", "resume", name], model.resume, free=True))
 
     def promote(self, name):
         """Prefers a secret that has a canary."""
@@ -283,10 +299,12 @@ class Commands:
             fields = there.current.fields if there and options["same"] else fields
             grants = None if options["grants"] is None else frozenset(options["grants"])
             file[each] = {"fields": dict(fields), "canary": bool(options["canary"]), **self.bounds(window)}
+            pause = bool(options["canary"] and options["pause"])
+            file[each] |= {"pause": True} if pause else {}
             file[each] |= {} if grants is None else {"for": sorted(grants)}
             try:
                 secret, words[each] = model.apply(
-                    state.get(each), fields, grants, window, options["canary"], **self.new(each)
+                    state.get(each), fields, grants, window, options["canary"], pause, **self.new(each)
                 )
             except Refused as refused:
                 codes = codes - {""} | {refused.args[0], "usage"}
@@ -318,6 +336,9 @@ class Commands:
         self._inside(name)
         index = world.listed()[name]["index"]
         world.gate.write_text(f"{name} {index}")
+        if model.is_paused(secret) and (secret.trial.pods or not granted):
+            self._stay_paused(name)
+            return
         after = until(
             lambda: (one := world.listed()[name])["index"] > index and one, f"the canary of {name} to advance"
         )
@@ -334,6 +355,14 @@ class Commands:
         require(wave != 2 or len(pods - trial.pods) <= 2, "withheld", f"the second wave has the pods {sorted(pods)}")
         self.seen[f"canary wave {wave}"] += 1
         self.settle({name: dataclasses.replace(secret, canary=dataclasses.replace(trial, wave=wave, pods=pods))})
+
+    def _stay_paused(self, name):
+        """The leader may decide, for longer than it would need to admit more pods or to end the canary."""
+        time.sleep(PAUSE_SECONDS)
+        self.world.gate.unlink()
+        self.world.typed.append(f"# the canary of {name} may advance")
+        self.seen["canary stayed paused"] += 1
+        self.settle({})
 
     def _can_advance(self, name):
         secret = self.state[name]

@@ -34,13 +34,14 @@ class Version:
 
 @dataclass(frozen=True)
 class Canary:
-    """Pods outside it have version `before`, with `window`."""
+    """Pods outside it have version `before`, with `window`. `pause`: "paused" or "resumed", if its write had one."""
 
     before: int
     window: tuple
     wave: int = 1
     pods: frozenset = frozenset()
     undone: bool = False
+    pause: str = ""
 
 
 @dataclass(frozen=True)
@@ -149,7 +150,20 @@ def _next_version(secret, fields, kept=None, spared=None, **changes):
     return replace(secret, **{"versions": versions, "canary": None, "deleted": False, **changes})
 
 
-def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False, first=1, born=0, now=0, spares=None):
+def put(
+    secret,
+    fields,
+    *,
+    grants=None,
+    window=ALWAYS,
+    canary=False,
+    pause=False,
+    joins=False,
+    first=1,
+    born=0,
+    now=0,
+    spares=None,
+):
     """`first`: the version with which a new secret begins. `joins`: it is a patch of the version on trial."""
     kept = ALWAYS if secret is None else secret.trial.window if secret.trial and not canary else secret.window
     window = merged_window(kept, window)
@@ -161,30 +175,31 @@ def put(secret, fields, *, grants=None, window=ALWAYS, canary=False, joins=False
     is_settled = bool(settled) and settled[0] == fields
     spared = way_back(secret) if not secret.deleted and (canary or is_settled) else spares
     is_newest = (fields, window) == (secret.current.fields, secret.window) and grants in (None, secret.grants)
-    if canary and secret.trial and not secret.deleted and is_newest:
+    if canary and secret.trial and not secret.deleted and is_newest and (secret.trial.pause or not pause):
         return secret
     if canary and is_settled and not (secret.trial and joins) and is_open(settled[1], now) and is_open(window, now):
         canary = False
     if canary and secret.trial and not secret.deleted and not joins:
         starts_later = window[0] is not None and window[0] > now
-        if secret.trial.wave == 3 or (starts_later and (secret.trial.pods or secret.trial.wave > 1)):
+        if secret.trial.wave > (1 if pause or starts_later else 2) or (starts_later and secret.trial.pods):
             secret = undo(secret)
     if canary and secret.trial:
         trial = Canary(secret.trial.before, secret.trial.window) if secret.deleted else secret.trial
     elif canary and (secret.canary or not secret.deleted):
         trial = Canary(secret.current.number, secret.window)
+    trial = trial and replace(trial, pause="paused" if pause or (joins and trial.pause == "paused") else "")
     secret = _next_version(
         secret, fields, trial and trial.before, spared and spared.number, window=window, canary=trial
     )
     return secret if grants is None else replace(secret, grants=grants, undecided=False)
 
 
-def patch(secret, changes, window, canary=False, now=0):
+def patch(secret, changes, window, canary=False, now=0, pause=False):
     """`changes`: field -> value, None to remove it."""
     secret = existing(secret)
     if canary and secret.trial:
         withdraws_trial = is_open(secret.window, now) and window[0] not in (KEEP, None) and window[0] > now
-        if secret.trial.wave == 3 or withdraws_trial:
+        if secret.trial.wave > (1 if pause else 2) or withdraws_trial:
             raise Refused("conflict")
     if not changes:
         own = merged_window(secret.window, window)
@@ -196,14 +211,16 @@ def patch(secret, changes, window, canary=False, now=0):
     fields = tuple(sorted((field, value) for field, value in (fields | changes).items() if value is not None))
     if not fields:
         raise Refused("invalid")
-    return put(secret, fields, window=window, canary=canary or bool(secret.trial), joins=bool(secret.trial), now=now)
+    joins = bool(secret.trial)
+    return put(secret, fields, window=window, canary=canary or joins, pause=pause, joins=joins, now=now)
 
 
-def apply(secret, fields, grants, window, canary, **new):
+def apply(secret, fields, grants, window, canary, pause, **new):
     """Return the new secret, and the word that the command prints for it."""
-    if secret is None or secret.deleted or secret.current.fields != fields:
+    lacks_pause = pause and secret and secret.trial and not secret.trial.pause
+    if secret is None or secret.deleted or secret.current.fields != fields or lacks_pause:
         word = "created" if secret is None or secret.deleted else "updated"
-        return put(secret, fields, grants=grants, window=window, canary=canary, **new), word
+        return put(secret, fields, grants=grants, window=window, canary=canary, pause=pause, **new), word
     after = secret
     if grants is not None:
         after = grant(revoke(after, after.grants - grants), grants - after.grants)
@@ -218,8 +235,22 @@ def undo(secret):
     if trial is None:
         raise Refused("conflict")
     before = secret.find(trial.before)
-    changes = {"window": trial.window, "canary": replace(trial, undone=True), "deleted": before.past == "deleted"}
+    changes = {
+        "window": trial.window,
+        "canary": replace(trial, undone=True, pause=""),
+        "deleted": before.past == "deleted",
+    }
     return _next_version(secret, before.fields, **changes)
+
+
+def is_paused(secret):
+    return bool(secret.trial) and secret.trial.pause == "paused"
+
+
+def resume(secret):
+    if not is_paused(existing(secret)):
+        raise Refused("conflict")
+    return replace(secret, canary=replace(secret.canary, pause="resumed"))
 
 
 def promote(secret, now):

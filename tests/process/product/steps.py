@@ -13,8 +13,9 @@ HOURS = (-2, -1, 1, 2, 3)
 """Bounds of windows, from the start of the run."""
 KEYS = ("data", "root", "sealing", "peer-ca", "server-ca")
 QUICK = {
-    "put": 10, "canary": 14, "wave": 18, "undo": 5, "patch": 4, "window": 5, "apply": 6, "rollback": 9, "delete": 4,
+    "put": 10, "canary": 10, "wave": 18, "undo": 5, "patch": 4, "window": 5, "apply": 6, "rollback": 9, "delete": 4,
     "undelete": 3, "purge": 3, "grant": 5, "revoke": 3, "backup": 4, "restore": 7, "quota": 4, "promote": 4,
+    "pause": 6, "resume": 4,
 }  # fmt: skip
 SLOW = ("rotate", "recover", "disaster", "kill", "expire", "replace", "flip", "generated")
 """They take seconds, so each comes once in a round."""
@@ -60,7 +61,7 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
 
     def declared():
         more = {"same": maybe(0.4, True), "canary": maybe(0.3, True), "grants": maybe(0.5, maybe(0.9, grants(), ()))}
-        return content() | more | {"window": window(0.15, KEEP)}
+        return content() | more | {"window": window(0.15, KEEP), "pause": number % 2 == 0}
 
     def put():
         options = content() | {"grants": maybe(0.5, grants()), "window": window(0.15, maybe(0.3, KEEP))}
@@ -68,7 +69,7 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
 
     def patch():
         options = content() | {"remove": maybe(0.2, chance.choice("xy")), "window": window(0.1, KEEP)}
-        return options | {"canary": number % 2 == 0}
+        return options | {"canary": number % 2 == 0, "pause": number % 4 == 0}
 
     def part():
         return chance.choices((None, "demo/*", "pay/*", "name"), (5, 1, 1, 3))[0]
@@ -97,6 +98,5 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
         "generated": lambda: {"node": chance.randrange(3), "key": chance.choice(KEYS[:2])},
         "kill": lambda: {"node": chance.randrange(3)},
     }
-    return makers.get(
-        {"canary": "put", "revoke": "grant", "recover": "kill", "replace": "kill"}.get(kind, kind), dict
-    )()
+    like = {"canary": "put", "pause": "put", "revoke": "grant", "recover": "kill", "replace": "kill"}
+    return makers.get(like.get(kind, kind), dict)()
