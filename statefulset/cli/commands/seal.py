@@ -112,7 +112,8 @@ def seal_(
         output.say(key_text.strip())
         return
     if name is None:
-        raise usage("no secret name was given", "specify the secret: safe seal NAMESPACE/NAME")
+        hint = "specify the secret: safe seal NAMESPACE/NAME; for a Kubernetes Secret as JSON, add --from-json -"
+        raise usage("no secret name was given", hint)
     values = FieldValues(Sources(**sources), in_store=in_store)
     if values.blank:
         _warn_about_blank(name, values.blank, timeout, offline=key is not None)

@@ -62,6 +62,12 @@ _TOLERATED: Final = {
 }
 """For each kind of quote: values that are accepted although the parsers differ, if no comment follows."""
 _CHARACTER_NAMES: Final = {" ": "a space", "\t": "a tab", "'": "a quote", '"': "a quote", "\\": "a backslash"}
+_UNRESOLVED: Final = {
+    rf"`|{_EXPANDED}": "replace any variable or command with its result",
+    r"\\": "replace any escape, such as the \\n that SOPS writes for a line break, with its character",
+    "['\"]": "remove any quotes that are not part of it",
+}
+"""What another program may interpret in a value, and quoting would store as text, with what to do about it."""
 _OWN_FILE_HINT: Final = "or put the value in its own file (--from-file)"
 
 
@@ -179,7 +185,12 @@ def _value_error(where: str, value: str, assignment: re.Match[str] | None) -> Cl
 
 
 def _quoting_hint(value: str) -> str:
-    """Return a hint on how to write this value so that it is accepted."""
+    """Return a hint on how to write this value so that it is accepted, and is stored as it was meant."""
+    steps = " and ".join(step for pattern, step in _UNRESOLVED.items() if re.search(pattern, value))
+    return f"nothing is expanded, so {steps}; then {_literal_form(value)}" if steps else _literal_form(value)
+
+
+def _literal_form(value: str) -> str:
     if _parse_value(f"'{value}'", commented=False) is not None and "'" not in value:
         return "put the value in single quotes"
     if "`" in value or "\n" in value:

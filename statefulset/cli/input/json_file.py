@@ -1,9 +1,11 @@
-"""Reads fields from a JSON object, or from the output of `vault kv get -format=json`. No message quotes a name or
-value.
+"""Reads fields from a JSON object, or from what `safe get`, `kubectl get secret` or `vault kv get` print as JSON. No
+message quotes a name or value.
 """
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import json
 from typing import Any, Final
 
@@ -22,7 +24,10 @@ def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
     """Return the fields and the warnings. A number or a boolean is stored as it is written. Raises ClientError
     (usage).
     """
-    members = _unwrap_vault_response(_parse_object(files.decode_text(data, "the JSON")))
+    members = _parse_object(files.decode_text(data, "the JSON"))
+    if stored := _fields_of_secret(dict(members)):
+        return stored, []
+    members = _unwrap_vault_response(members)
     if not members:
         raise usage("the JSON object is empty", _EXAMPLE_HINT)
     fields = [(name, _to_bytes(number, value)) for number, (name, value) in enumerate(members, start=1)]
@@ -51,6 +56,28 @@ def _parse_object(text: str) -> Members:
     if not isinstance(parsed, tuple):
         raise usage(f"the input is not a JSON object{detail}", _EXAMPLE_HINT)
     return parsed
+
+
+def _fields_of_secret(document: dict[str, Any]) -> list[tuple[str, bytes]]:
+    """Return the fields of a Kubernetes Secret or of `safe get --reveal --json`, or none for any other object.
+
+    Both have a nested object, so they cannot be meant as fields. Raises ClientError (usage).
+    """
+    if document.get("kind") == "Secret" and isinstance(document.get("metadata"), tuple):
+        encoded, texts = document.get("data") or (), document.get("stringData") or ()
+    elif {"name", "version"} <= document.keys() and isinstance(document.get("fields"), tuple | list):
+        encoded, texts = document["fields"] if document.get("encoding") == "base64" else (), ()
+    else:
+        return []
+    fields = {}
+    with contextlib.suppress(ValueError, TypeError, AttributeError):
+        fields = {name: base64.b64decode(text, validate=True) for name, text in encoded} | {
+            name: text.encode() for name, text in texts
+        }
+    if not fields:
+        hint = "use `safe get NAME --reveal --json`, or `kubectl get secret NAME -o json`"
+        raise usage("the JSON describes a secret, but its values are missing or are not base64", hint)
+    return list(fields.items())
 
 
 def _unwrap_vault_response(members: Members) -> Members:
@@ -84,7 +111,10 @@ def _to_bytes(number: int, value: Any) -> bytes:
     if value is None:
         raise usage(f"{what} is null", 'for an empty value, write ""')
     if isinstance(value, tuple | list):
-        hint = "a field is text; to store it as JSON text, convert it first, for example with jq 'map_values(tostring)'"
+        hint = (
+            "a field is text; if the fields are nested, as in Vault's .data.data, select them with jq first; to store "
+            "a list or an object among them as JSON text, then add jq 'map_values(tostring)'"
+        )
         raise usage(f"{what} is {'a list' if isinstance(value, list) else 'an object'}", hint)
     if isinstance(value, float):
         raise usage(f"{what} is NaN or Infinity, which JSON does not allow", "put it in quotes")

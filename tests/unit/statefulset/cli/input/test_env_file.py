@@ -116,6 +116,21 @@ def test_value_quoted_as_the_hint_advises_is_accepted(value, quote):
 
 
 @pytest.mark.parametrize(
+    ("written", "step"),
+    [
+        ('"postgres://app:${PASSWORD}@db"', "replace any variable or command with its result"),
+        ("$(cat key)", "replace any variable or command with its result"),
+        ("one\\ntwo", "replace any escape"),
+        ("two\\ words", "replace any escape"),
+        ("'it'\"s\"", "remove any quotes"),
+    ],
+)
+def test_hint_does_not_advise_quoting_what_another_program_would_interpret(written, step):
+    first, _, then = refused(f"A={written}".encode()).hint.partition("; then ")
+    assert step in first and "quotes" in then
+
+
+@pytest.mark.parametrize(
     ("data", "cause"),
     [
         (b"", "no line"),
