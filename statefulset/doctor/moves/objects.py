@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from node.model import _workload
+from statefulset.kube import _secret_references
 
-FieldPath = tuple[str | int, ...]
-"""The keys and list positions that lead to a field."""
+FieldPath = _secret_references.FieldPath
+dig = _secret_references.dig
 Key = tuple[str, str, str]
 """An object's kind, namespace and name."""
 Operation = Literal["install", "upgrade", ""]
@@ -24,16 +25,6 @@ _PHASES: Final = (_EARLY_HOOKS, frozenset({"Sync"}), frozenset({"post-install", 
 """The events of an upgrade, in their order. Ordinary objects belong to the second."""
 _BEFORE_WORKLOADS: Final = frozenset({"NetworkPolicy", "ResourceQuota", "LimitRange", "ServiceAccount", "Secret"})
 """Of the kinds that the checks read, those that Helm orders before workloads. Kinds that it does not know come last."""
-
-
-def dig(value: Any, *path: str | int) -> Any:
-    """Return the field at this path of nested mappings and lists, or None."""
-    for key in path:
-        if isinstance(value, list) and isinstance(key, int) and key < len(value):
-            value = value[key]
-        else:
-            value = value.get(key) if isinstance(value, dict) else None
-    return value
 
 
 def dig_list(value: Any, *path: str | int) -> list[Any]:
