@@ -10,7 +10,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, TextIO
 
@@ -156,6 +156,11 @@ def note(text: str) -> None:
     options that selected the current store, such as --context. Write errors are ignored.
     """
     note_verbatim(hints.for_selected_store(text))
+
+
+def note_each(remarks: Iterable[object]) -> None:
+    for remark in remarks:
+        note(str(remark))
 
 
 def note_verbatim(text: str) -> None:

@@ -5,6 +5,6 @@ parsing.py      keeps arguments out of errors; habits.py and spellings.py accept
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
 input/          reads values and files; printing.py prints tables and errors
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
-effects.py      reports what a write did; canary_notes.py and write_warnings.py say what it will do
+effects.py      reports what a write did; _write_report.py prints its warnings, and canary_notes.py those of its canary
 audit_chain.py  verifies audit logs, with audit_verifier.py; backup_file.py reads and writes backups
 """

@@ -32,7 +32,9 @@ def note_canary_skipped(names: str) -> None:
 
 def note_pruned(names: str) -> None:
     """Report that the store removed older versions of these secrets to stay within a quota."""
-    output.note(f"note: older versions of {names} were removed, because the namespace is at its quota")
+    from statefulset.client import _write_notes  # slow to import
+
+    output.note(f"note: {_write_notes.describe_pruned(names)}")
 
 
 def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:

@@ -1,5 +1,5 @@
-"""Warns of what only the API server knows about a secret: that a SafeSecret declares it, which pods request it, and
-which still use the Kubernetes Secret of its name.
+"""Warns of what only the API server knows about a secret: that a SafeSecret declares it, which pods request it,
+which still use the Kubernetes Secret of its name, and whether its service accounts exist.
 
 These lookups never fail a command. They are skipped if the store is not reached through the API server.
 """
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, routes
 from statefulset import output
-from statefulset.cli import options
+from statefulset.client import _workload_notes
 from statefulset.client.errors import ClientError
 from statefulset.client.together import BackgroundCall
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -27,8 +27,11 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 _TIMEOUT_SECONDS: Final = 5.0
-_SECRET_USERS_TIMEOUT_SECONDS: Final = 30.0
-"""That lookup loads doctor's checks and lists every kind of workload, and the user needs it before a login ends."""
+_GRACE_SECONDS: Final = 1.0
+"""How long a command waits after its write for a lookup that it has started before."""
+_ROTATION_SECONDS: Final = 30.0
+"""How long it waits for the users of a secret that rotates, which the user needs to know before a login ends."""
+_KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Pod")
 
 
 def warn_of_reverts(
@@ -77,16 +80,6 @@ def warn_of_restored_readers(client: Client, name: str) -> None:
             warn_of_readers(client, {name: stored.grants})
 
 
-def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
-    """Give both warnings for the secrets that `safe apply` has changed."""
-    declared, applied = list(declared), list(applied)
-    changed = {secret.name for secret in applied if secret.result != "unchanged"}
-    updated = {secret.name for secret in applied if secret.result == "updated"}
-    untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}
-    warn_of_reverts(client, changed, wrote_fields=True, without_canary=untried)
-    warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})
-
-
 def warn_of_restore(client: Client, result: Restored) -> None:
     """Give both warnings for the secrets and grants that the result of a restore lists."""
     changed = {*result.restored_names, *result.replaced_names, *result.removed_names, *result.regranted_names}
@@ -94,32 +87,76 @@ def warn_of_restore(client: Client, result: Restored) -> None:
     warn_of_readers(client, {each.name: each.grants_added or () for each in result.changes if each.name in changed})
 
 
+def warn_of_accounts(client: Client, grants: Mapping[str, Collection[str]]) -> None:
+    """Warn of the new grants, by secret, to service accounts that do not exist."""
+    namespaces = {grant.partition("/")[0] for each in grants.values() for grant in each if "*" not in grant}
+
+    def find(tunnel: Tunnel) -> Iterator[object]:
+        accounts = {}
+        for namespace in sorted(namespaces):
+            with contextlib.suppress(ForbiddenError):
+                listed = tunnel.user.session.items(kube_paths.SERVICE_ACCOUNTS.within(namespace))
+                accounts[namespace] = {each["metadata"]["name"] for each in listed}
+        for name, added in grants.items():
+            yield from _workload_notes.about_accounts(name, added, accounts)
+
+    if namespaces:
+        _note(client, find, "the service accounts exist")
+
+
+class SecretUsers:
+    """Finds the workloads that use Kubernetes Secrets. For the secret `name`, if given, it starts at once."""
+
+    def __init__(self, client: Client, name: str = "") -> None:
+        self._client = client
+        self._refused: list[str] = []
+        self._started = {}
+        if name and (tunnel := client.connection.tunnel) is not None:
+            namespace = name.partition("/")[0]
+            self._started[namespace] = BackgroundCall(lambda: self._find(tunnel, namespace, is_rotation=False))
+
+    def _find(self, tunnel: Tunnel, namespace: str, *, is_rotation: bool) -> dict[str, set[str]]:
+        """Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists."""
+
+        def objects() -> Iterator[tuple[str, dict[str, Any]]]:
+            for kind in (*_KINDS, "Job") if is_rotation else _KINDS:
+                resource = kube_paths.PODS if kind == "Pod" else kube_paths.workloads(kind)
+                query = {"labelSelector": "!raftsafe.io/injected"} if kind == "Pod" and not is_rotation else {}
+                try:  # with version 0, the API server answers from its cache
+                    for each in tunnel.user.session.items(resource.within(namespace), resourceVersion="0", **query):
+                        yield kind, each
+                except ForbiddenError:
+                    self._refused.append(f"you may not read {resource.plural} in {namespace}")
+
+        return _workload_notes.secret_users(objects())
+
+    def warn(self, secrets: Mapping[str, bool], *, is_rotation: bool) -> None:
+        """Name the users of these secrets, each given with whether it has an applier.
+
+        For a rotation, also say if the user's permissions may hide some.
+        """
+        question = f"a workload still uses the Kubernetes Secret {output.few(sorted(secrets), 5)}"
+
+        def find(tunnel: Tunnel) -> Iterator[object]:
+            users: dict[str, set[str]] = {}
+            for namespace in sorted({name.partition("/")[0] for name in secrets}):
+                started = None if is_rotation else self._started.get(namespace)
+                users |= started.result() if started else self._find(tunnel, namespace, is_rotation=is_rotation)
+            for name in sorted(secrets):
+                yield from _workload_notes.about_secret_users(name, users.get(name, ()), has_applier=secrets[name])
+            if is_rotation and self._refused:
+                yield f"note: it is unknown whether {question}: {output.few(self._refused, 2)}"
+
+        if is_rotation and self._client.connection.tunnel is None and any(secrets.values()):
+            output.note(f"note: it is unknown whether {question}: the store is not reached through a kubeconfig")
+        elif secrets:
+            seconds = _GRACE_SECONDS if self._started else _TIMEOUT_SECONDS
+            _note(self._client, find, question, _ROTATION_SECONDS if is_rotation else seconds)
+
+
 def warn_of_secret_users(client: Client, names: Collection[str], *, has_applier: bool) -> None:
     """Name the workloads that will miss the rotations of these secrets, because they use the Kubernetes Secret."""
-    question = f"a workload still uses the Kubernetes Secret {output.few(sorted(names), 5)}"
-    harm = "a rotation ends that login" if has_applier else "rotations do not reach it"
-    advice = "; the database itself may keep it" if has_applier else ""
-    cluster = options.cluster()
-
-    def find(tunnel: Tunnel) -> Iterator[str]:
-        from statefulset.doctor.moves import gather, leftovers  # slow to import
-        from statefulset.doctor.target import Target
-
-        for namespace in sorted({name.partition("/")[0] for name in names}):
-            scene = gather.for_references(Target(cluster, client.connection, tunnel.user), namespace)
-            for name in sorted(names):
-                if users := leftovers.remaining_users(scene, name):
-                    yield (
-                        f"warning: the Kubernetes Secret {name} is still used by {output.few(users, 10)}, and {harm}; "
-                        f"move them to the store as `safe doctor -n {namespace}` describes{advice}"
-                    )
-            if scene.unread:
-                yield f"note: it is unknown whether {question}: {output.few(sorted(set(scene.unread.values())), 2)}"
-
-    if names and has_applier and client.connection.tunnel is None:
-        output.note(f"note: it is unknown whether {question}: the store is not reached through a kubeconfig")
-    elif names:
-        _note(client, find, question, _SECRET_USERS_TIMEOUT_SECONDS)
+    SecretUsers(client).warn(dict.fromkeys(names, has_applier), is_rotation=True)
 
 
 def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict]) -> None:
@@ -142,7 +179,7 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
 
 
 def _note(
-    client: Client, find: Callable[[Tunnel], Iterable[str]], question: str, seconds: float = _TIMEOUT_SECONDS
+    client: Client, find: Callable[[Tunnel], Iterable[object]], question: str, seconds: float = _TIMEOUT_SECONDS
 ) -> None:
     """Print the lines that `find` yields in time. If it does not finish, say that the `question` is open."""
     if (tunnel := client.connection.tunnel) is None:
@@ -151,7 +188,7 @@ def _note(
 
     def collect() -> str:
         try:
-            lines.extend(find(tunnel))
+            lines.extend(map(str, find(tunnel)))
         except (ClientError, UnavailableError) as error:
             return str(error)
         return ""
@@ -191,3 +228,14 @@ def _read(client: Client, name: str) -> Secret | None:
         if error.code == "not_found":
             return None
         raise
+
+
+# Released names, which raftsafe itself no longer uses.
+def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
+    """Give both warnings for the secrets that `safe apply` has changed."""
+    declared, applied = list(declared), list(applied)
+    changed = {secret.name for secret in applied if secret.result != "unchanged"}
+    updated = {secret.name for secret in applied if secret.result == "updated"}
+    untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}
+    warn_of_reverts(client, changed, wrote_fields=True, without_canary=untried)
+    warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})

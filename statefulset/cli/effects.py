@@ -52,56 +52,12 @@ def note(answer: Change | AppliedSecret) -> None:
         )
 
 
-def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> str:
-    """Return the start of the note that a write ends a secret's rotation, or "" if it does not.
-
-    The caller appends the secret's name. `canary` means that the write requested a canary, so the rotation ends only if
-    that passes.
-    """
-    if not answer.rotation_ended or answer.undone:
-        return ""
-    condition = "if the canary passes, " if canary and not answer.untried else ""
-    return f"{condition}the store no longer generates or rotates"
-
-
 def describe_outcome(answer: Written) -> str:
     """Describe the version that a write resulted in."""
     if answer.undone:
         result = "" if answer.undone.deleted else f" by version {answer.undone.version}"
         return f"{answer.name} version {answer.version} was stored and undone{result}"
     return f"{answer.name} is at version {answer.version}"
-
-
-def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
-    """Print to standard error what the store found wrong with the written values, and what it did about that."""
-    for warning in answer.warnings:
-        output.note(f"warning: {answer.name}: {warning.message}")
-    for risk in appliers.describe_risks(answer.name, answer.in_progress) if dry_run and answer.in_progress else ():
-        output.note(f"note: {risk}")  # after a real write, `note` prints these
-    if answer.undone:
-        was = "would be" if dry_run else "was"
-        previous = f"pods keep the previous value, as version {answer.undone.version}"
-        kept = "the secret has no value" if answer.undone.deleted else previous
-        output.note(
-            f"warning: the canary of {answer.name} version {answer.version} {was} undone before any pod had it, and "
-            f"{kept}; to deliver it anyway, write it without a canary"
-        )
-
-
-def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
-    """Warn if the not-before time of a change to an existing secret takes it from the pods that have it.
-
-    With a canary, they keep their version. For a secret with an applier, the store reports what they lose.
-    """
-    report = answer.in_progress or InProgress()
-    is_covered = canary or report.applier or report.outside_window
-    if change.starts_after(int(time.time() * 1000)) and not is_covered:
-        is_in_canary = report.canary in ("joined", "continued")
-        which = "also those outside the canary" if is_in_canary else "unlike after a new value with a canary"
-        output.note(
-            f"warning: pods that have {answer.name} lose it until {output.when(change.start_ms)}, {which}; "
-            f"to deliver it now: safe patch {answer.name} --not-before never"
-        )
 
 
 def warn_of_old_passwords(answer: Written) -> None:
@@ -132,3 +88,23 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
             f"follow it: safe get {name}"
         )
     yield from appliers.describe_risks(name, report)
+
+
+# Released names, which raftsafe itself no longer uses.
+def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> str:
+    from statefulset.client import _write_notes  # slow to import
+
+    return _write_notes.describe_rotation_end(answer, canary=canary)
+
+
+def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
+    from statefulset.client import _write_notes  # slow to import
+
+    notes = _write_notes.about_contents(answer, is_dry_run=dry_run)
+    output.note_each(each for each in notes if dry_run or each.reason != _write_notes.LOGINS_AT_RISK)
+
+
+def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
+    from statefulset.client import _write_notes  # slow to import
+
+    output.note_each(_write_notes.about_later_start(answer, change, int(time.time() * 1000), canary=canary))

@@ -1,4 +1,4 @@
-"""Warns when `NAME=` in a .env file empties a stored value.
+"""Warns when `NAME=` in a .env file that is being sealed will empty a stored value.
 
 That line is a valid empty value, but it is also what an unset variable leaves in a template. The warning needs only the
 sizes in the secret's history, so it works with nodes of every release.
@@ -18,8 +18,6 @@ from statefulset.client.errors import ClientError
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
-
-Write = TypeVar("Write", Put, Patch)
 
 
 class Emptied(NamedTuple):
@@ -57,6 +55,20 @@ def find(client: Client, name: str, blank: Sequence[str]) -> Emptied:
     return Emptied(sorted(versions_by_field), min(versions_by_field.values(), default=None))
 
 
+def warn(name: str, emptied: Emptied, action: str, rollback_to: int | None = None) -> None:
+    """Name the fields, and the command that restores them. `action` is a clause such as "this write replaced"."""
+    value = "the stored value" if emptied.version else "any stored value"
+    rollback = f"safe rollback {name}" + (f" --to {rollback_to}" if rollback_to else "")
+    output.note(
+        f"warning: the .env file has no value for {', '.join(emptied.fields)}, so {action} {value} with an empty one. "
+        f'If that is intended, write "" or use --allow-empty; to go back: {rollback}'
+    )
+
+
+# Released names, which raftsafe itself no longer uses.
+Write = TypeVar("Write", Put, Patch)
+
+
 def send(
     client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write, blank: Sequence[str]
 ) -> Written:
@@ -68,13 +80,3 @@ def send(
         previous = None if answer.in_progress and answer.in_progress.canary else answer.version - 1
         warn(name, emptied, "this write replaced", rollback_to=emptied.version or previous)
     return answer
-
-
-def warn(name: str, emptied: Emptied, action: str, rollback_to: int | None = None) -> None:
-    """Name the fields, and the command that restores them. `action` is a clause such as "this write replaced"."""
-    value = "the stored value" if emptied.version else "any stored value"
-    rollback = f"safe rollback {name}" + (f" --to {rollback_to}" if rollback_to else "")
-    output.note(
-        f"warning: the .env file has no value for {', '.join(emptied.fields)}, so {action} {value} with an empty one. "
-        f'If that is intended, write "" or use --allow-empty; to go back: {rollback}'
-    )

@@ -9,7 +9,6 @@ A new field that resembles no other gets no warning if a pod takes all fields, u
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import functools
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,7 +23,7 @@ from node.model.attributes import Attributes
 from node.model.requests import Declared
 from statefulset import output
 from statefulset.cli import options
-from statefulset.client import unread_fields
+from statefulset.client import _write_notes
 from statefulset.client.errors import ClientError
 from statefulset.client.near_misses import near_miss
 from statefulset.client.together import BackgroundCall
@@ -36,10 +35,6 @@ _Result = TypeVar("_Result")
 
 _LOOKUP_SECONDS: Final = 4.0
 """How long one lookup may delay a write."""
-_APPLY_SECONDS: Final = 10.0
-"""After this long, `safe apply` starts no further lookup."""
-_MAX_UNREAD_SECRETS: Final = 16
-"""In a larger file, only secrets with a canary or generated fields are checked, because each check costs a request."""
 _SIMILAR_SECRETS: Final = 1000
 """How many names of a namespace are searched for a near miss."""
 _LISTING_SECONDS: Final = 10.0
@@ -98,29 +93,14 @@ def warn_of_fields(
     """
     if stored is None or stored.deleted:
         return None
-    before = unread_fields.sizes_of(stored.fields)
-    if len(before) == 1 and before.keys() == sizes.keys() and not canary:
-        return None  # the commonest write has no name to mistype, and is spared a list of pods
-    changes = unread_fields.changes_by_size(before, dict.fromkeys(sizes) if is_patch else sizes)
-    changes = dataclasses.replace(changes.without(stored.reserved), removed=frozenset())
+    changes = _write_notes.maybe_unread(stored, dict.fromkeys(sizes) if is_patch else sizes, canary=canary)
     if not (changes.written or canary):
         return None
     consumers = _ask_consumers(client, stored)
-    if changes.written:
-        readings, others = unread_fields.readings_of(consumers), before.keys() - stored.reserved
-        for warning in unread_fields.describe_unread(stored.name, changes, others, readings, canary=canary):
-            output.note(f"warning: {warning}")
+    output.note_each(_write_notes.about_unread_fields(stored, changes, consumers, canary=canary))
     if canary:
         _warn_of_whole_restarts(stored.name, consumers)
     return Listing(stored, consumers, time.monotonic())
-
-
-def warn_of_lost_canary(stored: Secret | None, option: str) -> None:
-    """Warn before a write without a canary replaces the settings of a secret whose rotations have one."""
-    if stored is not None and stored.rotate_canary and not stored.deleted:
-        output.note(
-            f"warning: this turns off the canary for the rotations of {stored.name}; to keep it, write it with {option}"
-        )
 
 
 def warn_of_rotation(client: Client, name: str) -> Consumers | None:
@@ -151,26 +131,20 @@ def _warn_of_whole_restarts(name: str, consumers: Consumers) -> None:
         output.note(f"warning: {name}: it is unknown whether one pod can go first in each workload: {consumers.error}")
 
 
-def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, Listing]:
-    """Do `warn_of_fields` for the secrets of a file, and return the listings of those with a canary by name."""
-    listings = {}
-    declared, deadline = list(secrets), time.monotonic() + _APPLY_SECONDS
-    checked = [
-        secret for secret in declared if secret.canary or secret.patterns or len(declared) <= _MAX_UNREAD_SECRETS
-    ]
-    for position, secret in enumerate(checked):
-        if time.monotonic() > deadline:
-            output.note(f"note: it is unknown whether pods read the fields of {len(checked) - position} more secrets")
-            break
-        sizes = {field: len(value) for field, value in secret.fields.items()}
-        stored = read_for_put(client, secret.name, canary=False)
-        if secret.patterns and not (secret.canary or secret.rotate_canary):
-            warn_of_lost_canary(stored, "`canary: true`")
-        listing = warn_of_fields(client, stored, sizes, canary=secret.canary)
-        if listing and secret.canary:
-            listings[secret.name] = listing
-    return listings
-
-
 def _in_time(call: Callable[[], _Result], otherwise: _Result) -> _Result:
     return BackgroundCall(call).result_by(time.monotonic() + _LOOKUP_SECONDS, otherwise)
+
+
+# Released names, which raftsafe itself no longer uses.
+def warn_of_lost_canary(stored: Secret | None, option: str) -> None:
+    output.note_each(_write_notes.about_lost_canary(stored, option))
+
+
+def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, Listing]:
+    listings = {}
+    for secret in secrets:
+        write = _write_notes.Write(secret.name, secret, read_for_put(client, secret.name, canary=False))
+        output.note_each(_write_notes.before(write))
+        if (listing := warn_of_fields(client, write.stored, write.sizes, canary=secret.canary)) and secret.canary:
+            listings[secret.name] = listing
+    return listings

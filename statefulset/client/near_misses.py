@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -15,6 +14,8 @@ def near_miss(typed: str, known: Iterable[str]) -> str:
 
     Case and punctuation are ignored. Names with other digits, such as KEY_1 and KEY_2, are meant to differ.
     """
+    import difflib  # slow to import, and only a new name needs it
+
     similar = {_letters(name): name for name in sorted(known) if name != typed and _digits(name) == _digits(typed)}
     matches = difflib.get_close_matches(_letters(typed), similar, n=1, cutoff=_MIN_SIMILARITY)
     return similar[matches[0]] if matches else ""

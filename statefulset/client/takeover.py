@@ -55,6 +55,7 @@ def describe_lone_applier(before: Secret | None, change: Attributes, grants: Seq
     )
 
 
+# Released names, which raftsafe itself no longer uses.
 def describe_declared(stored: Secret | None, declared: Declared) -> tuple[str, str]:
     """Return both descriptions for a secret of `safe apply` or a SafeSecret."""
     change = declared.over(WINDOW_KEPT)

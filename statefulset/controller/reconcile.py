@@ -26,12 +26,12 @@ from typing import Any, Final
 from msgspec import UNSET, structs
 
 from node.errors import Rejected
-from node.model import durations, patterns, rotation_warnings
+from node.model import durations, patterns
 from node.model.answers import Secret, Version
 from node.model.attributes import KEPT, NONE, merge
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.client import appliers, attributes, rotations
+from statefulset.client import _input_notes, _write_notes, appliers, attributes, rotations
 from statefulset.client.canaries import describe_canary, describe_decision
 
 GROUP: Final = "raftsafe.io"
@@ -349,12 +349,8 @@ def warnings(resource: Resource, now: str) -> dict[str, str]:
     """Returns the warnings about a spec that the store has accepted, by the reason of their Event."""
     declared = attributes.from_spec(resource["spec"])
     now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
-    by_reason = {
-        "WeakPattern": patterns.weak(declared.patterns),
-        "LiteralPattern": patterns.literal_syntax(declared.patterns),
-        "RotationConflict": [str(conflict) for conflict in rotation_warnings.conflicts(declared, now_ms, now_ms)],
-    }
-    return {reason: "; ".join(messages) for reason, messages in by_reason.items() if messages}
+    conflicts = _write_notes.about_conflicts(name_of(resource), declared, None, now_ms)
+    return _input_notes.by_reason([*_input_notes.about_patterns(declared.patterns), *conflicts])
 
 
 def with_rotation(resource: Resource, status: Mapping[str, Any], stored: Secret | None) -> dict[str, Any]:

@@ -10,21 +10,21 @@ from __future__ import annotations
 import logging
 import textwrap
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from node.errors import LEVEL_TOO_LOW
 from node.model import kube_paths, requests, routes
 from node.model.answers import Secret, Version
-from node.model.answers_changes import BROUGHT_BACK, JSON_INVALID, ContentWarning
 from node.model.levels import Level
 from sidecar.wire import _sentences
 from sidecar.wire.reasons import VOLUME_FULL
-from statefulset.client import appliers, census, takeover
+from statefulset.client import census
+from statefulset.client._write_notes import Write
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
-from statefulset.controller import applier_condition, drift, event_schedule, reconcile
+from statefulset.controller import _write_events, applier_condition, drift, event_schedule, reconcile
 from statefulset.controller.canary_events import untried_event
 from statefulset.controller.reconcile import (
     API_VERSION,
@@ -51,7 +51,6 @@ log = logging.getLogger("safe-control")
 SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
-_WARNING_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPassword"}
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
@@ -77,6 +76,7 @@ class SecretReconciler:
         self._api, self._store, self._now = api, store, now
         # Asks the API server about the pods that the store's nodes cannot account for.
         self._pods = PodLookup(api.items, namespace)
+        self._write_events = _write_events.WriteEvents(api, store, namespace)
 
     def reconcile(self, name: str) -> float | None:
         """Reconcile one SafeSecret. Return the seconds until its next reconciliation, or None if it no longer exists.
@@ -130,23 +130,18 @@ class SecretReconciler:
                 self._write_status(resource, reconcile.applied_status(resource, version, self._now()))
             case Apply(body):
                 self._store.check_patterns(body)
-                self._warn_of_takeover(resource["metadata"], *takeover.describe_declared(stored, body))
+                write = Write(name, body, stored, body.patterns, is_safesecret=True)
+                self._warn_of_write(resource, self._write_events.before(write))
                 if reconcile.needs_undelete(resource, stored, self._now()):
                     self._undelete(name)
                 answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
                 version = answer.version
                 if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
                     self._warn(resource["metadata"], "Reverted", reverted)
-                self._warn_of_contents(resource["metadata"], answer.warnings or ())
-                if answer.in_progress and (risks := "; ".join(appliers.describe_risks(name, answer.in_progress))):
-                    self._warn(resource["metadata"], applier_condition.LOGINS_AT_RISK, risks)
-                if answer.undone:
-                    text = f"the canary of version {version} was undone: {answer.undone.why}"
-                    self._warn(resource["metadata"], reconcile.UNDONE, text)
+                self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
                 self._write_status(resource, reconcile.applied_status(resource, version, self._now()))
                 log.info("%s is at version %d in the store", name, version)
-                for reason, message in reconcile.warnings(resource, self._now()).items():
-                    self._warn(resource["metadata"], reason, message)
+                self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _undelete(self, name: str) -> None:
         """Bring the secret's values back, unless they have not passed their canary, or somebody else was faster."""
@@ -157,20 +152,9 @@ class SecretReconciler:
                 raise
             log.info("%s is not undeleted: %s", name, error.message)
 
-    def _warn_of_takeover(self, metadata: Document, invented: str, lone_applier: str) -> None:
-        """Record these warnings before the write, after which the secret no longer shows their cause."""
-        for reason, message in (("InventedField", invented), ("OnlyApplierGranted", lone_applier)):
-            if message:
-                self._warn(metadata, reason, message)
-
-    def _warn_of_contents(self, metadata: Document, warnings: Iterable[ContentWarning]) -> None:
-        """Record one Event each for the warnings about JSON, passwords and certificates."""
-        by_reason: dict[str, list[str]] = {}
-        for warning in warnings:
-            reason = _WARNING_REASONS.get(warning.code, "InvalidCertificate")
-            by_reason.setdefault(reason, []).append(warning.message)
-        for reason, messages in by_reason.items():
-            self._warn(metadata, reason, "; ".join(messages))
+    def _warn_of_write(self, resource: Document, messages: Mapping[str, str]) -> None:
+        for reason in sorted(messages.keys() - _write_events.expected(resource)):
+            self._warn(resource["metadata"], reason, messages[reason])
 
     def _set_finalizers(self, resource: Document, finalizers: list[str]) -> None:
         """Set the finalizers, unless the resource has changed since it was read."""

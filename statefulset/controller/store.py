@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from node.model import routes
 from node.model.answers import Canary, LoginRisks, Secret, Sidecar
 from node.model.answers_cluster import Status
+from node.model.answers_consumers import Consumers
 from node.model.requests import Declared, Nothing
 from node.model.routes import Route
 from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations, whole_restarts
@@ -135,6 +136,10 @@ class Store:
         """Return the rollout of a secret, merged from all nodes."""
         answers, failures = self._get_from_all(routes.ROLLOUT, name)
         return merge.rollout([answer.data for answer in answers], failures)
+
+    def consumers(self, name: str) -> Consumers:
+        """Return the consumers of a secret. A failure is returned as their `error`."""
+        return evidence.ask_consumers(self._client, name)
 
     def canary_gaps(self, name: str) -> list[str]:
         """Describe how a wrong value of a secret could pass a canary, without naming other namespaces' workloads."""

@@ -31,15 +31,13 @@ from statefulset.cli import (
     arguments,
     batches,
     blank_fields,
-    cluster_notes,
     effects,
     options,
     parsing,
     printing,
-    rotation_warnings,
-    takeover_warnings,
     write_warnings,
 )
+from statefulset.cli._write_report import Report, writes_of
 from statefulset.client import attributes, pattern_level
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import ClientError
@@ -140,12 +138,8 @@ def apply(
 def _run_preview(secrets: list[Declared], timeout: float, *, ask_store: bool, as_json: bool) -> None:
     """Show what an apply would change. With `ask_store`, the store runs its checks in a dry run too."""
     with options.client(timeout) as client:
-        takeover_warnings.check_declared(client, secrets)
         secrets = blank_fields.check_declared(client, secrets, preview=True, ask_store=ask_store)
         predicted = _check_with_store(client, batches.split(secrets), dry_run=True) if ask_store else None
-        rotation_warnings.warn_declared(client, secrets)
-        write_warnings.warn_of_declared(client, secrets)
-        takeover_warnings.warn_of_scheduled(client, secrets, predicted)
         _show_preview(client, secrets, predicted, as_json)
 
 
@@ -158,22 +152,20 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     if secret_batches:
         with options.client(timeout) as client:
             pattern_level.check_declared(client, secrets)
-            takeover_warnings.check_declared(client, secrets)
             if any(secret.blank_fields for secret in secrets):
                 secret_batches = batches.split(
                     blank_fields.check_declared(client, secrets, preview=False, ask_store=True)
                 )
             if len(secret_batches) > 1:
                 _check_with_store(client, secret_batches, dry_run=False)
-            listings = write_warnings.warn_of_declared(client, secrets)
+            report, writes = Report(client), writes_of(client, secrets, is_dry_run=False)
+            report.before(writes)
             outcome = batches.send(client, secret_batches)
-            cluster_notes.warn_of_applied(client, secrets, outcome.applied)
-            rotation_warnings.warn_declared(client, [] if outcome.error else secrets)
-            takeover_warnings.warn_of_scheduled(client, secrets, outcome.applied)
+            report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
             results = ((secret.name, secret.result, secret) for secret in outcome.applied)
-            _note_canaries(client, secrets, results, listings)
-    _warn_of_later_starts(secrets, outcome.applied)
-    _note_side_effects(outcome.applied, {secret.name for secret in secrets if secret.canary}, as_json)
+            _note_canaries(client, secrets, results, report.listings)
+    for secret in () if as_json else outcome.applied:
+        effects.note(secret)
     if outcome.error is not None:
         if len(secret_batches) > 1:
             _show_partial(outcome, as_json)
@@ -193,32 +185,6 @@ def _show_success(secrets: list[Declared], outcome: batches.ApplyOutcome, as_jso
             "new secrets without `for` are not granted to any workload yet; "
             f"next: safe grant {ungranted[0]} {WORKLOAD_PLACEHOLDER}"
         )
-
-
-def _note_side_effects(applied: list[AppliedSecret], canaries: set[str], as_json: bool) -> None:
-    """Report older versions that were removed to fit a quota, rotations that ended, and the store's warnings.
-
-    `canaries` names the secrets that were applied with a canary. Secrets whose rotation ends in the same way share one
-    note.
-    """
-    if pruned := [secret.name for secret in applied if secret.pruned]:
-        answers.note_pruned(output.few(pruned, MAX_NAMES_SHOWN))
-    endings = {secret.name: effects.describe_rotation_end(secret, canary=secret.name in canaries) for secret in applied}
-    for ending in dict.fromkeys(filter(None, endings.values())):
-        ended = [name for name in endings if endings[name] == ending]
-        output.note(f"note: {ending} {output.few(ended, MAX_NAMES_SHOWN)}: `generate` is missing")
-    for secret in applied:
-        effects.warn(secret)
-    for secret in () if as_json else applied:
-        effects.note(secret)
-
-
-def _warn_of_later_starts(secrets: list[Declared], applied: list[AppliedSecret]) -> None:
-    declared = {secret.name: secret for secret in secrets}
-    for entry in applied:
-        if entry.result in ("updated", "changed"):  # only a new version goes through a canary
-            secret = declared[entry.name]
-            effects.warn_of_later_start(entry, secret, canary=secret.canary and entry.result == "updated")
 
 
 def _check_with_store(
@@ -279,7 +245,7 @@ def _note_canaries(
     client: Client,
     secrets: list[Declared],
     results: Iterable[tuple[str, str, AppliedSecret | None]],
-    listings: dict[str, write_warnings.Listing] | None = None,
+    listings: Mapping[str, write_warnings.Listing | None],
 ) -> None:
     """Report which of the requested canaries start, and which are skipped for lack of an earlier value.
 
@@ -301,7 +267,7 @@ def _note_canaries(
         from statefulset.cli import canary_notes  # slow to import, and most files have no canary
 
         consumers = {
-            secret.name: write_warnings.consumers_after((listings or {}).get(secret.name), secret, secret.grants)
+            secret.name: write_warnings.consumers_after(listings.get(secret.name), secret, secret.grants)
             for secret in secrets
         }
         canary_notes.note_applied(client, started, consumers)
@@ -315,10 +281,10 @@ def _show_preview(
     Without a dry run, it also names the new fields that only a store with storage format (level) 2 or later accepts.
     """
     entries = _build_previews(client, secrets, predicted)
-    for prediction in predicted or ():
-        effects.warn(prediction, dry_run=True)
-    _warn_of_later_starts(secrets, predicted or [])
-    _note_canaries(client, secrets, ((entry.name, entry.result, entry.predicted) for entry in entries))
+    report, writes = Report(client), writes_of(client, secrets, is_dry_run=True)
+    report.before(writes)
+    report.after(list(zip(writes, predicted or map(_as_answer, entries), strict=True)))
+    _note_canaries(client, secrets, ((entry.name, entry.result, entry.predicted) for entry in entries), report.listings)
     if as_json:
         output.say_json({"dry_run": True, "secrets": [entry.as_json() for entry in entries]})
         return
@@ -356,6 +322,13 @@ class SecretPreview:
         """Return the store's entry merged with this preview. `rotation` is omitted if it is empty."""
         own = {key: value for key, value in vars(self).items() if key != "predicted" and (value or key != "rotation")}
         return (to_json(self.predicted) if self.predicted else {}) | own
+
+
+def _as_answer(entry: SecretPreview) -> AppliedSecret:
+    """Stand in for the store's dry run. Version 0 is unknown."""
+    return AppliedSecret(
+        name=entry.name, version=0, result="unknown" if entry.result == PERHAPS_UPDATED else entry.result
+    )
 
 
 def _build_previews(

@@ -43,6 +43,7 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
         answer = client.send(routes.GRANTS, name, requests.Grants(add=unique_workloads))
         cluster_notes.warn_of_reverts(client, [name])
         cluster_notes.warn_of_readers(client, {name: unique_workloads})
+        cluster_notes.warn_of_accounts(client, {name: unique_workloads})
         rotation_warnings.warn_of_logins(client, name, unique_workloads)
     answers.show(answer, as_json, f"{name} is granted to {', '.join(unique_workloads)}")
 

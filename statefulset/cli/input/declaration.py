@@ -119,8 +119,6 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
         patterns.parse_all(generated_patterns)
     except Rejected as error:
         raise _invalid_error(f"{name}: {attributes.with_option_names(error.message, '')}", error.hint) from None
-    for warning in patterns.warnings(generated_patterns):
-        note(f"{name}: {warning}")
     blank = tuple(field for field in values if _null_word(fields[field]) is not None)
     return Declared(
         name=name, fields=values, blank_fields=blank, grants=grants, canary=canary, pause=pause, **declared.given()
@@ -176,8 +174,6 @@ def _parse_fields(name: str, written_fields: Mapping[str, Any], read_file: ReadF
         if (word := _null_word(written)) is not None:
             description = _describe_blank(written, word)
             note(f"{label} {description}; use quotes if that is intended, and for a string that starts with #")
-        if files.is_placeholder(data):
-            note(f"{label} {files.PLACEHOLDER_NOTE}")
         values[field] = data
     return values
 

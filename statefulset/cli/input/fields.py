@@ -5,13 +5,11 @@ A value is never an argument. No message quotes a value or a file name, which ma
 
 from __future__ import annotations
 
-import codecs
 import dataclasses
 import functools
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
 
 import click
 
@@ -22,10 +20,9 @@ from sidecar.wire import names
 from statefulset import output, reader
 from statefulset.cli import arguments, effects, options, printing
 from statefulset.cli.input import files
+from statefulset.client import _input_notes
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import reading, usage
-
-_BYTE_ORDER_MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 source_options = options.combine(
     click.option(
@@ -71,7 +68,8 @@ source_options = options.combine(
         multiple=True,
         type=arguments.PATH,
         metavar="PATH",
-        help="Add fields from a JSON object, or from `vault kv get -format=json`; - is standard input. Repeatable.",
+        help="Add fields from a JSON object, a Kubernetes Secret as JSON, `safe get --reveal --json` or `vault kv get "
+        "-format=json`; - is standard input. Repeatable.",
     ),
     click.option(
         "--generate",
@@ -174,7 +172,6 @@ class FieldValues:
         """The sizes of the values, for the user."""
         self.blank = () if sources.allow_empty else _blank_fields(values)
         """The fields written as `NAME=` in a .env file. A variable may be unset: see cli/emptied_fields.py."""
-        self._pattern_warnings = patterns.warnings(self.given_patterns)
         self.values_to_show = (
             {field: value.decode() for field, value in self.generated.items()} if sources.show_generated else {}
         )
@@ -182,29 +179,11 @@ class FieldValues:
 
     def note_suspicious(self) -> None:
         """Print to standard error what looks like a mistake in the values, such as a trailing newline."""
-        for field in sorted(field for field, value in self.data.items() if not value):
-            output.note(f"note: the {'value' if field == names.PLAIN_FIELD else f'field {field}'} is empty (0 bytes)")
         supplied = {field: value for field, value in self.data.items() if field not in self.generated}
-        for field in sorted(field for field, value in supplied.items() if _is_line_with_newline(value)):
-            what = "the value" if field == names.PLAIN_FIELD else f"the field {field}"
-            output.note(
-                f"note: {what} ends in a newline, which is part of it; `printf %s` and `tr -d '\\r\\n'` leave none"
-            )
-        for field in sorted(field for field, value in supplied.items() if value.startswith(_BYTE_ORDER_MARKS)):
-            what = "the value" if field == names.PLAIN_FIELD else f"the field {field}"
-            output.note(
-                f"note: {what} starts with a byte-order mark, which is part of it; save it as UTF-8 without one"
-            )
-        for field in sorted(field for field, value in self.data.items() if files.is_placeholder(value)):
-            what = "the value" if field == names.PLAIN_FIELD else f"the field {field}"
-            output.note(f"note: {what} {files.PLACEHOLDER_NOTE}")
-        for warning in self._pattern_warnings:
-            output.note(f"warning: {warning}")
+        output.note_each([*_input_notes.about_values(supplied), *_input_notes.about_patterns(self.given_patterns)])
 
     def show(self, answer: Written, text: str, as_json: bool) -> None:
-        """Print the result of the write and any requested generated values, with notes on standard error."""
-        self.note_suspicious()
-        effects.warn(answer)
+        """Print the result of the write and any requested generated values."""
         if as_json:
             output.say_json(to_json(answer) | ({"generated": self.values_to_show} if self.values_to_show else {}))
             return
@@ -294,11 +273,6 @@ def _merge_sources(
         merged = kept + fields
         files.check_size(value for _, value in merged)
     return merged
-
-
-def _is_line_with_newline(value: bytes) -> bool:
-    """Return whether the value is one line with a trailing newline, as `echo` writes it. That is rarely intended."""
-    return value.endswith(b"\n") and len(value) > 1 and value.strip().isascii() and value.strip().decode().isprintable()
 
 
 def _refuse_empty(field: str) -> None:

@@ -7,7 +7,6 @@ quote nothing that could be a misplaced value, including file names.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from sidecar.settings import saved_text
 from sidecar.wire import names
 from statefulset import reader, structure
 from statefulset.cli.arguments import FIELD_NAME_RULE
+from statefulset.client import _input_notes
 from statefulset.client.errors import REFUSED, ClientError, reading, usage
 
 MAX_VALUES_BYTES: Final = names.MAX_SECRET_BYTES
@@ -27,8 +27,6 @@ SKIPPED_FILES_REASON: Final = (
     "because names that start with a dot, and Windows system files, usually belong to other programs; to include "
     "one, use --from-file FIELD=PATH"
 )
-PLACEHOLDER_NOTE: Final = "is a placeholder that was not filled in; `envsubst` fills in those like ${NAME}"
-_PLACEHOLDER: Final = re.compile(rb"\s*(?:\$\{\w+\}|\{\{-?\s*\.[\w.]+\s*-?\}\})\s*")
 _WINDOWS_SYSTEM_FILES: Final = ("desktop.ini", "thumbs.db")
 _PATH_HINT: Final = "--file, --from-file and similar options take the path of a file; pass a value on standard input"
 
@@ -150,6 +148,6 @@ def from_folder(folder: Path) -> tuple[list[tuple[str, bytes]], list[str]]:
     return fields, [f"files skipped in the directory: {skipped}, {SKIPPED_FILES_REASON}"] if skipped else []
 
 
-def is_placeholder(value: bytes) -> bool:
-    """Return whether the value is a template variable that was not filled in: ${NAME}, or {{ .name }}."""
-    return _PLACEHOLDER.fullmatch(value) is not None
+# Released names, which raftsafe itself no longer uses.
+PLACEHOLDER_NOTE: Final = _input_notes.PLACEHOLDER_NOTE
+is_placeholder = _input_notes.is_placeholder

@@ -89,14 +89,14 @@ def test_a_blank_env_line_replaces_a_value_and_names_the_way_back(safe, server, 
     user = safe if may_read else as_writer(server, make_safe)
     result = from_env(user, command, "password=", "--json")
     assert result.code == 0 and server.node.value("a/b") == {"password": b""}
-    [warning] = [line for line in result.error.splitlines() if "no value for password" in line]
+    [warning] = [line for line in result.error.splitlines() if "stored value of password" in line]
     assert ("the stored value" if may_read else "any stored value") in warning
     assert user(*warning.partition("to go back: safe ")[2].split()).code == 0
     assert server.node.value("a/b") == {"password": STORED.encode()}
 
 
-@pytest.mark.parametrize(("line", "more"), [('password=""', ()), ("password=", ("--allow-empty",)), ("other=", ())])
-def test_an_empty_value_gets_no_warning_if_it_is_explicit_or_replaces_nothing(safe, line, more):
+@pytest.mark.parametrize(("line", "more"), [("password=", ("--allow-empty",)), ("other=", ())])
+def test_an_empty_value_gets_no_warning_if_it_is_allowed_or_replaces_nothing(safe, line, more):
     store(safe)
     result = from_env(safe, "patch", line, *more)
     assert result.code == 0 and "warning" not in result.error

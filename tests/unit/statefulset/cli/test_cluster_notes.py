@@ -18,7 +18,12 @@ from .in_cluster import api, moved, safe
 __all__ = ["api", "safe"]  # fixtures
 
 
+def add_account(api, name):
+    placed(api.cluster, {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"namespace": "shop", "name": name}})
+
+
 def test_granting_names_the_workload_that_never_asked(safe, api):
+    add_account(api, "default")
     placed(api.cluster, moved("careful", "(referenced)"))
     assert safe("put", "shop/second", "--for", "shop/default", stdin=b"1").error == ""
     assert "no pod of shop/default requests shop/second" in safe("explain", "shop/default").error
@@ -45,6 +50,7 @@ def test_doctor_names_the_workload_that_never_asked(name, grant, level):
 
 
 def test_a_command_says_what_a_safesecret_will_revert(safe, api, server):
+    add_account(api, "web")
     safe("put", "shop/db", "--for", "shop/web", stdin=b"1")
     sealed = seal(server.node.sealing.public, "shop/db", {"value": b"1"})
     api.cluster.put("raftsafe.io", "safesecrets", manifest("shop/db", sealed, ("shop/web",), KEPT, "Delete"))

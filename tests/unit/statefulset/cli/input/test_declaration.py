@@ -8,6 +8,7 @@ import json
 import pytest
 
 from statefulset.cli.input import declaration, files
+from statefulset.client import _input_notes
 from statefulset.client.decoding import encode
 from statefulset.client.errors import ClientError
 
@@ -259,8 +260,9 @@ def test_password_cut_off_by_a_yaml_comment_gets_a_note(value, told):
 )
 def test_unfilled_placeholder_is_reported(value, told):
     """It may be meant: the application may fill it in."""
-    _, notes = read(f"secrets:\n a/b:\n  value: {value}\n")
-    assert [note.startswith("the field value of a/b is a placeholder") for note in notes] == [True] * told
+    (secret,), _ = read(f"secrets:\n a/b:\n  value: {value}\n")
+    notes = _input_notes.about_values(fields(secret))
+    assert [note.text.startswith("the value is a placeholder") for note in notes] == [True] * told
 
 
 def test_json_has_no_comments():
