@@ -46,12 +46,7 @@ def _released_fields(client: Client, answer: Written | AppliedSecret) -> set[str
 # Released names, which raftsafe itself no longer uses.
 def note_put(client: Client, answer: Written, versions: Sequence[Version], *, canary: bool) -> None:
     """Report the fields that a put removed. `versions` is the secret's history, newest first."""
-    removed = sorted(
-        {old.name for each in versions[1:2] for old in each.fields}
-        - {new.name for each in versions[:1] for new in each.fields}
-    )
-    note_patch(client, answer, removed, canary=canary)
-    if removed:
-        output.note(
-            f"note: put replaces all fields, and left out {', '.join(removed)}; to go back: safe rollback {answer.name}"
-        )
+    fields = [{field.name for field in version.fields} for version in versions[:2]]
+    if len(fields) == 2 and (removed := sorted(fields[1] - fields[0])):
+        note_patch(client, answer, removed, canary=canary)
+        output.note(f"note: this put left out {', '.join(removed)}; to go back: safe rollback {answer.name}")
