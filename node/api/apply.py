@@ -308,6 +308,10 @@ def _commands_for(
         and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
+        if secret.pause and record.canary is not None and record.canary.undone and record.canary.pause:
+            # Only a write ends the report of an undo, for which a pipeline fails even after its value is reverted.
+            context.current().changes[secret.name] = {"nothing_to_try": True}
+            return [*editor.puts(record, Action.APPLY, edit)]
         if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin, api.services.store.level)
@@ -399,6 +403,7 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
         if outcome in ("unchanged", "changed") and record is not None and state_of(record).phase is Phase.CANARY:
             # The declared values are those on trial.
             effects["in_progress"] = {**effects.get("in_progress", {}), "canary": Fate.JOINED.value}
+        effects["nothing_to_try"] = "nothing_to_try" in ctx.changes.get(secret.name, ())
         audit.record_effects(ctx, secret.name, effects)
         applied = msgspec.convert(
             {"name": secret.name, "version": version, "result": outcome, **effects}, AppliedSecret

@@ -13,6 +13,7 @@ from msgspec import UNSET, UnsetType
 from node.model.answers import Answer, SecretName, Time, Untried, Workloads, doc, one_of
 
 RotationEnded = Annotated[bool, doc("After this write, the store no longer generates the secret's fields.")]
+NothingToTry = Annotated[bool, doc("The canary was left out, because the value is the same as before.")]
 Pruned = Annotated[bool, doc("Older versions were removed to keep the namespace within its quota.")]
 
 EFFECTS: Final = ("in_progress", "rotation_due_ms", "undone")
@@ -130,7 +131,7 @@ class Written(Change, frozen=True, kw_only=True, omit_defaults=True):
     ] = ()
     warnings: tuple[ContentWarning, ...] = ()
     undone: Undone | UnsetType = UNSET
-    nothing_to_try: Annotated[bool, doc("The canary was left out, because the value is the same as before.")] = False
+    nothing_to_try: NothingToTry = False
 
 
 class Granted(Change, frozen=True, kw_only=True):
@@ -157,6 +158,7 @@ class AppliedSecret(Answer, frozen=True, kw_only=True, omit_defaults=True):
     rotation_due_ms: RotationDue | UnsetType = UNSET
     warnings: tuple[ContentWarning, ...] = ()
     undone: Undone | UnsetType = UNSET
+    nothing_to_try: NothingToTry = False
 
 
 class Amount(Answer, frozen=True, kw_only=True):

@@ -255,7 +255,7 @@ def _note_canaries(
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped, started = [], []
     for name, result, entry in (item for item in results if item[0] in with_canary):
-        if entry is not None and entry.undone:
+        if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
         if entry is not None and (entry.untried or (result, entry.version) == ("created", 1)):
             skipped.append(name)

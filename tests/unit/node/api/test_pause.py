@@ -342,3 +342,14 @@ async def test_restore_of_a_paused_value_without_a_settled_one_delivers_nothing(
 async def test_restore_into_the_same_store_keeps_the_pause(api, paused):
     await restored(api, await filled(api), replace="true")
     assert (await canary(api))["pause"] == "paused" and holders(api, b"new") == ["api-0"]
+
+
+@pytest.mark.parametrize("way", WAYS)
+async def test_declaring_the_old_value_again_ends_the_report_of_the_undo(api, paused, way):
+    """Otherwise, a pipeline would keep failing after the wrong value was reverted in Git."""
+    await api.call("POST", f"{PATH}/undo")
+    assert (await api.call("GET", PATH)).json["canary"]["state"] == "undone"
+    answer = (await write(api, way, b"old", **PAUSE)).json
+    assert answer.get("secrets", [answer])[0]["nothing_to_try"]
+    assert (await api.call("GET", PATH)).json["canary"] is None
+    assert holders(api, b"old") == PODS
