@@ -214,6 +214,14 @@ spec:
                   description: With an applier, the last generation whose values were released to applications.
                   type: integer
                   format: int64
+                versionBefore:
+                  description: The version before this resource's first write, until that has taken effect; 0 for none.
+                  type: integer
+                  format: int64
+                replacedVersion:
+                  description: The deleted version whose generated values this resource has replaced with new ones.
+                  type: integer
+                  format: int64
                 pendingCanary:
                   description: A canary that is being written, and the version before it. It prevents a second write.
                   type: object

@@ -33,13 +33,14 @@ from node.model.requests import Declared
 from statefulset import output
 from statefulset.client import _input_notes, _write_notes, appliers, attributes, rotations
 from statefulset.client.canaries import describe_canary, describe_decision
+from statefulset.controller import _ownership
+from statefulset.controller._ownership import REPLACED_VERSION, VERSION_BEFORE
 
 GROUP: Final = "raftsafe.io"
 VERSION: Final = "v1alpha1"
 API_VERSION: Final = f"{GROUP}/{VERSION}"
 KIND: Final = "SafeSecret"
 FINALIZER: Final = "raftsafe.io/store"
-RETAIN: Final = "Retain"
 TRIED_GENERATION: Final = "triedGeneration"
 """The status field with the generation whose values were put as a canary and have not passed. They are not put
 again.
@@ -52,6 +53,7 @@ was undone.
 FAILED_MARKS: Final = frozenset({"undone", "superseded"})
 """The marks of a version that did not pass its canary."""
 TRYING: Final = "Canary"
+PAUSED: Final = "CanaryPaused"
 UNDONE: Final = "CanaryUndone"
 STORED: Final = "Stored"
 REFUSED: Final = "ApplierRefused"
@@ -117,24 +119,35 @@ def on_trial(resource: Resource) -> bool:
     return bool(tried) and tried == resource["metadata"].get("generation") and not is_being_deleted(resource)
 
 
-def is_deleted_with_retain(resource: Resource) -> bool:
-    """Return whether the resource is being deleted with the policy Retain. That must succeed even if the store refuses
-    requests or no longer exists.
+def has_finalizer(resource: Resource) -> bool:
+    return FINALIZER in (resource["metadata"].get("finalizers") or ())
+
+
+def decide_finalizer(resource: Resource) -> AddFinalizer | RemoveFinalizer | None:
+    """Return the change of the finalizer that does not depend on the store, and so works even if that is down.
+
+    The policy Retain has no finalizer, because a tool could apply the next spec to the object that it still holds.
     """
-    return is_being_deleted(resource) and resource["spec"].get("deletionPolicy") == RETAIN
-
-
-def decide(resource: Resource, stored: Secret | None, marks: Marks = None) -> Action | None:
-    """Return the next action, or None if there is nothing to do. Raises InvalidSpec."""
-    metadata = resource["metadata"]
-    has_finalizer = FINALIZER in (metadata.get("finalizers") or ())
     if is_being_deleted(resource):
-        if not has_finalizer:
+        return RemoveFinalizer() if has_finalizer(resource) and _ownership.leaves_secret(resource) else None
+    if _ownership.is_retained(resource):
+        return RemoveFinalizer() if has_finalizer(resource) else None
+    return None if has_finalizer(resource) else AddFinalizer()
+
+
+def decide(resource: Resource, stored: Secret | None, marks: Marks = None, matches_spec: bool = True) -> Action | None:
+    """Return the next action, or None if there is nothing to do. Raises InvalidSpec.
+
+    `matches_spec` is whether the stored values can be the spec's. Only a deletion during the first write depends on it.
+    """
+    if action := decide_finalizer(resource):
+        return action
+    if is_being_deleted(resource):
+        if not has_finalizer(resource):
             return None
-        gone = stored is None or stored.deleted
-        return RemoveFinalizer() if gone or is_deleted_with_retain(resource) else Delete()
-    if not has_finalizer:
-        return AddFinalizer()
+        if stored is None or stored.deleted or not _ownership.has_first_write_settled(resource, stored, matches_spec):
+            return RemoveFinalizer()
+        return Delete()
     # Nothing is written while the resource's version is on trial. `trial_status` follows its canary.
     if on_trial(resource):
         return None
@@ -198,11 +211,15 @@ def _unrecorded_failed_version(resource: Resource, stored: Secret | None, marks:
     return min((version for version in versions if version > before), default=0)
 
 
+def current_condition(resource: Resource) -> Mapping[str, Any]:
+    """Return the Ready condition, or {} unless it describes this generation of the spec."""
+    ready = ready_condition(resource.get("status") or {})
+    return ready if ready.get("observedGeneration") == resource["metadata"].get("generation", 0) else {}
+
+
 def is_stored(resource: Resource) -> bool:
     """Return whether the status says that this generation of the spec is in the store."""
-    ready = ready_condition(resource.get("status") or {})
-    is_current = ready.get("observedGeneration") == resource["metadata"].get("generation", 0)
-    return is_current and ready.get("reason") in (STORED, REFUSED)
+    return current_condition(resource).get("reason") in (STORED, REFUSED)
 
 
 def needs_undelete(resource: Resource, stored: Secret | None, now: str) -> bool:
@@ -283,12 +300,19 @@ def pending_status(resource: Resource, stored: Secret | None) -> dict[str, Any] 
     return status | {PENDING_CANARY: pending | ({"pause": True} if resource["spec"].get("pause") else {})}
 
 
-def applied_status(resource: Resource, version: int, now: str) -> dict[str, Any]:
-    """Return the status after the store has accepted the spec as `version`: Ready, unless it is in a canary."""
+def applied_status(resource: Resource, version: int, now: str, stored: Secret | None = None) -> dict[str, Any]:
+    """Return the status after the store has accepted the spec as `version`: Ready, unless it is in a canary.
+
+    `stored` is the secret as it was before.
+    """
     recorded = {"version": version, "sealedHash": sealed_hash(resource)}
     previous = resource.get("status") or {}
-    # The apply created no version, and the existing one is still on trial from an earlier generation of the spec.
+    if previous.get("version", version) != version:
+        resource = {**resource, "status": _ownership.without(previous, REPLACED_VERSION)}
+    # The apply created no version, and the existing one is still on trial from an earlier generation of the spec, or
+    # from an earlier resource of this name.
     same_trial = previous.get(TRIED_GENERATION) and previous.get("version") == version
+    same_trial = same_trial or (not _ownership.has_written(resource) and _is_write_on_trial(stored, version))
     rotated = (
         "generate" in resource["spec"] and version_before_pending_put(resource) == version
     )  # a rotation created this version
@@ -296,6 +320,11 @@ def applied_status(resource: Resource, version: int, now: str) -> dict[str, Any]
         return _stored_status(resource, version, now) | recorded
     status = _with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
     return status | recorded | {TRIED_GENERATION: resource["metadata"]["generation"], "delivered": ""}
+
+
+def _is_write_on_trial(stored: Secret | None, version: int) -> bool:
+    canary = None if stored is None else stored.canary
+    return canary is not None and canary.version == version and not canary.is_rotation
 
 
 def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Marks = None) -> dict[str, Any]:
@@ -315,7 +344,7 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
         progress = describe_canary(own_canary, resource["metadata"]["namespace"])
         progress += f"; {describe_decision(name_of(resource))}" if own_canary.is_paused else ""
-        return _with_ready_condition(resource, None, TRYING, progress, now)
+        return _with_ready_condition(resource, None, PAUSED if own_canary.is_paused else TRYING, progress, now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, resource["metadata"]["namespace"])
@@ -330,7 +359,7 @@ def _stored_status(resource: Resource, version: int, now: str, is_untried: bool 
         ", without a canary: no pod tested it first" if is_untried else ""
     )
     message += "".join(f"; warning: {warning}" for warning in warnings(resource, now).values())
-    status = _with_ready_condition(resource, True, STORED, message, now)
+    status = _ownership.without(_with_ready_condition(resource, True, STORED, message, now), VERSION_BEFORE)
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
 
 
@@ -350,7 +379,8 @@ def warnings(resource: Resource, now: str) -> dict[str, str]:
     declared = attributes.from_spec(resource["spec"])
     now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
     conflicts = _write_notes.about_conflicts(name_of(resource), declared, None, now_ms)
-    return _input_notes.by_reason([*_input_notes.about_patterns(declared.patterns), *conflicts])
+    notes = [*_input_notes.about_patterns(declared.patterns), *conflicts]
+    return _input_notes.by_reason(notes) | _ownership.warnings(resource)
 
 
 def with_rotation(resource: Resource, status: Mapping[str, Any], stored: Secret | None) -> dict[str, Any]:
@@ -393,7 +423,10 @@ def camel_case(code: str) -> str:
 
 def failed_status(resource: Resource, reason: str, message: str, now: str) -> dict[str, Any]:
     """Return the status after the spec was rejected. It keeps the last applied version, which remains in effect."""
-    return _with_ready_condition(resource, False, reason, message, now)
+    status = _with_ready_condition(resource, False, reason, message, now)
+    if _ownership.has_written(resource) or is_being_deleted(resource):
+        return status
+    return _ownership.without(status, VERSION_BEFORE, REPLACED_VERSION)
 
 
 def delivered_status(resource: Resource, current: int, total: int) -> dict[str, Any] | None:
@@ -430,3 +463,8 @@ def _with_ready_condition(
 
 # Released names, which raftsafe itself no longer uses.
 PLURAL: Final = "safesecrets"
+RETAIN: Final = _ownership.RETAIN
+
+
+def is_deleted_with_retain(resource: Resource) -> bool:
+    return is_being_deleted(resource) and _ownership.is_retained(resource)

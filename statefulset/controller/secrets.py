@@ -24,7 +24,7 @@ from statefulset.client._write_notes import Write
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.gather_census import PodLookup
-from statefulset.controller import _write_events, applier_condition, drift, event_schedule, reconcile
+from statefulset.controller import _ownership, _write_events, applier_condition, drift, event_schedule, reconcile
 from statefulset.controller.canary_events import untried_event
 from statefulset.controller.reconcile import (
     API_VERSION,
@@ -45,12 +45,14 @@ from statefulset.installation import NAMESPACE
 from statefulset.kube.api import Api, Document, utc_now
 from statefulset.kube.errors import ForbiddenError
 from statefulset.kube.objects import write_event
+from statefulset.kube.pod_summary import pick
 
 log = logging.getLogger("safe-control")
 
 SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
+_ANNOUNCEMENTS: Final = (reconcile.PENDING_CANARY, _ownership.VERSION_BEFORE, _ownership.REPLACED_VERSION)
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
@@ -87,25 +89,24 @@ class SecretReconciler:
             if resource is None:
                 return None
             try:
-                # With the deletion policy Retain, a resource is deleted without consulting the store.
-                stored, history = (
-                    (None, ()) if reconcile.is_deleted_with_retain(resource) else self._read_secret(resource)
-                )
+                if change := reconcile.decide_finalizer(resource):
+                    self._carry_out(resource, change, None)
+                    continue
+                if reconcile.is_being_deleted(resource) and not reconcile.has_finalizer(resource):
+                    return RESYNC_SECONDS
+                stored, history = self._read_secret(resource)
                 # If the canary continues in a newer version, as after `safe rotate --now`, the status follows it.
                 if continued := reconcile.continued_status(resource, history):
                     self._write_status(resource, continued)
                     continue
                 marks = {version.version: version.mark for version in history} or None
-                action = reconcile.decide(resource, stored, marks)
+                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
                 if action is None and reconcile.on_trial(resource):
                     return self._report_canary(resource, stored, marks)
                 if action is None:
                     return self._report_delivery(resource, stored)
-                # Record the apply in advance, so that the outcome of its canary can be found after a crash.
-                if isinstance(action, Apply) and (status := reconcile.pending_status(resource, stored)):
-                    self._write_status(resource, status)
-                    resource = {**resource, "status": status}
-                self._carry_out(resource, action, stored)
+                if not isinstance(action, Apply) or self._announce(resource, action.body, stored):
+                    self._carry_out(resource, action, stored)
             except InvalidSpec as error:
                 self._write_status(resource, reconcile.failed_status(resource, "Invalid", str(error), self._now()))
                 return RESYNC_SECONDS
@@ -113,6 +114,30 @@ class SecretReconciler:
                 return self._report_store_error(resource, error)
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
+
+    def _announce(self, resource: Document, body: requests.Declared, stored: Secret | None) -> bool:
+        """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
+        the resource still exists.
+        """
+        status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
+        status = status | _ownership.first_write_notes(resource, stored)
+        # Another refusal would change the status twice, and each change starts the next reconciliation at once.
+        if status != resource.get("status") and reconcile.current_condition(resource).get("status") == "False":
+            self._store.predict(body)
+        return self._write_status(resource, status)
+
+    def _may_have_written(self, resource: Document) -> bool:
+        """Return False if the resource is deleted during its first write, and the store does not have its spec."""
+        if not reconcile.is_being_deleted(resource) or _ownership.version_before(resource) is None:
+            return True
+        try:
+            return self._store.predict(reconcile.declared_secret(resource)) in ("unchanged", "unknown")
+        except InvalidSpec:
+            return False
+        except ClientError as error:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused or error.code == "forbidden":
+                raise
+            return False
 
     def _carry_out(self, resource: Document, action: Action, stored: Secret | None) -> None:
         """Carry out one action. After an apply, also record the status and an Event for each warning."""
@@ -139,8 +164,9 @@ class SecretReconciler:
                 if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
                     self._warn(resource["metadata"], "Reverted", reverted)
                 self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
-                self._write_status(resource, reconcile.applied_status(resource, version, self._now()))
+                self._write_status(resource, reconcile.applied_status(resource, version, self._now(), stored))
                 log.info("%s is at version %d in the store", name, version)
+                self._warn_of_write(resource, _ownership.warnings(resource))
                 self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _undelete(self, name: str) -> None:
@@ -161,9 +187,26 @@ class SecretReconciler:
         metadata = {"finalizers": finalizers, "resourceVersion": resource["metadata"]["resourceVersion"]}
         self._api.patch(path_of(reconcile.name_of(resource)), {"metadata": metadata})
 
-    def _write_status(self, resource: Document, status: dict[str, Any]) -> None:
-        if status != resource.get("status"):
-            self._api.patch(kube_paths.below(path_of(reconcile.name_of(resource)), "status"), {"status": status})
+    def _write_status(self, resource: Document, status: dict[str, Any]) -> bool:
+        """Write the status, and keep it in `resource`. Return False if that is gone: its successor must not get it.
+
+        The API server ignores a UID in a patch of the status, so the precondition is the resourceVersion.
+        """
+        if status == resource.get("status"):
+            return True
+        path, metadata = path_of(reconcile.name_of(resource)), resource["metadata"]
+        for _ in range(MAX_STEPS):
+            patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
+            if written := self._api.patch(kube_paths.below(path, "status"), patch):
+                resource["status"], metadata["resourceVersion"] = (
+                    written["status"],
+                    written["metadata"]["resourceVersion"],
+                )
+                return True
+            if (current := self._api.get(path)) is None or current["metadata"]["uid"] != metadata["uid"]:
+                break
+            metadata = current["metadata"]
+        return False
 
     def _read_secret(self, resource: Document) -> tuple[Secret | None, tuple[Version, ...]]:
         """Return the secret, with its history if the outcome of a canary depends on that."""
@@ -197,7 +240,10 @@ class SecretReconciler:
             return POLL_SECONDS
         text = f"{error.message}. {error.hint}" if error.hint else error.message
         reason = reconcile.camel_case(error.code) or "Refused"
-        self._write_status(resource, reconcile.failed_status(resource, reason, text, self._now()))
+        status = reconcile.failed_status(resource, reason, text, self._now())
+        if is_lasting:  # the write is only delayed, so it stays announced
+            status |= pick(resource.get("status"), _ANNOUNCEMENTS)
+        self._write_status(resource, status)
         if reconcile.is_being_deleted(resource):
             metadata = resource["metadata"]  # the finalizer also blocks the deletion of its namespace
             text = (
@@ -247,8 +293,6 @@ class SecretReconciler:
 
     def _report_delivery(self, resource: Document, stored: Secret | None) -> float:
         """Report how many pods have the newest version, and return the seconds until the next check."""
-        if reconcile.is_being_deleted(resource):
-            return RESYNC_SECONDS
         rollout = self._store.rollout(reconcile.name_of(resource))
         # If a store node did not respond or a sidecar is disconnected, ask Kubernetes which pods exist.
         if rollout.has_gaps:

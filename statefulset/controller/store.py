@@ -13,7 +13,8 @@ from node.model import routes
 from node.model.answers import Canary, LoginRisks, Secret, Sidecar
 from node.model.answers_cluster import Status
 from node.model.answers_consumers import Consumers
-from node.model.requests import Declared, Nothing
+from node.model.queries import ApplyQuery
+from node.model.requests import Apply, Declared, Nothing
 from node.model.routes import Route
 from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations, whole_restarts
 from statefulset.client.connection import Connection
@@ -92,6 +93,10 @@ class Store:
 
     def send(self, route: Route[Body, Any, Data], name: str = "", body: Body | None = None) -> Data:
         return self._client.send(route, name, body)
+
+    def predict(self, secret: Declared) -> str:
+        """Return the result that applying this secret would have, such as "unchanged", or raise its error."""
+        return self._client.dry_run(routes.APPLY, Apply(secrets=(secret,)), ApplyQuery(dry_run=True)).secrets[0].result
 
     def check_patterns(self, secret: Declared) -> None:
         """Raise ClientError if the store's data format is too old for a pattern from which this secret generates

@@ -134,7 +134,8 @@ def test_window_that_ends_before_it_begins_is_invalid() -> None:
 
 
 def test_a_broken_resource_can_still_be_deleted() -> None:
-    of = resource(expires="soon")
+    of, _ = settled(resource())
+    of["spec"]["expires"] = "soon"
     of["metadata"]["deletionTimestamp"] = NOW
     assert decide(of, secret(1)) == Delete()
 
@@ -172,9 +173,10 @@ class World:
                 meta["finalizers"] = [*(meta.get("finalizers") or []), FINALIZER]
             case RemoveFinalizer():
                 meta["finalizers"].remove(FINALIZER)
-                assert self.stored is None or self.stored.deleted, "let go while the store still serves it"
+                is_served = self.stored is not None and not self.stored.deleted
+                assert not (is_served and "status" in self.resource), "let go while the store still serves it"
             case Delete():
-                assert self.stored is not None
+                assert self.stored is not None and "status" in self.resource, "deleted what it has not written"
                 self.stored = secret(self.stored.version, self.stored.grants, deleted=True)
             case Apply(body):
                 same = self.stored is not None and not self.stored.deleted and self.values == body.sealed

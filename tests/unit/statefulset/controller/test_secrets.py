@@ -224,7 +224,7 @@ def test_canary_from_git_is_followed_to_its_end_after_rotate_now(
 
 def test_paused_value_is_not_ready_until_it_is_resumed_and_has_passed(look: Any, admit: Any, store: Store) -> None:
     said = look(b"three", pause=True)
-    assert said.startswith("Unknown Canary: version 3 is in a paused canary")
+    assert said.startswith("Unknown CanaryPaused: version 3 is in a paused canary")
     assert "safe rollout resume shop/db" in said and "safe rollout undo shop/db" in said
     for edit in ({"grants": ["shop/job"]}, {"pause": False}, {"canary": False}, {"canary": True, "pause": True}):
         assert look(**edit) == said, "only a decision ends the pause"

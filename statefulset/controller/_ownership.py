@@ -1,0 +1,119 @@
+"""Decides whether a SafeSecret takes its secret with it, and warns of a tool that will recreate the SafeSecret. Pure.
+
+A SafeSecret *manages* its secret once the store has accepted one of its specs, and that has passed its canary. Until
+then, the secret may be somebody else's, and removing the SafeSecret must leave it alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from node.model import shell
+from node.model.answers import Secret
+
+RETAIN: Final = "Retain"
+VERSION_BEFORE: Final = "versionBefore"
+"""The status field with the store's version from before the resource's first write, or 0 for none. It exists from just
+before that write until the resource manages the secret, or the write is refused.
+"""
+REPLACED_VERSION: Final = "replacedVersion"
+"""The status field with the deleted version whose generated values the resource's first write has replaced. It exists
+until the next version.
+"""
+_ORPHAN: Final = "orphan"
+"""The finalizer of `kubectl delete --cascade=orphan`. base/deletion.yaml keeps it until ours is removed."""
+_HELM_HOOK: Final = "helm.sh/hook"
+_ARGO_HOOK: Final = "argocd.argoproj.io/hook"
+_ARGO_OPTIONS: Final = "argocd.argoproj.io/sync-options"
+RECREATING_ANNOTATIONS: Final = (_HELM_HOOK, _ARGO_HOOK, _ARGO_OPTIONS)
+
+Resource = Mapping[str, Any]
+
+
+def is_retained(resource: Resource) -> bool:
+    return bool(resource["spec"].get("deletionPolicy") == RETAIN)
+
+
+def has_written(resource: Resource) -> bool:
+    """Return whether the status records a write of this resource."""
+    return "sealedHash" in (resource.get("status") or {})
+
+
+def version_before(resource: Resource) -> int | None:
+    """Return the store's version from before the resource's first write, or None unless that is still unsettled."""
+    status = resource.get("status") or {}
+    # Releases before 0.9.0 did not record it, but a first generation that is on trial has had no predecessor.
+    return status.get(VERSION_BEFORE, status["version"] - 1 if status.get("triedGeneration") == 1 else None)
+
+
+def leaves_secret(resource: Resource) -> bool:
+    """Return whether a deletion leaves the secret, whatever the store has. It then succeeds even without a store."""
+    has_tried_to_write = has_written(resource) or version_before(resource) is not None
+    return is_retained(resource) or _ORPHAN in (resource["metadata"].get("finalizers") or ()) or not has_tried_to_write
+
+
+def has_first_write_settled(resource: Resource, stored: Secret, matches_spec: bool) -> bool:
+    """Return whether the first write has replaced the secret for all pods, which the status does not show yet after a
+    crash. `matches_spec` tells it from somebody else's write.
+    """
+    before = version_before(resource)
+    return before is None or (stored.version > before and stored.canary is None and matches_spec)
+
+
+def first_write_notes(resource: Resource, stored: Secret | None) -> dict[str, int]:
+    """Return the status fields to record before a write. There are none unless it is the resource's first."""
+    if has_written(resource) or version_before(resource) is not None:
+        return {}
+    if stored is None:
+        return {VERSION_BEFORE: 0}
+    notes = {VERSION_BEFORE: stored.version}
+    if stored.deleted and any(field.name in (resource["spec"].get("generate") or ()) for field in stored.fields):
+        is_on_trial = stored.canary is not None and stored.canary.state == "running"
+        notes[REPLACED_VERSION] = stored.canary.before if stored.canary and is_on_trial else stored.version
+    return notes
+
+
+def without(status: Mapping[str, Any], *fields: str) -> dict[str, Any]:
+    """Return `status` as a merge patch that removes these fields."""
+    return {**status, **{field: None for field in fields if field in status}}
+
+
+def recreated_as(annotations: Mapping[str, str]) -> str:
+    """Return what makes a tool delete and create an object with these annotations, or "" if nothing does.
+
+    base/deletion.yaml has the same rule. The secret of a Helm test is meant to end with it.
+    """
+    if any(not event.startswith("test") for event in annotations.get(_HELM_HOOK, "").replace(",", " ").split()):
+        return "a Helm hook"
+    if annotations.get(_ARGO_HOOK, "Skip") != "Skip":
+        return "an Argo CD hook"
+    return "synced with Force=true" if "Force=true" in annotations.get(_ARGO_OPTIONS, "") else ""
+
+
+def describe_recreation(cause: str) -> str:
+    return (
+        f"it is {cause}, so its tool deletes and recreates it; pods then lose the secret, and generated values change"
+    )
+
+
+def retain_command(namespace: str, name: str) -> str:
+    patch = '{"spec":{"deletionPolicy":"Retain"}}'
+    return f"kubectl patch safesecret -n {shell.names(namespace, name)} --type merge -p {shell.quoted(patch)}"
+
+
+def warnings(resource: Resource) -> dict[str, str]:
+    """Return the warnings about deleting and recreating the resource, by the reason of their Event."""
+    metadata, found = resource["metadata"], {}
+    namespace, name = metadata["namespace"], metadata["name"]
+    if replaced := (resource.get("status") or {}).get(REPLACED_VERSION):
+        found["Regenerated"] = (
+            "the generated values are new, because the secret had been deleted; to restore the old ones: "
+            f"safe rollback {shell.names(f'{namespace}/{name}')} --to {replaced}"
+        )
+    if not is_retained(resource) and (cause := recreated_as(metadata.get("annotations") or {})):
+        found["RetainNeeded"] = (
+            f"{describe_recreation(cause)}; set `deletionPolicy: Retain` in its manifest, and before the next "
+            f"deployment run: {retain_command(namespace, name)}"
+        )
+    return found
