@@ -10,6 +10,7 @@ from typing import Final
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves import (
+    _recreated,
     absent,
     hook_accounts,
     leftovers,
@@ -48,6 +49,7 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
         *supply.secrets(scene, starting),
         *supply.accounts(scene),
         *hook_accounts.recreated(scene, workloads),
+        *_recreated.safe_secrets(scene),
         *leftovers.still_needed(scene, workloads),
         *template_readers.still_reading(scene, workloads),
         *leftovers.writers(scene, workloads),

@@ -138,8 +138,9 @@ class _Cluster:
         ]
 
     def _fits(self, source: Object) -> bool:
-        """Of a SafeSecret, only the name is kept."""
-        return source.kind == "SafeSecret" or self._budget.admits(source.kind, source.namespace, source.body)
+        """Of a SafeSecret without annotations, only the name and the deletion policy are kept."""
+        is_small = source.kind == "SafeSecret" and not source.annotations
+        return is_small or self._budget.admits(source.kind, source.namespace, source.body)
 
     def own_pods(self, namespace: str, selector: str) -> list[dict[str, Any]]:
         """List whole pods of the installation, which no team can change."""
@@ -206,7 +207,9 @@ def for_manifests(target: Target, objects: Sequence[Object], timeout: float) -> 
     """Read the namespaces of the manifests' workloads. Raises ClientError if the API server or the store is down."""
     cluster = _Cluster(target)
     namespaces = {each.namespace for each in objects if each.template_path is not None}
-    scene = replace(_installation(cluster, target), manifests=objects, live=cluster.objects(_WORKLOADS, namespaces))
+    without_workloads = {each.namespace for each in objects if each.kind == "SafeSecret"} - namespaces
+    live = [*cluster.objects(_WORKLOADS, namespaces), *cluster.objects(["SafeSecret"], without_workloads)]
+    scene = replace(_installation(cluster, target), manifests=objects, live=live)
     examined = _complete(cluster, scene, namespaces, lambda wanted: _list_stored(target, wanted, timeout))
     if cluster.outages():
         raise ClientError(cluster.outage, code="unavailable", exit_code=3, hint="nothing was checked; try again")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from statefulset.controller._ownership import RECREATING_ANNOTATIONS
 from statefulset.doctor.moves.objects import Object
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.installation import APPLIED
@@ -19,7 +20,9 @@ def of(kind: str, body: dict[str, Any]) -> Object:
     metadata.pop("managedFields", None)
     (metadata.get("annotations") or {}).pop(APPLIED, None)
     if kind == "SafeSecret":  # the store shows what it declares
-        body = {"metadata": pick(metadata, ("namespace", "name"))}
+        annotations = pick(metadata.get("annotations") or {}, RECREATING_ANNOTATIONS)
+        metadata = pick(metadata, ("namespace", "name")) | {"annotations": annotations}
+        body = {"metadata": metadata, "spec": pick(body.get("spec"), ("deletionPolicy",))}
     body["kind"] = kind
     source = Object(kind, metadata["namespace"], metadata["name"], body)
     if kind == "Pod":
