@@ -32,19 +32,23 @@ class ValuesFile:
             raise usage(f"{path} is not one YAML mapping", "correct it, or name another file with -f")
 
     def text_with(self, additions: Values) -> str:
+        return self._edited(additions) or _block(_merged(self.values, additions), 0)
+
+    def _edited(self, additions: Values) -> str | None:
+        """Return None if an edit would change other values too, as through an alias."""
         text = self._text
         if isinstance(root := yaml.compose(text, yaml.SafeLoader), yaml.MappingNode):
             for start, end, new in sorted(set(_edits(root, additions)), reverse=True):
                 text = text[:start] + new + text[end:]
         elif additions:
             text = f"{text.rstrip()}\n{_block(additions, 0)}"
-        if _load(text) != _merged(self.values, additions):
-            raise usage(f"{self.path} cannot be edited in place", "write its annotations without anchors or aliases")
-        return text
+        return text if _load(text) == _merged(self.values, additions) else None
 
     def write(self, additions: Values) -> bool:
         """Replace the file atomically, and return whether it has changed."""
-        text, path = self.text_with(additions), self.path.resolve()
+        text, path = self._edited(additions), self.path.resolve()
+        if text is None:
+            raise usage(f"{self.path} cannot be edited in place", "write its annotations without anchors or aliases")
         if text == self._text and path.exists():
             return False
         partial = path.with_name(f".{path.name}.part")

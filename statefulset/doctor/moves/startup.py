@@ -52,7 +52,7 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             cause, remedy = _CAUSE_AND_REMEDY.findall(warning)[0]
             yield quoting(each.source, "warn", f"{each.at_annotation(warning)}: {cause}", remedy, message=cause)
     for source in scene.unchangeable:
-        what = f"{source.at()} already exists, and Kubernetes cannot add or remove the sidecar in its pod"
+        what = f"{source.at()} already exists, and its pod cannot be changed"
         remedy = "delete it first, if it may run again; otherwise leave it out of this deployment"
         yield about(source, "admission", "FAIL", what, remedy, cause="it already exists")
     count = output.counted(sum(bool(each.options) for each in workloads), "workload")

@@ -55,7 +55,18 @@ def test_any_additions_are_merged(tmp_path_factory, old, new, flow_style):
     def flat(values):
         return {(a, b, c): text for a in values for b in values[a] for c, text in values[a][b].items()}
 
-    assert flat(yaml.safe_load(file.text_with(new))) == flat(old) | flat(new)
+    file.write(new)
+    assert flat(yaml.safe_load(file.path.read_bytes())) == flat(old) | flat(new)
+
+
+def test_blocks_that_share_an_anchor_are_probed_separately_and_updated_together(tmp_path):
+    file = file_with(tmp_path, "web: &all\n  a: old\nworker: *all\n")
+    assert yaml.safe_load(file.text_with({"web": {"b": "x"}})) == {
+        "web": {"a": "old", "b": "x"},
+        "worker": {"a": "old"},
+    }
+    file.write({"web": {"a": "new"}, "worker": {"a": "new"}})
+    assert file.path.read_text() == 'web: &all\n  a: "new"\nworker: *all\n'
 
 
 def test_a_private_file_stays_private_and_a_link_stays_a_link(tmp_path):
