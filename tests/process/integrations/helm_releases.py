@@ -1,0 +1,87 @@
+"""Helm releases on a real API server, with a real store and the real webhook. No pod runs."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import shutil
+import ssl
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from statefulset import installation, manifests
+from statefulset.injector.patch import InjectorSettings
+from statefulset.injector.policies import PolicyReader
+from statefulset.injector.server import application
+from statefulset.kube.api import Api
+from statefulset.kube.endpoint import Endpoint, Login
+
+from ...fakes.installation import READY
+from ...lab import host
+from ..cluster.webhook import serving
+from . import kubelet
+from .control_plane import ISSUER, ControlPlane, Store, control_plane
+from .programs import PATH, ROOT, need, shell, until
+
+PLAIN_POD = {"containers": [{"name": "app", "image": "app"}]}
+
+
+@contextlib.contextmanager
+def admitting_cluster(folder: Path) -> Iterator[ControlPlane]:
+    need(*map(str, host.HELM.values()))
+    with control_plane(folder, "--disable-admission-plugins=Priority") as plane:
+        plane.install()
+        token = plane.token("ops", "admin", ISSUER)
+        api = Api(Endpoint(plane.url, lambda: Login(f"Bearer {token}"), authority=plane.ca_file.read_text()))
+        app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(api))
+        (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
+        with serving(app, context) as url, Store(plane) as store, kubelet.as_pod(store):
+            _register_webhook(plane, url)
+            yield plane
+
+
+def _register_webhook(plane: ControlPlane, url: str) -> None:
+    hooks, bundle = manifests.webhook("raftsafe"), base64.b64encode(plane.ca_file.read_bytes()).decode()
+    hooks["webhooks"] = hooks["webhooks"][:2]
+    for hook in hooks["webhooks"]:
+        hook["clientConfig"] = {"url": url + hook["clientConfig"]["service"]["path"], "caBundle": bundle}
+    plane.create("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", **hooks)
+    (template,) = (each["spec"]["template"] for each in manifests.load() if each["kind"] == "Deployment")
+    pods = "/api/v1/namespaces/raftsafe/pods"
+    control = plane.create(pods, metadata=template["metadata"] | {"name": "control"}, spec=template["spec"])
+    plane.http.put(f"{pods}/control/status", json=control | {"status": READY}).raise_for_status()
+    spec = PLAIN_POD | {"serviceAccountName": "admin"}
+    pod = {"metadata": {"name": "app", "annotations": {"raftsafe.io/inject": "true"}}, "spec": spec}
+    until(lambda: "raftsafe-sidecar" in plane.http.post("/api/v1/namespaces/ops/pods?dryRun=All", json=pod).text)
+
+
+class Terminal:
+    """A shell in a new folder and a new namespace. Its PATH has no program that could contact a registry."""
+
+    def __init__(self, plane: ControlPlane, folder: Path, namespace: str, helm: int = 4) -> None:
+        self.plane, self.folder, self.namespace, self.bin = plane, folder, namespace, folder / "bin"
+        plane.token(namespace, "default")
+        self.bin.mkdir(parents=True)
+        (self.bin / "helm").symlink_to(host.HELM[helm])
+        (self.bin / "safe").symlink_to(Path(sys.executable).with_name("safe"))
+        for name in ("bash", "kubectl"):
+            (self.bin / name).symlink_to(shutil.which(name, path=PATH))
+        self.log_in("ops", "admin")
+
+    def log_in(self, namespace: str, account: str) -> None:
+        config = json.loads(self.plane.kubeconfig.read_text())
+        config["clusters"][0]["cluster"]["certificate-authority"] = str(self.plane.ca_file)
+        config["users"][0]["user"] = {
+            "token": self.plane.token(namespace, account, installation.ADMIN_AUDIENCE, ISSUER)
+        }
+        config["contexts"][0]["context"]["namespace"] = self.namespace
+        (self.folder / "kubeconfig").write_text(json.dumps(config))
+
+    def run(self, script: str, code: int | None = 0) -> str:
+        """Return all that the script prints. With None, any exit code is accepted."""
+        env = {"KUBECONFIG": self.folder / "kubeconfig", "PYTHONPATH": ROOT, "PATH": self.bin, "COLUMNS": 500}
+        done = shell(f"exec 2>&1; {script}", self.folder, check=False, **env)
+        assert code in (None, done.returncode), f"{script}\n{done.stdout}"
+        return done.stdout

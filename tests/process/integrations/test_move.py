@@ -1,0 +1,251 @@
+"""`safe move` with Helm 3 and Helm 4, on a real API server. tests/e2e/charts/guide.py does the same with pods."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+
+import pytest
+import yaml
+
+from .helm_releases import Terminal, admitting_cluster
+
+NUMBERS = itertools.count()
+NEW_PASSWORD = "second-password"
+POD = """
+    metadata:
+      labels: {app: web}
+      annotations: {{ toJson SETTING }}
+    spec:
+      restartPolicy: RESTART
+      containers: [{name: app, image: "{{ .Values.image }}", envFrom: [{secretRef: {name: db}}]}]
+"""
+JOB = "apiVersion: batch/v1\nkind: Job\nmetadata: METADATA\nspec:\n  template:" + POD.replace("RESTART", "Never")
+TEMPLATES = {
+    "secret": """{{ if not .Values.existingSecret }}
+apiVersion: v1
+kind: Secret
+metadata: {name: db}
+type: kubernetes.io/basic-auth
+data:
+  {{- $live := lookup "v1" "Secret" .Release.Namespace "db" }}
+  password: {{ b64enc .Values.password | default (dig "data" "password" (randAlphaNum 20 | b64enc) $live) }}
+{{ end }}{{ if .Values.quote }}{{ fail (dig "data" "password" "" (lookup "v1" "Secret" .Release.Namespace "db")) }}{{ end }}
+""",
+    "web": "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\nspec:\n  selector: {matchLabels: {app: web}}\n  template:"
+    + POD.replace("RESTART", "Always").replace("SETTING", ".Values.podAnnotations"),
+    "hook": JOB.replace("METADATA", "{name: migrate, annotations: {helm.sh/hook: pre-upgrade}}").replace(
+        "SETTING", ".Values.migrate.annotations"
+    )
+    + "      serviceAccountName: migrate\n",
+    "account": "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: migrate}\n",
+}
+VALUES = {"image": "web:1", "password": "", "podAnnotations": {"team": "a"}, "migrate": {"annotations": {}}}
+CRANE = """#!/bin/sh
+printf '{"config": {"Entrypoint": ["/%s"], "Cmd": ["serve"]}}' "$3"
+"""
+UPGRADE = "helm upgrade web ./chart --no-hooks -f values.yaml"
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory):
+    with admitting_cluster(tmp_path_factory.mktemp("plane")) as found:
+        yield found
+
+
+class Release(Terminal):
+    def __init__(self, plane, folder, helm=4, **templates):
+        super().__init__(plane, folder, f"shop-{next(NUMBERS)}", helm)
+        self.name, self.file = f"{self.namespace}/db", folder / "raftsafe.yaml"
+        (folder / "chart/templates").mkdir(parents=True)
+        (folder / "chart/Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.0.0\n")
+        (folder / "chart/values.yaml").write_text(json.dumps(VALUES))
+        for name, text in (TEMPLATES | templates).items():
+            (folder / f"chart/templates/{name}.yaml").write_text(text)
+        (self.bin / "crane").write_text(CRANE)
+        (self.bin / "crane").chmod(0o755)
+        self.set_values(color="red")
+        self.run("helm install web ./chart -f values.yaml")
+        self.first_password = self.password()
+
+    def set_values(self, **values):
+        (self.folder / "values.yaml").write_text(json.dumps(values))
+
+    def move(self, options="", code=0, helm=UPGRADE):
+        said = self.run(f"safe move {self.name} {options} -- {helm}", code)
+        written = self.file.read_text() if self.file.exists() else ""
+        for value in (self.first_password, NEW_PASSWORD):
+            assert value not in said + written and base64.b64encode(value.encode()).decode() not in said + written
+        return said
+
+    def deploy(self):
+        self.run(f"{UPGRADE} -f raftsafe.yaml")
+
+    def moved(self):
+        self.move()
+        self.deploy()
+        self.run(f"printf {NEW_PASSWORD} | safe patch {self.name} --field password")
+        return self
+
+    def get(self, path, group="api/v1"):
+        return self.plane.http.get(f"/{group}/namespaces/{self.namespace}/{path}").json()
+
+    def password(self):
+        return base64.b64decode(self.get("secrets/db")["data"]["password"]).decode()
+
+    def annotations(self):
+        return self.get("deployments/web", "apis/apps/v1")["spec"]["template"]["metadata"]["annotations"]
+
+    def state(self):
+        """Return all that `safe move` could change."""
+        secrets = [
+            (each["metadata"]["name"], each["metadata"]["resourceVersion"]) for each in self.get("secrets")["items"]
+        ]
+        stored = self.run(f"safe get {self.name} --json --ignore-not-found")
+        return secrets, stored, self.file.exists() and (self.file.stat().st_mtime_ns, self.file.read_text())
+
+    def changes_nothing(self, *arguments, **more):
+        before, said = self.state(), self.move(*arguments, **more)
+        assert self.state() == before
+        return said
+
+
+@pytest.mark.parametrize("helm", [3, 4])
+def test_a_release_moves_gets_a_new_password_and_an_upgrade_and_moves_back(plane, tmp_path, helm):
+    release = Release(plane, tmp_path, helm)
+    said = release.move()
+    assert (
+        f"imported {release.name}, and granted it to {release.namespace}/default, {release.namespace}/migrate" in said
+    )
+    assert "\npassed" in said and "the chart still writes" in said
+    assert said.endswith(f"next: {UPGRADE} -f raftsafe.yaml --wait\n")
+    assert release.annotations() == {"team": "a"}, "it has deployed"
+    assert yaml.safe_load(release.file.read_text())["migrate"]["annotations"]["raftsafe.io/replace-secrets"] == "db"
+    release.changes_nothing()
+
+    release.deploy()
+    assert release.annotations()["raftsafe.io/entrypoint"] == 'app=["/web:1"] ["serve"]'
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password")
+    release.run(f"printf added | safe patch {release.name} --field extra")
+    release.file.write_text(release.file.read_text().replace("notify: restart", "notify: none  # mine"))
+    release.set_values(image="web:2")
+    release.move()
+    release.deploy()
+    assert release.annotations()["raftsafe.io/entrypoint"] == 'app=["/web:2"] ["serve"]'
+    assert release.file.read_text().count("notify: none  # mine") == 2
+
+    release.move("--back")
+    release.changes_nothing("--back")
+    release.deploy()
+    assert release.password() == NEW_PASSWORD and release.annotations()["raftsafe.io/inject"] == "false"
+    assert "nothing to move back" in release.changes_nothing("--back", 1)
+    release.run(f"{UPGRADE} -f raftsafe.yaml --set password=third")  # Helm 4 must still own the key
+    assert release.password() == "third" and "extra" in release.get("secrets/db")["data"]
+
+
+@pytest.mark.parametrize("helm", [pytest.param(3, marks=pytest.mark.nightly), 4])
+def test_a_secret_that_the_chart_drops_is_kept_and_can_return_after_its_deletion(plane, tmp_path, helm):
+    release = Release(plane, tmp_path, helm)
+    release.set_values(existingSecret="db")
+    assert "the chart does not write" in release.move()
+    release.deploy()
+    assert release.password() == release.first_password
+    release.run(f"kubectl delete secret db; printf {NEW_PASSWORD} | safe patch {release.name} --field password")
+    release.set_values()
+    release.move("--back")
+    release.deploy()
+    assert release.password() == NEW_PASSWORD and release.get("secrets/db")["type"] == "kubernetes.io/basic-auth"
+
+
+def test_a_stale_value_is_never_imported(plane, tmp_path):
+    release = Release(plane, tmp_path).moved()
+    release.changes_nothing()
+    release.run("helm rollback web 1")
+    assert "not known to be the same" in release.changes_nothing(code=1)
+    release.deploy()
+    release.run(f"safe purge {release.name} --yes")
+    assert "has moved, but the store lacks it" in release.changes_nothing(code=1)
+
+
+def test_moving_back_stops_if_the_chart_has_the_old_password_and_mentions_a_prefixed_hook(plane, tmp_path):
+    release = Release(plane, tmp_path).moved()
+    release.set_values(password=release.first_password)
+    assert "would overwrite password" in release.move("--back", 1)
+    assert "'true'" in release.file.read_text()
+    release.set_values(
+        podAnnotations={"k8up.io/backupcommand": "/.raftsafe/variables/..safe-env --exec /.raftsafe dump"}
+    )
+    assert "remove the safe-env prefix" in release.move("--back")
+
+
+ORDINARY_JOB = JOB.replace("METADATA", "{name: once}").replace("SETTING", ".Values.podAnnotations")
+
+
+@pytest.mark.parametrize(
+    ("templates", "cause"),
+    [
+        ({"hook": TEMPLATES["hook"].replace(".Values.migrate.annotations", "dict")}, "annotates the pods of Job"),
+        ({"job": ORDINARY_JOB}, "already exists"),
+    ],
+    ids=["a hook without a setting", "an immutable Job"],
+)
+def test_a_chart_that_cannot_move_gets_its_cause_before_any_write(plane, tmp_path, templates, cause):
+    said = Release(plane, tmp_path, **templates).changes_nothing(code=1)
+    assert cause in said and "nothing was written" in said
+
+
+@pytest.mark.parametrize(
+    ("helm", "error"),
+    [
+        ("helm upgrade web ./chart", "would drop the release's other values"),
+        (f"{UPGRADE} --set quote=true", "its error may quote a value"),
+        (f"{UPGRADE} --description", "Helm has failed"),
+        pytest.param("helm upgrade other ./chart", '"other" has no deployed releases', marks=pytest.mark.nightly),
+    ],
+)
+def test_a_wrong_command_changes_nothing(plane, tmp_path, helm, error):
+    assert error in Release(plane, tmp_path).changes_nothing(code=2, helm=helm)
+
+
+@pytest.mark.nightly
+def test_an_entrypoint_that_cannot_be_read_is_stated_once(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    (release.bin / "crane").unlink()
+    assert "--entrypoint web:1=COMMAND" in release.changes_nothing(code=2)
+    assert "not proved: entrypoints" in release.move("--entrypoint 'web:1=/serve --all'")
+    assert "up to date" in release.changes_nothing()
+
+
+def test_a_secret_is_created_from_the_manifest_of_a_reveal(plane, tmp_path):
+    terminal = Terminal(plane, tmp_path, "revealed")
+    terminal.run(
+        r"printf '\0\377' | safe put revealed/key; safe get revealed/key --reveal -o secret | kubectl create -f -"
+    )
+    assert plane.http.get("/api/v1/namespaces/revealed/secrets/key").json()["data"] == {"value": "AP8="}
+
+
+@pytest.mark.nightly
+def test_manifests_that_another_tool_has_applied_get_the_same_file(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    release.run("helm uninstall web; helm template web ./chart --no-hooks | kubectl apply -f -")
+    said = release.move(helm=f"{UPGRADE} --install --take-ownership")
+    assert "next: commit raftsafe.yaml" in said and "web" not in release.run("helm list")
+    release.run("helm template web ./chart --no-hooks -f raftsafe.yaml | kubectl apply -f -")
+    assert release.annotations()["raftsafe.io/replace-secrets"] == "db"
+
+
+@pytest.mark.nightly
+def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    subject = f"--serviceaccount {release.namespace}:team"
+    release.run(f"""
+        kubectl create role all --verb '*' --resource pods,secrets,serviceaccounts,deployments,statefulsets,daemonsets,jobs,cronjobs
+        kubectl create rolebinding all --role all {subject}
+        kubectl create rolebinding editor --clusterrole raftsafe-editor {subject}
+        kubectl -n raftsafe create rolebinding {release.namespace} --clusterrole raftsafe-connect {subject}""")
+    release.log_in(release.namespace, "team")
+    release.move()
+    assert "only its sizes were compared" in release.changes_nothing()
+    release.deploy()
+    assert "(forbidden)" in release.changes_nothing("--back", 1)
