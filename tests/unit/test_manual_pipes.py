@@ -21,8 +21,6 @@ PRINTS_NOTHING_WITHOUT_INPUT = re.compile(r"(jq|base64|sed|sort|tail|cut) |sort$
 CHANGES_NOTHING_WITHOUT_INPUT = re.compile(r"(sha256sum|openssl sha1|xargs -r|kubectl delete .*-f -|while .*read)")
 PIPEFAIL = "set -o pipefail;"
 QUOTED = r"""'[^']*'|\\.|(?<!\S)#[^\n]*"""
-VERDICTS = ("$now and length > 0", '"NOT COPIED: \\(.name)") // length > 0')
-"""The scripts with these texts only compare, and say `true` only if each part has delivered."""
 STRICT = re.compile(r"^set -euo pipefail$", re.MULTILINE)
 
 
@@ -88,8 +86,7 @@ def faults(script: str, *, is_strict: bool = False, has_pipefail: bool = False) 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_a_command_stops_when_a_part_of_it_fails(page):
-    found = (script for script in scripts(page.read_text("utf-8")) if not any(text in script for text in VERDICTS))
-    assert [fault for script in found for fault in faults(script)] == []
+    assert [fault for script in scripts(page.read_text("utf-8")) for fault in faults(script)] == []
 
 
 def test_the_scripts_of_the_examples_stop_too():

@@ -33,7 +33,7 @@ from .programs import ROOT, blocks, need, shell
 
 SECRET, CONFIG_MAP = (f"/api/v1/namespaces/raftsafe/{plural}/{NAME}" for plural in ("secrets", "configmaps"))
 SAVE = (ROOT / "docs/etcd-restore.md").read_text("utf-8").split("```sh\n")[1].partition("```")[0]
-COPY, FIND_WORKLOADS, COMPARE = blocks("operating.md", "Move back to Kubernetes Secrets")
+COPY, FIND_WORKLOADS = blocks("operating.md", "Move back to Kubernetes Secrets")
 LEAVING_SECRETS = int(os.environ.get("RAFTSAFE_LEAVING_SECRETS", "5"))
 NAMESPACES = ("till", "bank", "team-7")
 SHAPES = (
@@ -168,21 +168,22 @@ def test_leaving_copies_every_secret_and_overwrites_none(plane, monkeypatch):
         plane.create("/api/v1/namespaces", metadata={"name": namespace})
     plane.create("/api/v1/namespaces/till/secrets", metadata={"name": "old"}, data={"a": "Yg=="})
     with Store(plane) as store:
-        client, stale = store.client(20.0), ("Opaque", {"a": "Yw=="})
+        client, stale, late = store.client(20.0), ("Opaque", {"a": "Yw=="}), ("Opaque", {"password": "ZA=="})
         for name, (_, fields) in {**secrets, "till/old": stale, "till/gone": stale}.items():
             client.change("PUT", f"/v1/secrets/{name}", body={"fields": fields})
         env = store.client_env() | {"KUBECONFIG": plane.kubeconfig}
         shell("safe delete till/gone; safe backup keygen recovery.key; safe backup save last", plane.folder, **env)
         done = shell(COPY, plane.folder, **env)
-        assert shell(COMPARE, plane.folder, **env).stdout == "NOT COPIED: till/old\n"
-        assert shell(f"safe delete till/old >&2\n{COMPARE}", plane.folder, **env).stdout == "true\n"
+        client.change("PUT", "/v1/secrets/till/app-0.keys", body={"fields": late[1]})
+        repeated = shell(COPY, plane.folder, **env)
+    assert repeated.stdout == done.stdout
     assert [line for line in done.stdout.splitlines() if "NOT COPIED" in line] == ["NOT COPIED: till/old"]
     values = {value for _, data in secrets.values() for value in data.values() if len(value) > 8}
     assert not any(value in done.stdout + done.stderr for value in values)
     listed = json.loads(plane.shell("kubectl get secrets -A -o json"))["items"]
     found = {"{namespace}/{name}".format(**each["metadata"]): (each["type"], each["data"]) for each in listed}
     found.pop(f"raftsafe/{NAME}", None)
-    assert found == {**secrets, "till/old": ("Opaque", {"a": "Yg=="})}
+    assert found == {**secrets, "till/app-0.keys": late, "till/old": ("Opaque", {"a": "Yg=="})}
 
 
 def test_uninstalling_waits_for_moved_workloads(plane):
