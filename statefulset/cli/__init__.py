@@ -6,5 +6,6 @@ options.py      defines shared options, and creates the client; arguments.py has
 input/          reads values and files; printing.py prints tables and errors
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
 effects.py      reports what a write did; _write_report.py prints its warnings, and canary_notes.py those of its canary
+_move_plan.py   plans `safe move`, with _move_programs.py, _move_secrets.py and _values_file.py
 audit_chain.py  verifies audit logs, with audit_verifier.py; backup_file.py reads and writes backups
 """
