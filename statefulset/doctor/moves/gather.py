@@ -245,7 +245,7 @@ def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) ->
 
 
 def for_references(target: Target, namespace: str) -> Scene:
-    """Read only a namespace's workloads and pods, which is enough for `leftovers.remaining_users`."""
+    """Read only a namespace's workloads and pods, which is enough to find the users of a Secret."""
     cluster, store = _Cluster(target), target.cluster.namespace
     live = cluster.objects([*_WORKLOADS, "Pod"], [namespace])
     return Scene(Destination(store), _injector_settings((), store), 0, live=live, unread=cluster.gaps())

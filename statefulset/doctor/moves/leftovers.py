@@ -49,11 +49,6 @@ def _remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
                 yield source, reference
 
 
-def remaining_users(scene: Scene, name: str) -> list[str]:
-    """Name the workloads and pods that still need the Kubernetes Secret of this full name."""
-    return [source.title for source, reference in _remaining(scene) if reference.secret == name]
-
-
 def _will_be_replaced(pod: Object, owner: Object | None) -> bool:
     if pod.body["metadata"].get("deletionTimestamp"):
         return True
@@ -251,3 +246,9 @@ def _is_newer(original: LiveSecret, copy: object) -> bool:
 def _controller_finding(name: str, controller: str) -> Finding:
     what = f"{name}: {controller} keeps writing this replaced Secret, and its changes do not reach the pods"
     return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
+
+
+# Released names, which raftsafe itself no longer uses.
+def remaining_users(scene: Scene, name: str) -> list[str]:
+    """Name the workloads and pods that still need the Kubernetes Secret of this full name."""
+    return [source.title for source, reference in _remaining(scene) if reference.secret == name]
