@@ -1,11 +1,6 @@
 """The source of time and randomness for a node's decisions.
 
-A clock is always passed in, never imported as a global, so that the simulator can replay it. It also supplies write IDs
-and the keys of backups.
-
-The audit writer and node/crypto read the system's time themselves. These draw from the system's secure random generator
-directly: node/crypto for keys, nonces and serial numbers, node/model/patterns.py for generated values, node/keys/kms.py
-for the key that a KMS wraps, and node/keys/kms_grpc.py for request IDs.
+A clock is always passed in, never imported as a global, so that the simulator can replay it.
 """
 
 from __future__ import annotations
