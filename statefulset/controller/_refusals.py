@@ -1,4 +1,7 @@
-"""Records an Event when the API server refuses a request of safe-control. Restarts have their own (restart_api.py)."""
+"""Records an Event when the API server refuses a request of safe-control, or the store its token.
+
+Restarts have their own (restart_api.py).
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Any, Final
 
 from node.model import kube_paths
+from statefulset.client.errors import ClientError
 from statefulset.controller import event_schedule
 from statefulset.controller.trouble import Trouble
 from statefulset.installation import STATEFULSET
@@ -18,6 +22,8 @@ from statefulset.kube.objects import write_event
 log = logging.getLogger("safe-control")
 
 REASON: Final = "RequestRefused"
+TOKEN_REASON: Final = "TokenRefused"  # noqa: S105
+"""`safe doctor` reads this Event."""
 INTERVAL_SECONDS: Final = 60.0
 """The shortest time between two reports of one refused action, whose reason may differ each time."""
 
@@ -41,7 +47,19 @@ class Refusals:
     """Reports refusals on the objects that they concern. The caller logs them, and no method raises."""
 
     def __init__(self, api: Api, clock: Callable[[], float] = time.monotonic) -> None:
-        self._api, self._pace = api, Pace(clock)
+        self._api, self._pace, self._clock = api, Pace(clock), clock
+        self._token_refused_since: float | None = None
+
+    def of_token(self, statefulset: Mapping[str, Any], error: ClientError) -> None:
+        """Report that the store refuses the token, once that has lasted. A new signing key causes it for a moment."""
+        if self._token_refused_since is None:
+            self._token_refused_since = self._clock()
+        if self._clock() - self._token_refused_since >= INTERVAL_SECONDS:
+            consequence = "the store refuses the token of safe-control, so SafeSecrets and restarts wait"
+            self._report(TOKEN_REASON, lambda: [statefulset], consequence, error, TOKEN_REASON)
+
+    def forget_token(self) -> None:
+        self._token_refused_since = None
 
     def on_store(self, namespace: str, consequence: str, error: ForbiddenError) -> None:
         """Report a refusal on the StatefulSet of the store in `namespace`."""
@@ -58,7 +76,12 @@ class Refusals:
         )
 
     def _report(
-        self, subject: str, read: Callable[[], Iterable[Mapping[str, Any]]], consequence: str, error: Exception
+        self,
+        subject: str,
+        read: Callable[[], Iterable[Mapping[str, Any]]],
+        consequence: str,
+        error: Exception,
+        reason: str = REASON,
     ) -> None:
         """Write an Event on each object that `read` returns. It is called only if a report is due."""
         if not self._pace.is_due((subject, consequence)):
@@ -68,7 +91,7 @@ class Refusals:
             for document in read():
                 metadata = document["metadata"]
                 about = metadata["namespace"], metadata["name"], metadata.get("uid") or ""
-                trouble = Trouble(*about, REASON, f"{consequence}: {error}")
+                trouble = Trouble(*about, reason, f"{consequence}: {error}")
                 event = event_schedule.event(trouble, utc_now(), document["apiVersion"], document["kind"])
                 write_event(self._api, event)
         except (ForbiddenError, UnavailableError) as failure:  # as in a namespace that is being deleted

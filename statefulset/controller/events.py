@@ -131,19 +131,22 @@ class PodEvents:
         except ClientError as error:
             log.warning("cannot determine why pods crash: %s", error.message)
 
-    def logins_at_risk(self) -> None:
-        """Record Events on the pods whose login a rotation will break, and on the secrets of such logins."""
+    def logins_at_risk(self) -> bool:
+        """Record Events on the pods whose login a rotation will break, and on the secrets of such logins.
+
+        Return whether a request has failed that may succeed soon.
+        """
         try:
             found = self._store.login_risks()
         except ClientError as error:  # as from an older node
             log.warning("cannot determine which logins are at risk: %s", error.message)
-            return
+            return error.code != "forbidden" and not error.is_unknown_query
         pods = self._pods(labelSelector=INJECTED) if any(risks.pods for risks in found.values()) else ()
-        self._write_due(self._pod_logins, login_troubles.of_pods(found, pods))
+        has_failed = self._write_due(self._pod_logins, login_troubles.of_pods(found, pods))
         served = {name: risks for name, risks in found.items() if name.partition("/")[0] in self._served}
         resources = self._api.items(SAFE_SECRETS_PATH, accept=NAMES_ONLY) if served else ()
         troubles = login_troubles.of_secrets(served, (resource["metadata"] for resource in resources))
-        self._write_due(self._secret_logins, troubles, (reconcile.API_VERSION, reconcile.KIND))
+        return self._write_due(self._secret_logins, troubles, (reconcile.API_VERSION, reconcile.KIND)) or has_failed
 
     def _cannot_notify(self, receipts: Sequence[Sidecar]) -> Iterator[Trouble]:
         """Yield the troubles of pods whose application cannot be notified. This needs the pods' status, so they are
@@ -170,13 +173,18 @@ class PodEvents:
             log.warning("generated secrets: %s", error.message)
             return []
 
-    def _write_due(self, schedule: EventSchedule, troubles: Iterable[Trouble], kind: tuple[str, str] = _POD) -> None:
-        """Write the Events that are due, until the time budget is spent. Ask the store why any secret is missing."""
+    def _write_due(self, schedule: EventSchedule, troubles: Iterable[Trouble], kind: tuple[str, str] = _POD) -> bool:
+        """Write the Events that are due, until the time budget is spent. Ask the store why any secret is missing.
+
+        Return whether one is still due.
+        """
         verdicts, this_pass = _Verdicts(self._store), Pass()
         began = self._now()
-        for problem in schedule.due(troubles, began):
+        due = schedule.due(troubles, began)
+        unwritten = len(due)
+        for problem in due:
             if self._now() - began > TIME_BUDGET_SECONDS:
-                return
+                break
             explained = verdicts.explain(problem) if problem.lacks else problem
             if explained is None:
                 continue
@@ -186,8 +194,11 @@ class PodEvents:
                     count = self._write(explained, schedule.count(problem, name), kind)
                 except ForbiddenError:  # as in a terminating namespace, so it is not tried again soon
                     schedule.record(problem, name, 0, self._now())
+                    unwritten -= 1
                     raise
                 schedule.record(problem, name, count, self._now())
+                unwritten -= 1
+        return bool(unwritten)
 
     def _write(self, problem: Trouble, count: int, kind: tuple[str, str]) -> int:
         """Create or update the Event, and return its count. `count` is that of this replica's last write, or 0."""

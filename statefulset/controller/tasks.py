@@ -94,6 +94,8 @@ RETRY_SECONDS: Final = 5.0
 """The delay before a failed task is retried."""
 ACTIVE_RESTARTS_SECONDS: Final = 2.0
 """The interval between reconciliations of restarts while a change is in progress."""
+_LOGINS_RETRY_SECONDS: Final = 15.0
+"""The delay after a failed request for the logins at risk, which the store finds by listing pods."""
 _SECRET_PATIENCE_SECONDS: Final = 5.0
 """How long other tasks may keep all SafeSecrets waiting. With a slow API server, some periodic task is always due."""
 PERIOD_SECONDS: Final = {
@@ -280,7 +282,7 @@ class Tasks:
         elif task == PeriodicTask.CRASHES:
             self._events.crashes(self._pod_memory)
         elif task == PeriodicTask.LOGINS:
-            self._events.logins_at_risk()
+            return _LOGINS_RETRY_SECONDS if self._events.logins_at_risk() else PERIOD_SECONDS[task]
         elif task == PeriodicTask.SERVICES:
             return self._restore_services()
         elif task == PeriodicTask.MEMBERS:
@@ -375,7 +377,10 @@ class Tasks:
                 self._store.send(routes.RESIZE, body=requests.Size(size=size))
                 log.info("scaling the store to %d members, to match its StatefulSet", size)
         except ClientError as error:
+            if error.is_token_refused:
+                self._refusals.of_token(statefulset, error)
             raise UnavailableError(f"members: {error.message}") from None
+        self._refusals.forget_token()
 
     def _read_statefulset(self) -> Document | None:
         """Return the store's StatefulSet, or None if it does not exist."""

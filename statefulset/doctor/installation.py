@@ -9,13 +9,17 @@ from node.errors import NODE_TOKEN_REJECTED
 from node.model import shell
 from sidecar.wire import _sentences
 from statefulset import output
+from statefulset.controller import _refusals
 from statefulset.doctor import applied, commands
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, node_statuses
 from statefulset.doctor.restart import DO_NOT_RESTART, what_a_new_pod_lacks
 from statefulset.installation import IDENTITY, MUTATING, VALIDATING, webhook_name
+from statefulset.kube import pod_status
 
 _RENEWAL_WAIT: Final = "the kubelet renews tokens within about 10 minutes, or 50 in a store from before 0.7.0"
+_TOKEN_EVENT_MS: Final = 2500 * _refusals.INTERVAL_SECONDS
+"""An Event of a refused token counts until safe-control has twice not repeated it."""
 OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy", VALIDATING)
 """Prefixes of the objects whose absence is only a warning: everything works until something else fails."""
 REQUIRED_ROLES: Final = ("raftsafe-review", "raftsafe-control")
@@ -93,6 +97,7 @@ def webhook(facts: Facts, installed: Installed) -> Iterator[Finding]:
         findings += _check_validating_webhook(facts, installed, bundle, logs_hint)
     ready = (deployment.get("status") or {}).get("readyReplicas") or 0
     findings += _check_api_access(facts, installed, ready)
+    findings += _check_store_access(facts, installed)
     findings += _check_replicas(ready, deployment["spec"].get("replicas", 1), logs_hint)
     findings += _check_handshakes(installed, logs_hint, has_bundle=bundle is not None)
     replicas = output.counted(ready, "replica is", "replicas are")
@@ -130,6 +135,17 @@ def _check_api_access(facts: Facts, installed: Installed, ready: int) -> Iterato
         yield Finding("webhook", "warn", what, remedy)
     else:
         yield Finding("webhook", "FAIL", f"{what}. Pods are admitted, but SafeSecrets and restarts wait", remedy)
+
+
+def _check_store_access(facts: Facts, installed: Installed) -> Iterator[Finding]:
+    """Fail while safe-control reports that the store refuses its token."""
+    for event in () if isinstance(installed.warnings, Unknown) else installed.warnings:
+        age_ms = facts.now_ms - pod_status.ms(event.get("lastTimestamp"))
+        if event.get("reason") == _refusals.TOKEN_REASON and age_ms < _TOKEN_EVENT_MS:
+            restart = commands.kubectl(facts, "rollout restart deployment/safe-control")
+            remedy = f"see the clocks check, and apply the store's manifests again; for a new token, run {restart}"
+            yield Finding("webhook", "FAIL", f"{age_ms // 1000} s ago: {event.get('message')}", remedy)
+            return
 
 
 def _check_handshakes(installed: Installed, logs_hint: str, *, has_bundle: bool) -> Iterator[Finding]:

@@ -7,16 +7,22 @@ from types import SimpleNamespace
 
 import pytest
 
+from node.model.answers import LoginRisks
+from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 from statefulset.controller._refusals import INTERVAL_SECONDS
+from statefulset.controller.events import PodEvents
 from statefulset.controller.restart_api import ObstacleReporter
 from statefulset.controller.secrets import SecretReconciler
 from statefulset.controller.tasks import BundleTask, PeriodicTask, SecretTask, Tasks
 from statefulset.controller.webhook import Webhooks
+from statefulset.kube import pod_status
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
-from statefulset.kube.errors import ForbiddenError
+from statefulset.kube.errors import ForbiddenError, UnavailableError
 
+from ....fakes.answers import made
 from ....fakes.cluster import Refusal
+from ..doctor import healthy
 
 WEB = {"name": "web", "namespace": "shop", "labels": {"raftsafe.io/injected": "true"}}
 DB = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"name": "db", "namespace": "shop"}}
@@ -68,3 +74,61 @@ def test_a_reason_that_keeps_changing_is_reported_once_a_minute(api):
         obstacles.report_refusal("shop", ("Deployment", "web"), [WEB], "it failed", ForbiddenError(f"request {number}"))
         messages += [event["message"].rpartition(": ")[2] for event in api.cluster.list("", "events", "shop")]
     assert messages == ["request 0", "request 0", "request 2"]
+
+
+def tasks_at(clock, api, store):
+    client = Api(in_cluster(*api.found))
+    events = PodEvents(client, store, "raftsafe", {"shop"}, lambda: clock.now)
+    tasks = Tasks(client, None, events, store, None, None, None, "raftsafe", lambda: "a CA", lambda: clock.now)
+    while tasks.due():
+        pass
+    return tasks
+
+
+def test_doctor_names_a_lasting_refusal_of_the_token_and_not_a_short_one(api, store, tmp_path):
+    clock = SimpleNamespace(now=0.0)
+    tasks = tasks_at(clock, api, store)
+
+    def refusals_after(seconds, token):
+        clock.now += seconds
+        (tmp_path / "store.token").write_text(token)
+        with contextlib.suppress(UnavailableError):
+            tasks.do(PeriodicTask.MEMBERS)
+        return [event for event in api.cluster.list("", "events", "") if event["reason"] == "TokenRefused"]
+
+    assert not any(refusals_after(INTERVAL_SECONDS, token) for token in ("refused", "good-token", "refused"))
+    (event,) = refusals_after(INTERVAL_SECONDS, "refused")
+
+    def facts_after(seconds):
+        now_ms = pod_status.ms(event["lastTimestamp"]) + 1000 * seconds
+        return healthy.facts(installed=healthy.installed(warnings=[event]), now_ms=now_ms)
+
+    assert healthy.levels(facts_after(70), "webhook") == ["FAIL"] and healthy.levels(facts_after(200), "webhook") == [
+        "ok"
+    ]
+    assert "the store refuses the token of safe-control" in healthy.said(facts_after(70), "webhook")
+
+
+@pytest.mark.parametrize("failure", ["unavailable", "token_key_unknown", "internal", "the Event", "forbidden"])
+def test_one_failed_request_does_not_delay_the_events_about_logins(api, store, monkeypatch, failure):
+    clock, answer, failures = SimpleNamespace(now=0.0), api.answer, [failure]
+    tasks = tasks_at(clock, api, store)
+
+    def login_risks():
+        if failures and failure != "the Event":
+            raise ClientError("no", code=failures.pop(), exit_code=UNAVAILABLE if failure == "unavailable" else REFUSED)
+        return {"shop/db": made(LoginRisks, pods=("shop/web",), pod_count=1)}
+
+    def fail_once(verb, path, *more):
+        if failures and verb == "POST" and failures.pop():
+            raise Refusal(500, "etcd has no leader")
+        return answer(verb, path, *more)
+
+    monkeypatch.setattr(store, "login_risks", login_risks)
+    monkeypatch.setattr(api, "answer", fail_once)
+    tasks.do(PeriodicTask.LOGINS)
+    assert not api.cluster.list("", "events", "shop")
+    clock.now += 20
+    while task := tasks.due():
+        tasks.do(task)
+    assert bool(api.cluster.list("", "events", "shop")) == (failure != "forbidden"), "a missing permission is audited"
