@@ -68,9 +68,8 @@ def _build_forced_release(
     """
     if fate is Fate.REFUSED or version_changed:
         message = f"version {version} of {record.name} waits for its applier {record.attributes.applier}"
-        force = "--force stops waiting, and " if record.settled().is_valid(commands.time_ms(origin)) else ""
         replacer = "--now" if record.rotation else "`safe put`"
-        hint = f"`safe get {record.name}` says why; {force}{replacer} replaces a compromised value"
+        hint = f"`safe get {record.name}` says why; {replacer} replaces a compromised value"
         raise Rejected(message, code="conflict", hint=hint)
     return commands.NoteApplier(**origin, name=record.name, index=record.index, version=version, outcome="forced")
 

@@ -217,6 +217,8 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     elif admitting_canary is not None and _lost_to_canary(due, receipt, admitting_canary.before):
         waited_for, is_healthy = True, False
         problem = f"it had the previous version, but has no room for this one: {detail}"
+    if is_applier and _waits_for_room(newest, problem):
+        is_healthy, problem, detail = None, "", "waits for room for a third password"
     if on_trial and is_healthy:
         is_healthy = None  # its sidecar cannot see whether the application has started
     # An application that has not started has not read any version yet.
@@ -248,6 +250,11 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
         lacks_secret=_lacks_secret(receipt),
     )
+
+
+def _waits_for_room(record: Record, problem: str) -> bool:
+    """Return whether an applier's problem is only that wait, during which applications keep a login that works."""
+    return record.is_held and reasons.is_wait_for_room(problem)
 
 
 def _lacks_secret(receipt: Receipt) -> bool | UnsetType:

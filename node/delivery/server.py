@@ -182,10 +182,14 @@ class DeliveryServer:
         return [subscriber.placed[name] for subscriber in subscribers if name in subscriber.placed]
 
     def has_failing_applier(self, record: Record) -> bool:
-        """Return whether a connected pod of the secret's applier reports that it is unhealthy."""
+        """Return whether a connected pod of the secret's applier reports that it is unhealthy.
+
+        Its wait for room is no failure, unless a user has forced a version, whose login the system may lack.
+        """
         namespace, _, account = str(record.attributes.applier).partition("/")
         pods = self._hub.subscribers_wanting(namespace, account, record.name)
-        return any(pod.report is not None and pod.report.unwell for pod in pods)
+        errors = (pod.report.unwell for pod in pods if pod.report is not None and pod.report.unwell)
+        return any(record.unconfirmed == "forced" or not reasons.is_wait_for_room(error) for error in errors)
 
     def rollout(self, record: Record) -> AsyncIterator[Standing]:
         """Yield the rollout status of the secret in each pod of this node."""

@@ -21,6 +21,7 @@ from node.model import patterns
 from node.model.attributes import KEPT
 from node.put_builder import PutBuilder
 from node.store import commands, overlap
+from node.store.applier_transitions import with_kept_rotation
 from node.store.records import Record
 from node.store.rotation import CLEANUP, NEXT, PREVIOUS, Rotation
 from node.store.rules import Action, state_of
@@ -90,6 +91,17 @@ def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: c
     if record.is_held:
         return Step(editor.reissue(record, content.rotation, content.fields), {"step": content.action})
     return _put_step(PutBuilder(encryptor, clock), origin, record, content)
+
+
+def end_spare_login(
+    encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record
+) -> Step:
+    """Build the step that would follow if the overlap of the released version's spare login had ended long ago."""
+    released = record.released()
+    assert released.rotation is not None
+    ended = replace(released.rotation, spare_unused_ms=1)
+    record = with_kept_rotation(record, released.version, ended) if record.is_held else replace(record, rotation=ended)
+    return due_step(encryptor, decryptor, clock, origin, record)
 
 
 def reissue_step(

@@ -1,9 +1,12 @@
 """Makes room for a new login in a system that holds only two, as MySQL does for one user. Pure.
 
 A version is *crowded* if its slots have three different logins. The applier of such a system keeps the two that it
-has, and fails its check, because it cannot know which of them pods still use. The store knows. So while a crowded
-version is refused, the leader goes on ending the older login as if nothing waited: pods leave a cancelled canary, the
-overlap runs, and the version that waits is written again without that login.
+has, and does not pass its check, because it cannot know which of them pods still use. The store knows. So while a
+crowded version is refused, the leader goes on ending the older login as if nothing waited: pods leave a cancelled
+canary, the overlap runs, and the version that waits is written again without that login.
+
+If a user has released a crowded version without the applier, pods get a login that the system may lack. Its oldest
+login then ends at once, but only if the applier says that it waits for room. Any other failure shortens no overlap.
 
 A released version without overlap, such as an imported one, first gets that of the waiting version, because it needs
 a slot for the login that pods leave.
@@ -19,22 +22,49 @@ from node.store.rotation import NEXT, RotationStep
 
 
 def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
-    """Return whether the applier fails with a crowded version that keeps the login of the released one.
+    """Return whether the applier does not confirm a crowded version that keeps the login of the released one.
 
     That can be the released version itself, while the one that waits is outside its validity window.
     """
-    if record.applying is None or record.applying.cause != "unhealthy" or record.kept is None or record.kept.withdrawn:
-        return False
+    is_late = record.applying is not None and record.applying.cause in ("unhealthy", "not_notified")
+    return is_late and _keeps_released_login(record, wall_ms, decrypt) is True
+
+
+def omits_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
+    """Return whether a crowded version lacks the released login, which was not valid yet when it was written."""
+    return _keeps_released_login(record, wall_ms, decrypt) is False
+
+
+def _keeps_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> bool | None:
+    """Return whether the applier's version has the released login, or None unless it is crowded and both are valid."""
+    if record.kept is None or record.kept.withdrawn:
+        return None
     released, offered = record.released(), record.for_applier(wall_ms)
     if offered.version < released.version or not (released.is_valid(wall_ms) and offered.is_valid(wall_ms)):
-        return False
+        return None
     try:
         in_use, fields = decrypt(released.content()), decrypt(offered.content())
     except NotAuthentic:
-        return False
-    is_crowded = len(overlap.logins_of(fields, offered.attributes.patterns)) == len(overlap.SLOTS)
+        return None
     has_overlap = bool(offered.attributes.overlap and overlap.with_slots_of(released, offered).attributes.overlap)
-    return has_overlap and is_crowded and not overlap.drops_login(released, in_use, offered.attributes, fields)
+    if not (has_overlap and _is_crowded(offered, fields)):
+        return None
+    return not overlap.drops_login(released, in_use, offered.attributes, fields)
+
+
+def was_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
+    """Return whether applications and the applier both have a crowded version, and its third login is not staged."""
+    released = record.released()
+    if _step(released) in (RotationStep.NONE, NEXT) or (record.trying is not None and not record.is_held):
+        return False
+    try:
+        return all(_is_crowded(each, decrypt(each.content())) for each in (released, record.for_applier(wall_ms)))
+    except NotAuthentic:
+        return False
+
+
+def _is_crowded(version: Record, fields: overlap.Fields) -> bool:
+    return len(overlap.logins_of(fields, version.attributes.patterns)) == len(overlap.SLOTS)
 
 
 def needs_cleanup(record: Record) -> bool:

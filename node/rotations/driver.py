@@ -30,7 +30,16 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Rejected, Retry
-from node.generated.steps import Step, due_step, make_room, next_step, note_step, reissue_step, replace_again
+from node.generated.steps import (
+    Step,
+    due_step,
+    end_spare_login,
+    make_room,
+    next_step,
+    note_step,
+    reissue_step,
+    replace_again,
+)
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import _crowded, applier, turns
@@ -308,6 +317,8 @@ class RotationDriver:
         assert rotation is not None
         progress = self._progress.setdefault(record.name, StepProgress(record, now))
         waiting = progress.waiting(record, self._reports_by_node(record.name))
+        if await self._make_room_for_released(record, progress):
+            return
         if not waiting.total and not self._is_paused(record):
             if record.name not in self._retry_at:
                 await self._advance(record)
@@ -325,6 +336,20 @@ class RotationDriver:
                 "waiting_count": waiting.total,
             }
             await self._note(record, "wait", noted, **causes)
+
+    async def _make_room_for_released(self, record: Record, progress: StepProgress) -> bool:
+        """Make room for a login that was released without the applier (_crowded.py). Return whether that was tried."""
+        if not progress.lacks_room or record.name in self._retry_at:
+            return False
+        facts = record, self._clock.wall_ms(), functools.partial(self._decrypt, record.name)
+        if _crowded.was_released(*facts):
+            await self._advance(record, end_spare_login)
+        elif _crowded.omits_released_login(*facts):
+            await self._advance(record, reissue_step)
+            self._retry_at[record.name] = self._clock.now() + RETRY_REFUSED_SECONDS  # it may find no slot for it
+        else:
+            return False
+        return True
 
     async def _note(self, version: Record, action: str, rotation: Rotation, **audit_fields: Any) -> None:
         """Record the rotation of the newest version, or of an older one that pods keep. Raises Retry."""
@@ -354,6 +379,8 @@ class RotationDriver:
         )
         if cause is None:
             await self._note_applier(record, version, "confirmed")
+            return
+        if await self._make_room_for_released(record, progress):
             return
         self._list_if_due(version, progress)
         if is_new and self._is_accepted(record, version.version):

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from node.model import pods
 from node.rotations.census import Pod
-from node.rotations.report import StepReport, pod_digest
+from node.rotations.report import NO_ROOM, StepReport, pod_digest
 from node.store.records import Record
 from node.store.rotation import MAX_HOLDUPS, Holdup
 
@@ -56,6 +56,8 @@ class StepProgress:
         self._list_at, self._note_at = now, now + RECORD_CAUSE_AFTER_SECONDS
         self._is_lagging = True
         """Whether a connected pod lacks the version, or a node has not reported."""
+        self.lacks_room = False
+        """Whether the last reports had an applier that waits for room."""
 
     @property
     def live_pods(self) -> Sequence[Pod] | None:
@@ -77,6 +79,8 @@ class StepProgress:
         for report in reports.values():
             self._confirmed |= report.digests()
         lagging = dict(holdup for report in reports.values() for holdup in report.lagging)
+        self.lacks_room = NO_ROOM in lagging.values()
+        lagging = {pod: "not_notified" if reason == NO_ROOM else reason for pod, reason in lagging.items()}
         unnamed_count = sum(report.lagging_count - len(report.lagging) for report in reports.values())
         silent_nodes = sorted(by_node.keys() - reports.keys())
         self._is_lagging = bool(lagging or silent_nodes)

@@ -19,6 +19,7 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import concerns, standing_of
 from node.model.answers import Standing
 from node.store.records import Record
+from node.store.rotation import NEXT
 from sidecar.wire import names, reasons
 
 DIGEST_BYTES: Final = 8
@@ -27,6 +28,8 @@ MAX_LAGGING_PODS: Final = 64
 """How many of the pods that hold up a step a report names."""
 OUTSIDE_WINDOW: Final = frozenset({reasons.EXPIRED, reasons.NOT_YET_VALID})
 """The reasons why a granted pod does not get the secret at this time."""
+NO_ROOM: Final = "no_room"
+"""The reason of an applier that waits for room (_crowded.py). Only reports have it: it is stored as "not_notified"."""
 
 
 class StepReport(NamedTuple):
@@ -114,11 +117,12 @@ class Tally:
         self._holdups = {}
         self._previously_received_at, self._received_at = self._received_at, {}
         lagging = [(f"{namespace}/{pod}", reason) for (namespace, _, pod), reason in pods if reason]
+        lagging.sort(key=lambda holdup: holdup[1] != NO_ROOM)  # so that it is among those that are named
         confirmed = b"".join(pod_digest(*key, pinned=key in self._pinned) for key, reason in pods if not reason)
         return StepReport(self.version, confirmed, tuple(lagging[:MAX_LAGGING_PODS]), len(lagging))
 
     def _holdup(self, record: Record, receipt: Receipt, wall_ms: int) -> str | None:
-        """Return why a pod holds up the step (one of node.model.answers.HOLDUPS), or None if it does not."""
+        """Return why a pod holds up the step (NO_ROOM, or one of node.model.answers.HOLDUPS), or None."""
         standing = standing_of(record, receipt, wall_ms, False, record.index)
         is_applier = policy.is_applier(record, receipt.namespace, receipt.serviceaccount)
         if is_applier and record.applying is not None and (missing := _missing_proof(standing, receipt)):
@@ -136,6 +140,10 @@ class Tally:
         # The application started with the version, which is enough. An applier must also be healthy with it.
         if standing.pinned and not is_applier:
             return None
+        if is_applier and receipt.report is not None and reasons.is_wait_for_room(receipt.report.unwell):
+            # No pod uses a staged login, and the step that makes it current waits for the applier.
+            is_staged = record.applying is None and record.rotation is not None and record.rotation.step == NEXT
+            return None if is_staged else NO_ROOM
         return self._application_holdup(receipt, is_healthy=standing.well)
 
     def _application_holdup(self, receipt: Receipt, is_healthy: bool | None) -> str | None:

@@ -253,9 +253,15 @@ class Record(Stored, frozen=True):
         return self.canary if self.canary is not None and not self.canary.undone else None
 
     def is_rotation_overdue(self, wall_ms: int) -> bool:
-        """Return whether the next step of the rotation is late. It is not behind a canary that a user has paused."""
+        """Return whether the next step of the rotation is late. It is not behind a canary that a user has paused.
+
+        While an applier waits for room, the next step is the end of the released version's overlap.
+        """
         if self.rotation is None or self.deleted or (self.trying is not None and self.trying.pause):
             return False
+        kept = self.kept if self.applying is not None and self.applying.cause == "not_notified" else None
+        if kept is not None and not kept.withdrawn and kept.rotation is not None and kept.rotation.step:
+            return kept.rotation.is_overdue(self.name, kept.attributes, wall_ms)
         return self.rotation.is_overdue(self.name, self.attributes, wall_ms)
 
     @property

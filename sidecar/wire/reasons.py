@@ -218,6 +218,11 @@ def is_rejection(error: str) -> bool:
     return _sentences.NotifyWords.ANSWERED in error
 
 
+def is_wait_for_room(error: str) -> bool:
+    """Return whether a health check got the status 425, with which an applier waits for room for a third login."""
+    return error.endswith(f"{_sentences.NotifyWords.ANSWERED}425")
+
+
 def is_absence(error: str) -> bool:
     """Return whether a notification error means that the application's process or port did not exist."""
     return error.endswith(_sentences.NotifyWords.REFUSED) or error.startswith(_sentences.NotifyWords.NO_PROCESS)

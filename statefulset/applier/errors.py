@@ -39,6 +39,14 @@ class WrongPasswordError(NotAppliedError):
         super().__init__(Code.PASSWORD, f"the server refuses the password of {who}", hint)
 
 
+class NoRoomError(NotAppliedError):
+    """The version has a third password, which waits. The logins in use work."""
+
+    def __init__(self) -> None:
+        hint = "the store goes on by itself when the older one's overlap has ended"
+        super().__init__(Code.WAITING, "the user has room for two passwords, and pods may still use both", hint)
+
+
 def unknown_host() -> NotAppliedError:
     return NotAppliedError(Code.ADDRESS, "the server's host name does not resolve", "check it, and its namespace")
 

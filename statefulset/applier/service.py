@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final, assert_never
 
 from statefulset.applier._kinds import Kind
-from statefulset.applier.errors import Code, NotAppliedError
+from statefulset.applier.errors import Code, NoRoomError, NotAppliedError
 from statefulset.applier.plan import History
 from statefulset.applier.reconcile import Server, reconcile
 from statefulset.applier.secret import Secret, read
@@ -91,6 +91,8 @@ class _Applier:
                     log(change + where)
         except NotAppliedError as error:
             log(f"not applied: {error.code}: {error.cause}{where}; {error.hint}")
+            if isinstance(error, NoRoomError):
+                return HTTPStatus.TOO_EARLY
             return HTTPStatus.CONFLICT if error.code == Code.CONFLICT else HTTPStatus.SERVICE_UNAVAILABLE
         except Exception as error:
             log(f"not applied: {describe_unexpected(error)}")

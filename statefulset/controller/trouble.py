@@ -190,7 +190,7 @@ def _troubles_of_sidecar(metadata: Metadata, receipt: Sidecar, stale: Collection
             yield _trouble_of(metadata, reasons.RESTART_DUE, LONG_DELAY_SECONDS)
     elif receipt.notify:
         yield _trouble_of(metadata, reasons.NOTIFY_FAILED, SHORT_DELAY_SECONDS, detail=receipt.notify)
-    if health_problem := merge.unhealthy_reason(receipt):
+    if (health_problem := merge.unhealthy_reason(receipt)) and not reasons.is_wait_for_room(health_problem):
         yield _trouble_of(metadata, reasons.NOT_WELL, SHORT_DELAY_SECONDS, detail=health_problem)
     if receipt.node in stale:
         yield _trouble_of(metadata, reasons.STALE, LONG_DELAY_SECONDS, node=receipt.node)

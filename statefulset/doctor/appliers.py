@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from node.model.answers import Secret, Sidecar
+from sidecar.wire import reasons
 from statefulset.client import appliers as words
 from statefulset.client import login_risks
 from statefulset.doctor.commands import on_pod
@@ -82,13 +83,25 @@ def logins_at_risk(facts: Facts) -> Iterator[Finding]:
 
 def _waiting_finding(facts: Facts, secret: Secret) -> Finding:
     """Build the warning for a secret whose new version waits for its applier."""
-    remedy = f"{waiting_remedy(facts, secret)}; {_way_out(secret)}"
+    remedy = waiting_remedy(facts, secret) + ("" if waits_for_room(facts, secret) else _way_out(secret))
     return Finding(CHECK, "warn", f"{secret.name}: {words.describe_wait(secret)}", remedy)
+
+
+def waits_for_room(facts: Facts, secret: Secret) -> bool:
+    """Return whether a change waits only because the applier's system has no room for a third login."""
+    pods = () if isinstance(facts.sidecars, Unknown) or not secret.applying else facts.sidecars
+    errors = [pod.unwell or "" for pod in pods if pod.connected and account_of(pod) == secret.applier]
+    return bool(errors) and all(map(reasons.is_wait_for_room, errors))
 
 
 def waiting_remedy(facts: Facts, secret: Secret) -> str:
     """Return what the applier needs before it can confirm the version that waits for it."""
     assert secret.applying
+    if waits_for_room(facts, secret):
+        return (
+            "the database holds only two passwords, so the change continues by itself when the older one's overlap "
+            f"has ended; that begins once no pod uses it, which `safe history {secret.name} --pods` shows"
+        )
     cause = secret.applying.cause
     if cause in ("", *VERIFY_CAUSES) and (not_started := _not_started_remedy(facts, secret)):
         return not_started
@@ -123,14 +136,20 @@ def _known_secrets(facts: Facts) -> Sequence[Secret]:
 
 
 def _way_out(secret: Secret) -> str:
-    """Return how to end the wait. Forcing a version that is outside its window would take the secret from pods."""
+    """Return how to end the wait, as the end of a remedy.
+
+    Forcing a version that is outside its window would take the secret from pods. And while their login works, forcing
+    can only break it.
+    """
     if words.is_outside_window(secret):
         return (
-            f"unless it is meant to wait, discard it with `safe rollback {secret.name}`, or change its window with "
+            f"; unless it is meant to wait, discard it with `safe rollback {secret.name}`, or change its window with "
             f"`safe patch {secret.name} --not-before never --expires never`"
         )
+    if not secret.applying or secret.applying.keeps_login:
+        return ""
     return (
-        "to stop waiting, which restores logins if the other system has the new value, and can break them if not: "
+        "; to stop waiting, which restores logins if the other system has the new value, and can break them if not: "
         f"safe rotate {secret.name} --force"
     )
 
@@ -147,4 +166,4 @@ def unhealthy_remedy(pod: Sidecar, secret: Secret) -> str:
     if not secret.applying:
         remedy += ", which may refuse the current login, or accept a retired one"
     remedy += f"; if that system rejects the value, write a corrected value to {secret.name}"
-    return f"{remedy}; {_way_out(secret)}" if secret.applying else remedy
+    return remedy + _way_out(secret) if secret.applying else remedy

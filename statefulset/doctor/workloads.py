@@ -336,7 +336,8 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
             continue
         described = f"{full_name(pod)} ({why})"
         if secret := appliers.applied_by(facts, pod):
-            applier_pods.append((described, appliers.unhealthy_remedy(pod, secret)))
+            if not appliers.waits_for_room(facts, secret):
+                applier_pods.append((described, appliers.unhealthy_remedy(pod, secret)))
         else:
             applications.append(described)
     if applications:

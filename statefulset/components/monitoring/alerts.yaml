@@ -186,7 +186,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} is overdue.
-            remedy: safe doctor names the pods that it waits for. Repair or delete them, or run safe rotate NAME --force.
+            remedy: safe doctor names what it waits for. Repair or delete those pods.
         - alert: RaftsafeLoginsAtRisk
           expr: max by (namespace) (raftsafe_logins_at_risk) > 0
           for: 10m

@@ -140,13 +140,14 @@ def _lacks_room(world: World) -> bool:
 def _makes_room(world: World) -> bool:
     """A third login gets its turn without a command, once pods have moved on and the overlap has passed.
 
-    If the user has released it without the applier, the manual's remedy is `rotate --now`.
+    If the user has released it without the applier, new pods can log in before that, once its canary has ended.
     """
     for _ in range(MAX_CHORES):
         if _lacks_room(world):
-            happen(world, _next_chore(world, may_undo=False) or events.wait)
-    if world.ledger.forced and _lacks_room(world):
-        happen(world, events.rotate_now)
+            record, login = world.member.record, login_of(world.outside.job.files)
+            is_on_trial = bool(record.trying) and not record.is_held
+            world.require(is_on_trial or login in {None, *world.outside.accepted}, "a released login waits for room")
+            happen(world, _next_chore(world, may_undo=is_on_trial) or events.wait)
     world.require(not _lacks_room(world), "a third login waits forever")
     return not _lacks_room(world)
 

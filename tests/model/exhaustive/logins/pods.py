@@ -149,10 +149,12 @@ class Stream:
             files, SavedState(held, update.floors, update.index, update.complete, update.store, update.former)
         )
 
-    def send_receipt(self, is_healthy: bool = True) -> None:
+    def send_receipt(self, status: int = 204) -> None:
         index, now_ms = self._inventory.written_index, self._member.clock.wall_ms()
         started = self.pod.started if self.pod.name == WORKER else None
-        report = m.Report(told=index, unwell="" if is_healthy else "the answer was 503", started=started)
+        report = m.Report(
+            told=index, unwell="" if status == 204 else f"POST /: the answer was {status}", started=started
+        )
         receipt = m.Receipt(index, self._inventory.current_store_versions(), "", now_ms, report)
         self._member.hub.record_receipt(self.id, receipt, now_ms)
 

@@ -19,6 +19,11 @@ SEQUENCES = [
     "canary | put",
     "two passwords, both in use | put",
     "two passwords, both in use | rotate",
+    "two passwords, both in use | put | rotate --force",
+    "two passwords, both in use | rotate | rotate --force",
+    "two passwords, both in use | put --canary | rotate --force",
+    "two passwords, both in use | patch a refused password | rotate --force",
+    "two passwords, both in use | the applier is deleted | put | rotate --force | rollback",
     "set by hand | the database holds two logins | add or remove the applier | put --canary | put",
     "set by hand | the database holds two logins | add or remove the applier | put --canary | put --canary",
     "two passwords, both in use | put without overlap | put --canary | put",
@@ -142,6 +147,25 @@ def test_force_retires_the_login_of_a_pod_that_is_not_restarted():
     _, transcript = replay("idle", "put", "rotate --force", "the overlap passes")
     accepted = [line.split()[3:] for line in transcript.partition("# recovery")[0].splitlines() if "database" in line]
     assert [len(logins) for logins in accepted] == [1, 2, 2, 1], transcript
+
+
+def test_wait_for_room_is_neither_a_refusal_nor_overdue_however_long_the_overlap():
+    with new_worlds() as loop:
+        world = reach(loop, "two passwords, both in use")
+        world.safe(f"patch {NAME} --overlap 2d")
+        happen(world, events.restart_worker)
+        happen(world, lambda world: world.safe(f"patch {NAME} --field password", b"a third long password"))
+        world.outside.clock.seconds += 86_400
+        world.settle()
+        shown = json.loads(world.safe(f"get {NAME} --json").text)
+        assert "waits for room for a third password" in world.safe(f"rollout status {NAME}").text
+    assert (shown["applying"]["cause"], shown["rotation"]["overdue"]) == ("not_notified", False)
+
+
+def test_force_shortens_no_overlap_if_the_applier_fails_for_another_reason():
+    _, transcript = replay("two logins in use", "the applier stops confirming", "put", "rotate --force")
+    accepted = [line.split()[3:] for line in transcript.partition("# recovery")[0].splitlines() if "database" in line]
+    assert len(accepted[-1]) == 3, transcript
 
 
 def test_overlap_ends_while_a_later_version_is_not_valid_yet():

@@ -201,22 +201,22 @@ class World:
                         self._check_delivery(before, stream.pod.files)
         return written
 
-    def _apply(self, applier: Pod) -> bool:
-        """Do what the example appliers do, and return the result of `verify`."""
+    def _apply(self, applier: Pod) -> int:
+        """Do what `safe-applier` does, and return the status of its response."""
         ledger, logins, accepted = self.ledger, logins_in(applier.files), self.outside.accepted
         if not ledger.has_applier or not logins:
-            return True
-        if any(map(is_refused, logins - accepted)):
-            return False
+            return 204
         has_room = not self.outside.holds_two or len(logins) <= 2
         if not has_room:
             slots = [login_of(applier.files, slot) for slot in (".previous", "", ".next")]
             logins = frozenset(two_of(slots, accepted, ()))
+        if any(map(is_refused, logins - accepted)):
+            return 503
         dead = ledger.retired | ledger.leaked | ledger.withdrawn
         self.require(not (logins - accepted) & dead, "the database accepts a retired, leaked or expired login again")
         self.outside.accepted = logins
         ledger.forced &= not (applier.version and has_room)
-        return has_room and self.outside.applier_confirms
+        return 503 if not self.outside.applier_confirms else 204 if has_room else 425
 
     def _apply_by_hand(self) -> None:
         """Without an applier, the user keeps the database in step with what the store delivers."""

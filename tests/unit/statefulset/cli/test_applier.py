@@ -72,7 +72,7 @@ def test_rotate_now_waits_until_it_is_forced(do):
     do("rotate", "--now")
     waiting = "version 2 waits for the applier payments/applier, which is not granted the secret"
     assert f"{waiting}; applications keep version 1" in do("get")
-    assert "--force stops waiting" in do("rotate", code=1)
+    assert "waits for its applier" in do("rotate", code=1)
     assert do("rotate", "--force", "--json")["in_progress"] == {"applier": "finished"}
     assert "applying" not in do("get", "--json")
 
@@ -233,6 +233,11 @@ def test_doctor_names_the_cause_and_the_remedy_of_a_waiting_change():
 def test_doctor_does_not_advise_forcing_a_version_outside_its_window(window):
     (finding,) = appliers(Facts(applying=Applying(released=2, since_ms=0, cause=""), **window))
     assert "safe rollback" in finding.remedy and "--force" not in finding.remedy
+
+
+def test_doctor_does_not_advise_forcing_a_version_while_the_login_works():
+    (finding,) = appliers(Facts(applying=Applying(released=2, since_ms=0, cause="not_notified", keeps_login=True)))
+    assert "read its log" in finding.remedy and "--force" not in finding.remedy
 
 
 def test_doctor_points_to_the_error_of_an_applier_that_was_never_healthy():

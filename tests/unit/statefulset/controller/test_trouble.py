@@ -94,6 +94,11 @@ def test_sidecar_errors_become_troubles_of_its_pod(said, reason, word):
     ) and word in found.message
 
 
+def test_applier_that_waits_for_room_has_no_trouble():
+    waiting = receipt(unwell="POST http://127.0.0.1:8080/: the answer was 425")
+    assert not list(troubles_of_sidecars([pod()], [waiting], (), True))
+
+
 def test_pod_that_is_still_due_for_a_restart_is_reported():
     """A roll-out of many pods takes a while, and says so itself."""
     (found,) = troubles_of_sidecars([pod()], [receipt(notify=RESTART_DUE)], (), True)
