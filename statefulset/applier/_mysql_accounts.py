@@ -142,6 +142,12 @@ def is_verifier_of(verifier: str, password: bytes) -> bool:
     return verifier.upper() == mysql_text.native_verifier(password)
 
 
+def has_appliers_salt(verifier: str) -> bool:
+    """An applier's salt has only hexadecimal digits, and the server's has any characters. NATIVE has no salt."""
+    parts = _SHA_CRYPT.fullmatch(verifier)
+    return bool(parts and re.fullmatch("[0-9a-f]+", parts["salt"]))
+
+
 def verifier(plugin: str, password: bytes, salt: str) -> str:
     if plugin == NATIVE:
         return mysql_text.native_verifier(password)

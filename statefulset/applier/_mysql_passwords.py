@@ -74,6 +74,7 @@ class OneUser:
             keeps_user=True,
             deferred=self._defer_third(serials.keys()),
             lock=errors.closed_original() if is_closed else None,
+            by_hand=frozenset(key for key in serials if not accounts.has_appliers_salt(key)),
         )
 
     def _wait_for_turn(self) -> None:

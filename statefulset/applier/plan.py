@@ -15,6 +15,11 @@ from statefulset.applier.errors import Code, NotAppliedError
 
 CONTEST_SECONDS: Final = 3600
 """A login that returns twice within this time is taken to be another applier's."""
+LEFT_ALONE: Final = (
+    "a login from an earlier release differs from the original user in its privileges, hosts, limits or settings, and "
+    "is left as it is; the next login copies the original, so give that what the application needs"
+)
+"""A warning. An administrator may have changed either of them, when one did not follow the other."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -37,6 +42,8 @@ class Survey:
     """What an administrator should know, although the logins work."""
     forgets: bool = False
     """A restart of the server loses the changes."""
+    by_hand: frozenset[str] = frozenset()
+    """Those of the active passwords that a person or a script may have set, and not only an applier."""
 
     def is_taken_over(self, wanted: Set[str], original: str) -> bool:
         """Return whether an applier has made a successor here.
@@ -89,12 +96,16 @@ class History:
         if self._applied & wanted:
             unknown = survey.active - self._known
             if any(survey.serials.get(key, self._newest_serial) >= self._newest_serial for key in unknown):
-                raise _conflict("the server has a new login that this secret never held, so nothing was changed")
+                raise _conflict("the server has a new login that this secret never held, so no change is applied")
         else:
             self._contested.clear()
             self._repaired_at.clear()
         self._known |= survey.active | survey.disabled
         self._newest_serial = max([self._newest_serial, *survey.serials.values()])
+
+    def to_restore(self, survey: Survey) -> Set[str]:
+        """Return the logins that must work despite a conflict. Those that another applier has retired stay so."""
+        return self._applied if survey.active - self._known <= survey.by_hand else frozenset()
 
     def contested(self, unwanted: Set[str], now: float) -> frozenset[str]:
         """Return those of the active, unwanted logins that must stay, because somebody keeps bringing them back."""
@@ -119,7 +130,7 @@ def contest() -> NotAppliedError:
 
 def _conflict(cause: str) -> NotAppliedError:
     hint = (
-        "if a second applier or store manages these logins, stop one of them; then, or if the database was restored, "
-        "restart this applier, which retires every login that its secret lacks"
+        "if a script, or a second applier or store, manages these logins, stop one of them; then, or if the database "
+        "was restored, restart this applier, which retires every login that its secret lacks"
     )
     return NotAppliedError(Code.CONFLICT, cause, hint)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Set
+from collections.abc import Generator, Iterator, Mapping, Set
 from typing import Protocol, runtime_checkable
 
-from statefulset.applier.errors import Code, NotAppliedError, WrongPasswordError
+from statefulset.applier.errors import Code, NoRoomError, NotAppliedError, WrongPasswordError
 from statefulset.applier.plan import History, Survey, contest
 from statefulset.applier.secret import Login, Secret
 from statefulset.applier.settings import Settings
@@ -59,13 +59,13 @@ def reconcile(server: Server, secret: Secret, settings: Settings, history: Histo
             _check_takeover(server, secret, survey, unwanted)
         server.prove_rights()
         yield "ready to rotate: the applier's rights are proven"
-    history.admit(logins.keys(), survey, secret.original)
-    is_repair = history.is_repair(wanted.keys())
-    unfollowed = None
     try:
-        yield from server.follow_original() if isinstance(server, _CopiesOriginal) else ()
-    except NotAppliedError as error:  # this keeps no old login valid
-        unfollowed = error
+        history.admit(logins.keys(), survey, secret.original)
+    except NotAppliedError:
+        yield from _restore(server, wanted, history.to_restore(survey))
+        raise
+    is_repair = history.is_repair(wanted.keys())
+    unfollowed = yield from _follow_original(server)
     for _ in _enable(server, [login for key, login in wanted.items() if key not in kept], may_try=not survey.lock):
         yield "repaired: the server had lost a login" if is_repair else "enabled a login"
     if server.key(secret.logins[0]) in kept:
@@ -76,16 +76,25 @@ def reconcile(server: Server, secret: Secret, settings: Settings, history: Histo
     if contested:
         raise contest()
     history.record_applied(frozenset(wanted))
-    if failure := unfollowed or survey.lock or (_no_room() if survey.deferred else None):
+    if failure := unfollowed or survey.lock or (NoRoomError() if survey.deferred else None):
         raise failure
 
 
-def _no_room() -> NotAppliedError:
-    return NotAppliedError(
-        Code.WAITING,
-        "the user has room for two passwords, and pods may still use both",
-        "the store goes on when the older one's overlap has ended, so do not force it; `safe rotate --now` ends both",
-    )
+def _follow_original(server: Server) -> Generator[str, None, NotAppliedError | None]:
+    """Return the failure instead of raising it, so that it keeps no old login valid."""
+    try:
+        yield from server.follow_original() if isinstance(server, _CopiesOriginal) else ()
+    except NotAppliedError as error:
+        return error
+    return None
+
+
+def _restore(server: Server, wanted: Mapping[str, Login], keys: Set[str]) -> Iterator[str]:
+    """Bring back the logins that applications may have, and add no other."""
+    for key, login in wanted.items():
+        if key in keys and not server.is_complete(login):
+            server.enable(login)
+            yield "repaired: the server had lost a login"
 
 
 def _enable(server: Server, logins: list[Login], *, may_try: bool) -> Iterator[Login]:

@@ -22,7 +22,7 @@ _ANY_PASSWORD: Final = "nopass"  # noqa: S105
 _APPLIER: Final = "the applier"
 _RULES: Final = "+acl|getuser +acl|setuser +acl|save +config|rewrite"
 _EMPTY_PASSWORD: Final = hashlib.sha256(b"").hexdigest()
-_NEEDS_ACL_FILE: Final = "start it with a writable aclfile that has its users"
+_NEEDS_ACL_FILE: Final = 'follow "Add an ACL file" in docs/databases.md, because an empty file admits anybody'
 _unsaved: set[str] = set()
 """The hosts with a change that a restart of the server would lose."""
 
@@ -153,6 +153,8 @@ class _Redis:
         has_marker = self._describe(self._secret.prefix) is not None
         if has_marker:
             self._allow_itself_to_see_replicas()
+        if has_marker or not self._has_modules:  # a takeover with modules needs the file, or is refused
+            self._allow_itself("CONFIG GET", "aclfile")
             self._lacks_acl_file = self._ask("CONFIG GET", "aclfile") == [b"aclfile", b""]
             self._forgets = self._has_modules and self._lacks_acl_file
         # No applier sets that flag, so it counts as older than any password. So does what a restart brings back.
@@ -164,7 +166,8 @@ class _Redis:
             serials=dict.fromkeys(older, -1),
             forgets=self._forgets,
             keeps_user=True,
-            warnings=tuple(self._warnings()) if has_marker else (),
+            warnings=tuple(self._warnings(has_marker=has_marker)),
+            by_hand=active,
         )
 
     def _close_empty_password(self) -> None:
@@ -175,15 +178,15 @@ class _Redis:
             with contextlib.suppress(NotAppliedError):
                 self._save()
 
-    def _warnings(self) -> Iterator[str]:
+    def _warnings(self, *, has_marker: bool) -> Iterator[str]:
         if self._forgets:
             yield f"the server has modules, so a restart loses new passwords until the next check; {_NEEDS_ACL_FILE}"
         elif self._lacks_acl_file:  # no command shows where a user was defined, and not saving would lose logins
             yield (
-                "the server has no aclfile, so all users are saved in its configuration file; before it restarts, "
-                "remove each user from its arguments and included files, or Redis 7 and later will not start"
+                "the server has no aclfile, so users are saved in its configuration file, which a chart may replace, "
+                f"and it cannot restart if an argument or an included file defines one too; {_NEEDS_ACL_FILE}"
             )
-        if self._replication_hash() or self._serves_as_user("TYPE", "replica"):
+        if has_marker and (self._replication_hash() or self._serves_as_user("TYPE", "replica")):
             yield "a replica has the application's user, and fails when it reconnects with a retired password"
 
     def _replication_hash(self) -> str:
@@ -260,8 +263,8 @@ class _Redis:
             raise NotAppliedError(
                 Code.RIGHTS,
                 "the server cannot save its users, so a restart would bring old passwords back",
-                f"it needs a writable aclfile or configuration file, and the applier needs {_RULES}; that excludes "
-                "ElastiCache, which manages users only in its own API",
+                f"{_NEEDS_ACL_FILE}; the applier needs {_RULES}; that excludes ElastiCache, which manages users only "
+                "in its own API",
             ) from None
         except (redis.RedisError, OSError) as error:
             raise _other_failure(error, "cannot save the users") from None

@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from . import applier_process
+from ..cluster.store_steps import scraped
 from .databases import ORIGINAL_PASSWORD, MySQL, MySQL80
-from .postgresql_shop import Shop
+from .imported_login import GENERATED, imported, start_sidecar
 from .programs import HOST, until
-from .tenants import OWN_PASSWORD, new_tenant, shared_server
+from .tenants import new_tenant, shared_server
 
 STRICT = "--password-history=5", "--password-reuse-interval=30", "--password-require-current=ON"
 
@@ -36,10 +36,10 @@ def test_a_third_password_waits_and_ends_neither_of_the_two(app, database):
         app.apply(applier, a, b, b)
         for logins in ((b, c, a), (a, b, c), (a, c, b)):  # a write, a rotation, and a canary that replaces another
             app.write(applier, *logins)
-            applier.refuses("waiting: the user has room for two passwords")
+            applier.refuses("waiting: the user has room for two passwords", 425)
             assert app.accepted() == {a, b}
         database.admin(f"ALTER USER `{app.user}` DISCARD OLD PASSWORD")
-        applier.refuses("waiting")
+        applier.refuses("waiting", 425)
         assert app.accepted() == {a, b}
         for logins in ((b, c, c), (c, a, a), (c, c, b), (app.third,)):
             app.apply(applier, *logins)
@@ -53,7 +53,7 @@ def test_new_applier_gives_a_restored_server_the_password_that_most_pods_have(ap
     with app.applier() as applier:
         for logins in ((b, c, a), (a, b, c)):
             app.write(applier, *logins)
-            applier.refuses("waiting")
+            applier.refuses("waiting", 425)
             assert b in app.accepted() and app.original not in app.accepted()
 
 
@@ -72,6 +72,24 @@ def test_appliers_that_add_the_same_password_at_once_keep_the_old_one(app, datab
         one.passes()
         assert database.failed_logins() == failed  # each applier tries the old password too
     assert app.accepted() == {app.original, app.first}
+
+
+@pytest.mark.parametrize("is_overlap", [False, True])
+def test_password_that_a_script_keeps_setting_locks_no_pod_out(is_overlap, app, database):
+    logins = [app.first, app.second, app.second] if is_overlap else [app.second]
+    with app.applier() as applier:
+        app.rotate(applier, app.original, app.first)
+    with app.applier() as applier:
+        app.apply(applier, *logins)
+        for _ in range(3):
+            database.admin(
+                f"ALTER USER `{app.user}` IDENTIFIED BY 'of the script' PASSWORD HISTORY 0 PASSWORD REUSE INTERVAL 0 DAY"
+            )
+            applier.refuses("conflict: the server has a new login", 409)
+            assert app.accepted() == set(logins) and database.visit(app.user, "of the script") != is_overlap
+    with app.applier() as restarted:
+        app.apply(restarted, app.second)
+    assert app.accepted() == {app.second} and not database.visit(app.user, "of the script")
 
 
 @pytest.mark.parametrize("plugin", ["caching_sha2_password", "sha256_password"])
@@ -192,25 +210,6 @@ class Pod:
                 visits.result()
 
 
-GENERATED = "--generate", "password=[a-z]{20}", "--overlap", "1h"
-
-
-@contextlib.contextmanager
-def imported(app, files, *settings):
-    """Yield a store that has the original login with these settings, and its applier."""
-    variables = {"APPLIER_USER": app.own_user, **app.database.variables}
-    with Shop() as store, applier_process.running(files, **variables) as applier:
-        fields = f"{{user: {app.user}, password: '{ORIGINAL_PASSWORD}'}}"
-        declared = f"""secrets:
-          demo/db: {{fields: {fields}, for: [demo/web, demo/applier]}}
-          demo/applier: {{value: {OWN_PASSWORD}, for: [demo/applier]}}"""
-        store.run("apply", "-f", "-", stdin=declared.encode())
-        store.run("patch", "demo/db", "--applier", "demo/applier", *settings)
-        verify = f"{applier.verify} within=1 delay=0"
-        files.symlink_to(store.start_pod("applier", SAFE_SECRETS="demo/db,demo/applier", SAFE_VERIFY=verify))
-        yield store, applier
-
-
 def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, tmp_path):
     with imported(app, tmp_path / "files", *GENERATED) as (store, applier):
         store.start_pod("web", SAFE_SECRETS="demo/db")
@@ -221,11 +220,30 @@ def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, 
             until(lambda: store.held("db")["password"] == b"second")
             store.run("patch", "demo/db", "--field", "password", stdin=b"third")
             until(lambda: "not applied: waiting" in applier.log)
+            start_sidecar(store, applier)  # this pod's check has never passed
+            doctor = until(lambda: "holds only two" in (said := store.safe("doctor")).out and said, lambda: applier.log)
+            assert doctor.code == 0 and "--force" not in doctor.out + store.safe("rotate", "demo/db").err
+            assert scraped(store)["raftsafe_appliers_failing"] == 0
             assert database.visit(*app.original) and store.held("db")["password"] == b"second"
             store.run("patch", "demo/db", "--overlap", "1s")
             until(lambda: set(map(store.held("db").get, ("password", "password.previous"))) == {b"third"})
             until(lambda: not database.visit(app.user, "second"))
     assert pod.logins and not pod.failures and not database.visit(*app.original)
+
+
+def test_logins_recover_by_themselves_after_a_third_password_was_forced(app, database, tmp_path):
+    with imported(app, tmp_path / "files", *GENERATED) as (store, applier):
+        store.start_pod("web", SAFE_SECRETS="demo/db")
+        store.run("rollout", "status", "demo/db", "--wait")
+        store.run("patch", "demo/db", "--field", "password", stdin=b"second")
+        until(lambda: store.held("db")["password"] == b"second")
+        store.run("patch", "demo/db", "--field", "password", stdin=b"third")
+        until(lambda: "not applied: waiting" in applier.log)
+        store.run("rotate", "demo/db", "--force")
+        until(lambda: database.visit(app.user, "third"), lambda: store.run("get", "demo/db"))
+        store.run("rollout", "status", "demo/db", "--wait")
+        assert store.held("db")["password"] == b"third" and scraped(store)["raftsafe_appliers_failing"] == 0
+    assert database.visit(app.user, "second") and not database.visit(*app.original)
 
 
 def test_store_makes_room_for_a_change_that_cancels_the_first_canary_of_an_imported_password(app, database, tmp_path):

@@ -129,9 +129,13 @@ def test_server_that_was_reset_to_before_the_takeover_is_repaired(app, database)
         database.admin(remedy.replace("app", name) + (f" '{password}'" if remedy.endswith(" BY") else ""))
         started_later.passes()
         assert app.accepted() == {app.first}
+        if only(database, PostgreSQL):
+            database.admin(re.search(r"and `(.*?)` once", page)[1].replace("app", name))
+            started_later.passes()
+            assert app.accepted() == {app.first}
 
 
-def test_applier_leaves_the_login_of_another_store_alone(app):
+def test_applier_leaves_the_login_of_another_store_alone(app, database):
     with app.applier() as blue, app.applier() as green:
         app.rotate(blue, app.original, app.first)
         app.apply(green, app.first)
@@ -143,7 +147,8 @@ def test_applier_leaves_the_login_of_another_store_alone(app):
         assert app.writes() == before
         app.apply(green, app.second)
         blue.refuses("conflict", 409)
-        assert app.accepted() == {app.second}
+        # Redis does not show whether an applier or a script has replaced a password.
+        assert app.accepted() == ({app.first, app.second} if only(database, Redis) else {app.second})
         app.apply(blue, app.original)  # as after --now, which must end every other login
         assert app.accepted() == {app.original}
 
