@@ -5,6 +5,9 @@ The original only loses its password, so that administrators can go on locking a
 
 The marker has the privileges that the original had at the last check. That tells a privilege which was revoked from
 the original from one which was granted to a login, and which therefore stays.
+
+The logins of 0.7.0 did not follow the original. While an open one differs from it, the marker's password is expired,
+and the logins for that host get only its lock.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from statefulset.applier._mysql_hosts import RETIRED, Hosts, Standing
 from statefulset.applier._mysql_privileges import Privilege
 from statefulset.applier.errors import Code, NotAppliedError
 from statefulset.applier.mysql_text import Grant
-from statefulset.applier.plan import Survey
+from statefulset.applier.plan import LEFT_ALONE, Survey
 from statefulset.applier.secret import Login, Secret
 from statefulset.applier.settings import Settings
 
@@ -42,6 +45,8 @@ class GeneratedUsers:
         """By the hosts of the original user."""
         self._added: list[Account] = []
         """Accounts of the retired original that have a login's password, as a new host has. No applier sets that."""
+        self._left_alone: set[str] = set()
+        """The hosts for which an open login of an earlier release differs from the original."""
 
     def key(self, login: Login) -> str:
         return login.user
@@ -75,6 +80,7 @@ class GeneratedUsers:
         self._read()
         hosts = self._hosts()
         self._standings = {host: hosts.standing(host) for host in hosts.originals}
+        self._left_alone = {host for host in {*hosts.originals, *hosts.markers} if self._has_other_login(hosts, host)}
         users = {each.user for each in self._accounts}
         active = {each.user for each in self._accounts if not each.is_locked} - {original, prefix}
         has_left = original not in map(self.key, self._secret.logins) and not self._settings.keep_original
@@ -110,12 +116,27 @@ class GeneratedUsers:
             is_kept=self._settings.keep_original,
         )
 
+    def _has_other_login(self, hosts: Hosts, host: str) -> bool:
+        """Return whether an open login of an earlier release differs from the original for this host."""
+        logins, original = [each for each in self._successors(host) if not each.is_locked], hosts.originals.get(host)
+        if original is None:
+            return bool(logins) and hosts.recorded(host) is None
+        if self._standings[host] is Standing.FOREIGN or (hosts.recorded(host) and not hosts.markers[host].is_expired):
+            return False
+        return any(
+            not self._has_rules_of(original, login)
+            or (not self._settings.grants and self._privileges(login) != self._privileges(original))
+            for login in logins
+        )
+
     def _is_retired(self, original: Account) -> bool:
         if self._standings[original.host] is Standing.TEMPLATE:
             return original.is_locked
         return accounts.spells(original, RETIRED)
 
     def _warnings(self) -> Iterator[str]:
+        if self._left_alone:
+            yield LEFT_ALONE
         current = self._by_host(self._secret.logins[0].user)
         for original in () if self._settings.grants else self._originals():
             marker = self._by_host(self._secret.prefix).get(original.host)
@@ -167,16 +188,32 @@ class GeneratedUsers:
 
         Those that stay locked come first, so that the user is never admitted from their hosts.
         """
-        originals = self._by_host(self._secret.original)
+        originals, own = self._by_host(self._secret.original), self._by_host(login.user)
+        if not own:
+            self._check_original_has_privileges()
         for host in sorted(self._standings, key=self._is_open):
             original, name = originals[host], accounts.name(login.user, host)
             identified, action = self._db.identified(_plugin(original), login.password), f"enable a user for {host}"
             if login.user != original.user:
-                self._create(login.user, original, RETIRED)
+                if host not in self._left_alone or host not in own or own[host].is_locked:
+                    self._create(login.user, original, RETIRED)
                 self._db.run(f"ALTER USER {name} {identified} {_lock(not self._is_open(host))}", action)
             elif self._standings[host] is not Standing.FOREIGN:
                 self._alter_original(original, identified, _lock(False), action)
         self._read()
+
+    def _check_original_has_privileges(self) -> None:
+        """An administrator may have stripped the original that 0.7.0 had locked. `--now` ends a login all the same."""
+        wanted = set(map(self.key, self._secret.logins))
+        for original in () if self._settings.grants else self._originals():
+            in_use = [each for each in self._successors(original.host) if each.user in wanted]
+            if (
+                original.host in self._left_alone
+                and not self._privileges(original)
+                and any(map(self._privileges, in_use))
+            ):
+                cause = "the original user has no privileges, so a new login would have none, and none was created"
+                raise NotAppliedError(Code.ACCESS, cause, "grant those of the current login to the original user")
 
     def _create(self, user: str, original: Account, word: str) -> None:
         """Give a user an account like the original. A new one is locked, and its verifier spells the word."""
@@ -224,11 +261,9 @@ class GeneratedUsers:
         """What closes an account comes first, because it needs no right that the applier may lack."""
         markers = self._by_host(self._secret.prefix)
         try:
-            yield from self._follow_accounts(markers.keys() - self._standings.keys())
-            for host, standing in self._standings.items():
-                if host not in markers or not accounts.spells(markers[host], standing):
-                    self._create(self._secret.prefix, self._by_host(self._secret.original)[host], standing)
-                    self._record_standing(host)
+            yield from self._follow_accounts(markers.keys() - self._standings.keys() - self._left_alone)
+            for host in self._standings:
+                self._update_marker(host, markers.get(host))
             for account in self._added:
                 action = f"retire a user for the host {account.host}"
                 self._alter_original(account, self._spelling(account, RETIRED), _lock(True), action)
@@ -236,12 +271,23 @@ class GeneratedUsers:
         finally:
             self._read()
         for original in () if self._settings.grants else self._originals():
-            yield from self._follow_privileges(original)
+            yield from () if original.host in self._left_alone else self._follow_privileges(original)
+
+    def _update_marker(self, host: str, marker: Account | None) -> None:
+        """What the original has lost before its logins followed it is revoked only from the marker."""
+        original, standing = self._by_host(self._secret.original)[host], self._standings[host]
+        if marker and accounts.spells(marker, standing) and marker.is_expired == (host in self._left_alone):
+            return
+        if marker and standing is not Standing.FOREIGN and not self._settings.grants:
+            self._revoke(marker, privileges.lacking(self._privileges(marker), self._privileges(original)))
+        self._create(self._secret.prefix, original, standing)
+        self._record_standing(host)
 
     def _record_standing(self, host: str) -> None:
         standing = self._spelling(self._by_host(self._secret.original)[host], self._standings[host])
         name = accounts.name(self._secret.prefix, host)
-        self._db.run(f"ALTER USER {name} {standing} {_lock(True)}", "record the takeover")
+        expiry = "PASSWORD EXPIRE" if host in self._left_alone else ""
+        self._db.run(f"ALTER USER {name} {standing} {_lock(True)} {expiry}", "record the takeover")
 
     def _successors(self, host: str) -> list[Account]:
         others = self._secret.original, self._secret.prefix
@@ -254,7 +300,7 @@ class GeneratedUsers:
                 if not self._is_open(host):
                     self._db.run(f"ALTER USER {_name(account)} {_lock(True)}", "lock a login")
                     yield f"locked a login for the host {host}, from which the original is not admitted"
-                elif not self._rules(account).startswith(self._rules(original)):
+                elif host not in self._left_alone and not self._has_rules_of(original, account):
                     self._db.run(f"ALTER USER {_name(account)} {self._rules(original)}", "give a login its limits")
                     yield "gave a login the limits of the original user"
         for host in sorted(dropped_hosts):
@@ -262,6 +308,9 @@ class GeneratedUsers:
             for user in (*users, self._secret.prefix):
                 self._db.run(f"DROP USER {accounts.name(user, host)}", f"drop an account for the host {host}")
             yield f"dropped the accounts for the host {host}, which the original user has lost"
+
+    def _has_rules_of(self, original: Account, login: Account) -> bool:
+        return self._rules(login).startswith(self._rules(original))
 
     def _rules(self, account: Account) -> str:
         """A lifetime that is new to a login could expire it at once, so a template's is not copied."""

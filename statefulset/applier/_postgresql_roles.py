@@ -54,10 +54,13 @@ class Record:
     """The marker's comment. It is changed together with the original role, so a snapshot restores both."""
 
     follows_lock: bool
-    """NOLOGIN is meant for the logins too. Not so if the original had it before, as it has after 0.7.0 retired it."""
+    """NOLOGIN is meant for the logins too. If the original had it before, as it has after 0.7.0 retired it, that holds
+    from the first login that is created while it has LOGIN. Until then, a tool may only be restoring what it knew."""
     is_retired: bool = False
     valid_until: str = NEVER
     """The expiry that an administrator has last given the retired original."""
+    leaves_logins: bool = False
+    """A login of an earlier release differs from the original. Until none does, logins get only its lock."""
 
     def as_comment(self) -> str:
         return json.dumps({"raftsafe": dataclasses.asdict(self)})
@@ -66,7 +69,8 @@ class Record:
     def from_comment(comment: str) -> Record | None:
         try:
             values = json.loads(comment)["raftsafe"]
-            return Record(**{field.name: values[field.name] for field in dataclasses.fields(Record)})
+            names = [field.name for field in dataclasses.fields(Record) if field.name in values]
+            return Record(**{name: values[name] for name in names})
         except (ValueError, TypeError, KeyError):
             return None
 
@@ -78,6 +82,10 @@ class Limits:
     can_log_in: bool = True
     connection_limit: int = NO_LIMIT
     valid_until: str = NEVER
+
+    @property
+    def is_locked(self) -> bool:
+        return not (self.can_log_in and self.connection_limit)
 
     @staticmethod
     def of(role: Role) -> Limits:

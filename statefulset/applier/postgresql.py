@@ -17,7 +17,7 @@ from statefulset.applier import errors, postgresql_errors
 from statefulset.applier._postgresql_connection import Connection, as_applier, connect
 from statefulset.applier._postgresql_roles import Limits, Record, Role
 from statefulset.applier.errors import Code, NotAppliedError
-from statefulset.applier.plan import Survey
+from statefulset.applier.plan import LEFT_ALONE, Survey
 from statefulset.applier.secret import Login, Secret
 from statefulset.applier.settings import Settings
 
@@ -74,6 +74,10 @@ class _PostgreSQL:
         return [role for role in self._roles.values() if role.name not in others]
 
     @property
+    def _open_logins(self) -> list[Role]:
+        return [role for role in self._successors if role.is_alterable and role.is_member and role.can_log_in]
+
+    @property
     def _stored_record(self) -> Record | None:
         marker = self._roles.get(self._secret.prefix)
         return Record.from_comment(marker.comment) if marker else None
@@ -90,6 +94,13 @@ class _PostgreSQL:
         with self._db.attempt("read the time"):
             return self._db.finds("SELECT 1 WHERE %s::timestamptz < now()", valid_until)
 
+    def _is_closed(self) -> bool:
+        return self._limits.is_locked or self._has_passed(self._limits.valid_until)
+
+    @property
+    def _ignores_lock(self) -> bool:
+        return self._manages_original and self._record.is_retired and not self._record.follows_lock
+
     def survey(self) -> Survey:
         prefix, original = self._secret.prefix, self._secret.original
         if any(len(name.encode()) > _MAX_NAME_BYTES for name in (prefix, *map(self.key, self._secret.logins))):
@@ -98,14 +109,12 @@ class _PostgreSQL:
         self._read()
         managed = [*self._successors, *(self._roles[name] for name in (original, prefix) if name in self._roles)]
         active = frozenset(role.name for role in managed if self._is_active(role))
-        limits = self._limits
-        is_closed = not (limits.can_log_in and limits.connection_limit) or self._has_passed(limits.valid_until)
         return Survey(
             active=active,
             disabled=frozenset({role.name for role in managed} - active - {prefix}),
             has_marker=prefix in self._roles,
             serials={role.name: role.oid for role in managed},
-            lock=errors.closed_original() if is_closed and self._stored_record else None,
+            lock=errors.closed_original() if self._is_closed() and self._stored_record else None,
             warnings=tuple(self._warnings()),
         )
 
@@ -119,6 +128,13 @@ class _PostgreSQL:
             yield "before PostgreSQL 16.6 and 17.2, a login does not always act as the original role; update the server"
         if self._manages_original and self._original.replicates and not self._may_give_replication:
             yield f"logins lack the original role's REPLICATION; ALTER ROLE {self._db.applier} REPLICATION"
+        if self._ignores_lock and Limits.of(self._original).is_locked:
+            yield (
+                "the original role is locked, and its logins are not, because it had a lock before; to lock the "
+                "application out, stop the applier and lock the current login"
+            )
+        if self._record.leaves_logins:
+            yield LEFT_ALONE
 
     @property
     def _may_give_replication(self) -> bool:
@@ -204,7 +220,11 @@ class _PostgreSQL:
             verifier = db.driver.pgconn.encrypt_password(login.password, login.user.encode(), b"scram-sha-256").decode()
             if login.user not in self._roles:
                 db.run("CREATE ROLE {} INHERIT IN ROLE {}", role, Identifier(self._owner))
+                if self._ignores_lock and not Limits.of(self._original).is_locked:
+                    self._store(dataclasses.replace(self._record, follows_lock=True))
             db.run("ALTER ROLE {} PASSWORD {}", role, verifier)
+            if self._record.leaves_logins and any(each.name == login.user for each in self._open_logins):
+                return
             self._set_limits(login.user)
             if login.user != self._secret.original:
                 self._read()
@@ -256,44 +276,53 @@ class _PostgreSQL:
         """A setting may need a right that the applier lacks, so settings are last."""
         ours = [role.name for role in self._successors if role.is_alterable and role.is_member]
         with self._db.attempt("bring a login up to date"):
-            if self._manages_original:
+            if self._secret.original:
                 yield from self._follow_record()
+            follows_limits = self._manages_original and (not self._record.leaves_logins or self._is_closed())
             for role in map(self._roles.__getitem__, ours):
                 if self._inherit(role):
                     yield "let a login inherit the privileges of its owner"
-                if self._manages_original and role.can_log_in and Limits.of(role) != self._limits:
+                if follows_limits and role.can_log_in and Limits.of(role) != self._limits:
                     self._set_limits(role.name)
                     yield "gave a login the lock, the expiry and the connection limit of the original role"
                 yield from self._hand_over(role.name)
             self._read()
-            for role in map(self._roles.__getitem__, ours):
-                if role.can_log_in and self._follow(role):
+            for role in () if self._record.leaves_logins else self._open_logins:
+                if self._follow(role):
                     yield "gave a login the settings of the original role"
 
     def _follow_record(self) -> Iterator[str]:
-        if self._stored_record is None:
+        if is_upgrade := self._stored_record is None:
             yield from self._upgrade()
-        elif self._record.is_retired and self._original.valid_until != roles.RETIRED:
+        elif self._manages_original and self._record.is_retired and self._original.valid_until != roles.RETIRED:
             self.retire(self._secret.original)
             yield "moved the new expiry of the original role to its logins"
+        if self._record.leaves_logins and not any(map(self._differs, self._open_logins)):
+            self._store(dataclasses.replace(self._record, leaves_logins=False))
+        elif is_upgrade:
+            yield f"warning: {LEFT_ALONE}"
 
     def _upgrade(self) -> Iterator[str]:
-        """Record an earlier release's takeover. It has retired the original with NOLOGIN, which stopped its jobs."""
-        original, record = self._original, self._record
-        has_left = original.is_alterable and original.name not in map(self.key, self._secret.logins)
-        revives = has_left and not original.can_log_in
+        """Record an earlier release's takeover. It has retired the original with NOLOGIN, which stopped its jobs.
+
+        It never locked a superuser. And the retired original's expiry had no effect on the logins, so it gets none now.
+        """
+        original, record = self._original, dataclasses.replace(self._record, leaves_logins=True)
+        is_wanted = original.name in map(self.key, self._secret.logins)
+        has_left = self._manages_original and original.is_alterable and not is_wanted
+        revives = has_left and not original.can_log_in and not original.is_superuser
         with self._db.driver.transaction():
             if self._secret.prefix not in self._roles:
                 self._db.run("CREATE ROLE {}", Identifier(self._secret.prefix))
             self._store(record)
-            # An expiry that has passed has had no effect on the logins so far, and must not lock them out now.
-            valid_until = roles.NEVER if self._has_passed(original.valid_until) else original.valid_until
             if revives:
                 self._db.run("ALTER ROLE {} LOGIN", Identifier(original.name))
             if has_left:
-                self._retire_original(valid_until)
+                self._retire_original(roles.NEVER)
         if revives:
             yield "gave LOGIN back to the original role, without a password, so that its jobs run"
+        if has_left and original.valid_until not in (roles.NEVER, roles.RETIRED):
+            yield f"warning: the logins do not get the retired original's expiry, which was {original.valid_until}"
 
     def _inherit(self, role: Role) -> bool:
         """0.7.0 created logins with NOINHERIT. Return whether this is one."""
@@ -304,10 +333,22 @@ class _PostgreSQL:
 
     def _follow(self, role: Role) -> bool:
         """Make a role act as the owner, with the original's settings and REPLICATION. Return whether it did not."""
+        if differs := self._differs_in_replication(role):
+            option = "NOREPLICATION" if role.replicates else "REPLICATION"
+            self._db.run(f"ALTER ROLE {{}} {option}", Identifier(role.name))
+        return objects.give_settings(self._db, role.name, self._settings_for(role)) or differs
+
+    def _differs(self, role: Role) -> bool:
+        """Return whether following the original would change a login."""
+        has_other_limits = self._manages_original and Limits.of(role) != self._limits
+        has_other_settings = objects.settings_of(self._db, role.name) != self._settings_for(role)
+        return has_other_limits or has_other_settings or self._differs_in_replication(role)
+
+    def _differs_in_replication(self, role: Role) -> bool:
         replicates = self._manages_original and (self._original.replicates or self._original.is_superuser)
-        differs = self._manages_original and self._may_give_replication and role.replicates != replicates
-        if differs:
-            self._db.run(f"ALTER ROLE {{}} {'REPLICATION' if replicates else 'NOREPLICATION'}", Identifier(role.name))
+        return self._manages_original and self._may_give_replication and role.replicates != replicates
+
+    def _settings_for(self, role: Role) -> objects.RoleSettings:
         copied = objects.settings_of(self._db, self._secret.original)
         wanted = {("", "role"): (self._owner,)} | {
             key: value for key, value in copied.items() if key[1].lower() not in self._settings.skip_settings
@@ -319,7 +360,7 @@ class _PostgreSQL:
             for key, value in own.items()
             if not self._secret.original or key[1].lower() in self._settings.skip_settings
         }
-        return objects.give_settings(self._db, role.name, kept | wanted) or differs
+        return kept | wanted
 
     def _hand_over(self, login: str) -> Iterator[str]:
         """A failure holds up no rotation, because it can last, as in a database that is closed to the applier."""

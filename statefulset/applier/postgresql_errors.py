@@ -43,7 +43,7 @@ def of_login(error: psycopg.Error, who: str) -> NotAppliedError:
         return NotAppliedError(Code.RIGHTS, f"{who} may not connect to the database", hint)
     if "pg_hba.conf" in message:
         how = "with" if "SSL encryption" in message else "without"
-        hint = "add a rule for `all`, or for `+` and the original role; if the rules require TLS, set TLS_CA_FILE"
+        hint = "add a scram-sha-256 rule for `+` and the original role; if the rules require TLS, set TLS_CA_FILE"
         return NotAppliedError(Code.ACCESS, f"pg_hba.conf does not admit {who} from this pod {how} TLS", hint)
     for words, explain in _NETWORK.items():
         if words in message:

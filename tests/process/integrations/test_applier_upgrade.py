@@ -1,6 +1,8 @@
-"""The applier of 0.7.0 takes a login over, and this one takes its place with the same rights and variables."""
+"""The applier of a release takes a login over, and this one takes its place with the same rights and variables."""
 
 from __future__ import annotations
+
+import re
 
 import pytest
 
@@ -10,15 +12,116 @@ from .databases import ORIGINAL_PASSWORD, MariaDB, MySQL, PostgreSQL, PostgreSQL
 from .programs import until
 from .tenants import new_tenant, shared_server
 
+LEFT_ALONE = "warning: a login from an earlier release differs from the original"
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    """The variables that select the old program."""
+
+def program_of(commit, tmp_path_factory):
+    """Return the variables that select an old program."""
     try:
-        source = builds.unpacked("ad9cab23", tmp_path_factory.mktemp("released") / "source")
+        source = builds.unpacked(commit, tmp_path_factory.mktemp("released") / "source")
     except builds.Missing as error:
         pytest.skip(str(error))
     return {"PYTHONPATH": source, "PYTHONSAFEPATH": 1}
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    return program_of("ad9cab23", tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def release_0_8_0(tmp_path_factory):
+    return program_of("e219d480", tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def postgresql(tmp_path_factory):
+    with shared_server(PostgreSQL, tmp_path_factory.mktemp("server")) as server:
+        yield server
+
+
+def rotated_by(program, database, **variables):
+    app = new_tenant(database, keeps_user=False)
+    with app.applier(**program, **variables) as applier:
+        app.rotate(applier, app.original, app.first)
+    return app
+
+
+@pytest.mark.parametrize(
+    ("change", "variables"),
+    [
+        ("ALTER ROLE {login} SET default_transaction_read_only = on", {}),
+        ("ALTER ROLE {login} SET statement_timeout = 9000", {"KEEP_ORIGINAL": "true"}),
+        ("ALTER ROLE {login} CONNECTION LIMIT 0", {}),
+        ("ALTER ROLE {login} VALID UNTIL '2001-01-01'", {}),
+        ("ALTER ROLE {app} RESET ALL", {}),
+        ("ALTER ROLE {app} CONNECTION LIMIT 5", {}),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "".join(value),
+)
+def test_postgresql_login_that_differs_stays_until_the_next_rotation(change, variables, released, postgresql):
+    app = rotated_by(released, postgresql, **variables)
+    postgresql.admin(change.format(app=f'"{app.user}"', login=f'"{app.first[0]}"'))
+
+    def state(user):
+        query = "SELECT rolconnlimit, coalesce(rolvaliduntil, 'infinity'), rolconfig FROM pg_roles"
+        return postgresql.admin(f"{query} WHERE rolname = '{user}'")
+
+    before = state(app.first[0])
+    for _ in range(2):
+        with app.applier(**variables) as applier:
+            app.write(applier, app.first)
+            applier.call()
+            assert LEFT_ALONE in applier.said and state(app.first[0]) == before
+    with app.applier(**variables) as applier:
+        app.apply(applier, app.second)
+        applier.passes()
+        postgresql.admin(f'ALTER ROLE "{app.user}" SET lock_timeout = 1234')
+        applier.passes()
+    assert postgresql.execute(app.second, "SHOW lock_timeout") == [("1234ms",)]
+
+
+def test_postgresql_logins_do_not_get_the_expiry_of_the_retired_original(released, postgresql):
+    app = rotated_by(released, postgresql)
+    postgresql.admin(f"""ALTER ROLE "{app.user}" VALID UNTIL '2200-01-01'""")
+    with app.applier() as applier:
+        app.rotate(applier, app.first, app.second)
+        assert "expiry, which was 2200-01-01" in applier.log
+    assert postgresql.admin(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{app.second[0]}'") == "infinity"
+
+
+def test_postgresql_superuser_that_an_administrator_has_locked_stays_locked(released, postgresql):
+    app = new_tenant(postgresql)
+    postgresql.admin(f'ALTER ROLE "{app.user}" SUPERUSER; ALTER ROLE {app.own_user} SUPERUSER')
+    with app.applier(**released) as applier:
+        app.rotate(applier, app.original, app.first)
+    postgresql.admin(f'ALTER ROLE "{app.user}" NOLOGIN')
+    with app.applier() as applier:
+        app.apply(applier, app.first)
+    on_socket = postgresql.run(f"{postgresql.client} -U {app.user} -c 'SELECT 1'", check=False)
+    assert app.accepted() == {app.first} and "not permitted to log in" in on_socket.stderr
+
+
+@pytest.mark.parametrize("is_through_0_8_0", [False, True])
+def test_postgresql_lock_is_reported_and_after_a_rotation_followed(
+    is_through_0_8_0, released, release_0_8_0, postgresql
+):
+    app = rotated_by(released, postgresql)
+    lock, unlock = (f'ALTER ROLE "{app.user}" {word}' for word in ("NOLOGIN", "LOGIN"))
+    with app.applier(**release_0_8_0 if is_through_0_8_0 else {}) as applier:
+        app.apply(applier, app.first)
+    postgresql.admin(lock)
+    with app.applier() as applier:
+        app.apply(applier, app.first)
+        assert "warning: the original role is locked" in applier.said and app.accepted() == {app.first}
+        postgresql.admin(unlock)
+        app.rotate(applier, app.first, app.second)
+        postgresql.admin(lock)
+        applier.refuses("access: the original user is locked")
+        assert not app.accepted()
+        postgresql.admin(unlock)
+        applier.passes()
+    assert app.accepted() == {app.second}
 
 
 def test_postgresql_login_inherits_and_jobs_run_again_and_nothing_old_locks_it_out(released, tmp_path):
@@ -75,7 +178,7 @@ def database(request, tmp_path_factory):
 
 
 @pytest.mark.parametrize("has_rotated", [True, False])
-def test_mariadb_logins_follow_the_original_and_lose_its_locked_host(has_rotated, released, database):
+def test_mariadb_logins_lose_the_locked_host_and_keep_their_privileges(has_rotated, released, database):
     app = new_tenant(database, keeps_user=False)
     user, name = f"`{app.user}`", f"db_{app.own_user}"
     database.admin(f"""CREATE DATABASE {name}; GRANT ALL ON {name}.* TO {app.own_user} WITH GRANT OPTION;
@@ -102,8 +205,7 @@ def test_mariadb_logins_follow_the_original_and_lose_its_locked_host(has_rotated
     assert opens(app.first) == ({"revoked", "direct"}, True)
     with app.applier() as applier:
         app.apply(applier, *logins)
-        assert "warning: the current login has a privilege that the next one will lack" in applier.said
-        assert opens(app.first) == ({"granted", "direct"}, False)
+        assert LEFT_ALONE in applier.said and opens(app.first) == ({"revoked", "direct"}, False)
         before = app.writes()
         applier.passes()
         assert app.writes() == before
@@ -111,7 +213,101 @@ def test_mariadb_logins_follow_the_original_and_lose_its_locked_host(has_rotated
         for logins in ([app.first, app.original, app.original], [app.second]):
             app.apply(applier, *logins)
             assert app.accepted() == set(logins)
-    assert opens(app.second) == ({"granted"}, False)
+        applier.passes()
+        assert opens(app.second) == ({"granted"}, False)
+        database.admin(f"GRANT SELECT ON {name}.revoked TO {user}")
+        applier.passes()
+    assert opens(app.second) == ({"granted", "revoked"}, False)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "REVOKE DELETE ON shop.* FROM {app}",
+        "REVOKE DELETE ON shop.* FROM {login}",
+        "ALTER USER {app} REQUIRE X509",
+        "ALTER USER {login} WITH MAX_USER_CONNECTIONS 5",
+        "DROP USER {app}",
+    ],
+)
+def test_mariadb_login_that_differs_stays_as_it_is(change, released, database):
+    app = new_tenant(database, keeps_user=False)
+    database.admin(f"CREATE USER `{app.user}`@'127.0.0.2' IDENTIFIED BY '{ORIGINAL_PASSWORD}'")
+    with app.applier(**released) as applier:
+        app.rotate(applier, app.original, app.first)
+    login = f"`{app.first[0]}`"
+    database.admin(change.format(app=f"`{app.user}`", login=login))
+
+    def state():
+        shown = database.admin(f"SHOW GRANTS FOR {login}; SHOW CREATE USER {login}")
+        return re.sub(r" (AS|BY PASSWORD) \S+", "", shown)
+
+    before = state()
+    for _ in range(2):
+        with app.applier() as applier:
+            app.apply(applier, app.first)
+            assert LEFT_ALONE in applier.said and state() == before and app.accepted() == {app.first}
+
+
+def test_mariadb_original_without_privileges_stops_rotations_until_it_has_them_again(released, database):
+    app = rotated_by(released, database)
+    database.admin(f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM `{app.user}`")
+    with app.applier() as applier:
+        app.apply(applier, app.first)
+        app.write(applier, app.first, app.first, app.second)
+        applier.refuses("grant those of the current login to the original user")
+        assert app.accepted() == {app.first}
+        database.admin(f"GRANT ALL ON shop.* TO `{app.user}`")
+        app.rotate(applier, app.first, app.second)
+    assert app.accepted() == {app.second}
+
+
+def test_mariadb_host_that_is_dropped_after_the_upgrade_admits_no_login(released, database):
+    app = new_tenant(database, keeps_user=False)
+    database.admin(f"""CREATE USER `{app.user}`@'127.0.0.2' IDENTIFIED BY 'of another team';
+        GRANT SELECT ON shop.* TO `{app.user}`@'127.0.0.2'""")
+    for program, old, new in ((released, app.original, app.first), ({}, app.first, app.second)):
+        with app.applier(**program) as applier:
+            app.rotate(applier, old, new)
+    database.admin(f"DROP USER `{app.user}`@'127.0.0.2'")
+    with app.applier() as applier:
+        app.apply(applier, app.second)
+    assert database.admin(f"SELECT host FROM mysql.user WHERE user = '{app.second[0]}'") == "%"
+    assert app.accepted() == {app.second}
+
+
+@pytest.fixture(params=["postgresql", "mysql"])
+def either(request, postgresql, database):
+    return postgresql if request.param == "postgresql" else database
+
+
+def set_lock(app, is_locked):
+    if isinstance(app.database, PostgreSQL):
+        app.database.admin(f'ALTER ROLE "{app.user}" {"NOLOGIN" if is_locked else "LOGIN"}')
+    else:
+        app.database.admin(f"ALTER USER `{app.user}` ACCOUNT {'LOCK' if is_locked else 'UNLOCK'}")
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_upgrade_from_0_8_0_writes_nothing_and_keeps_a_lock(is_locked, release_0_8_0, either):
+    app = rotated_by(release_0_8_0, either)
+    set_lock(app, is_locked)
+    for program in (release_0_8_0, {}):
+        before = app.writes()
+        with app.applier(**program) as applier:
+            app.write(applier, app.first)
+            assert applier.call() == (503 if is_locked else 204) and "warning" not in applier.said
+    assert app.writes() == before and app.accepted() == (set() if is_locked else {app.first})
+
+
+def test_return_from_0_7_0_keeps_the_login_if_the_original_is_unlocked_in_between(released, either):
+    app = rotated_by({}, either)
+    with app.applier(**released) as applier:
+        app.apply(applier, app.first)
+    set_lock(app, False)
+    with app.applier() as applier:
+        app.apply(applier, app.first)
+    assert app.accepted() == {app.first}
 
 
 def test_redis_applier_loses_its_empty_password_and_goes_on(released, tmp_path):
