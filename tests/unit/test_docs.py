@@ -29,7 +29,7 @@ MAX_WORDS = {
     "docs/install.md": 1200,
     "docs/canary.md": 1200,
     "docs/helm.md": 1200,
-    "docs/databases.md": 1200,
+    "docs/databases.md": 1370,  # with its variants for other servers
     "docs/rotation.md": 1200,
     "docs/backup.md": 1200,
     "docs/recovery.md": 1200,

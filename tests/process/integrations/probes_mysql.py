@@ -246,11 +246,14 @@ def grant_to_the_login(it):
 @probe("A password that you set by hand does not last")
 def set_a_password(it):
     it.change("ALTER USER {app} IDENTIFIED BY 'by hand'")
-    if it.applier:  # as after `safe rotate --now`, which also ends a conflict
-        it.tenant.apply(it.applier, it.tenant.third)
-        it.login = it.tenant.third
-    found = it.works(login=(it.tenant.user, "by hand"))
-    it.login = (it.tenant.user, "by hand") if found else it.login
+    return it.works(login=(it.tenant.user, "by hand"))
+
+
+@probe("The secret's password returns beside one that you set by hand")
+def use_both_passwords(it):
+    by_hand = it.tenant.user, "by hand"
+    found = it.works(login=by_hand) and it.works()
+    it.login = by_hand if it.works(login=by_hand) else it.login
     return found
 
 

@@ -175,6 +175,16 @@ def use_the_session_user(it):
     return it.run("SELECT session_user = current_user"), it.run("SET SESSION AUTHORIZATION {app}")
 
 
+@probe("The session has another user name")
+def give_a_table_to_its_user_name(it):
+    return it.run("CREATE TEMP TABLE mine ()", "ALTER TABLE mine OWNER TO {login}")
+
+
+@probe()
+def give_a_table_to_itself_as_the_manual_says(it):
+    return it.run("CREATE TEMP TABLE mine ()", "ALTER TABLE mine OWNER TO current_user")
+
+
 def _replicates(it):
     it.change("ALTER ROLE {app} REPLICATION")
     code, _ = tool(it, "psql replication=database -c IDENTIFY_SYSTEM")

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
+import yaml
 
 from ...fakes.reserved_port import reserved_port
+from ...unit.database_guide import GUIDE, code
 from .applier_process import listens, without_sidecar
 from .databases import ORIGINAL_PASSWORD, Redis
 from .programs import HOST, ROOT, need, serving, shell, until
@@ -15,6 +19,9 @@ EMPTY_MODULE = """
 int RedisModule_OnLoad(void **context) {
     int (*find)(const char *, void *) = context[0];
     void (*announce)(void *, const char *, int, int);
+    int (*is_loaded)(const char *);
+    find("RedisModule_IsModuleNameBusy", &is_loaded);
+    if (is_loaded("empty")) return 1;
     find("RedisModule_SetModuleAttribs", &announce);
     announce(context, "empty", 1, 1);
     return 0;
@@ -110,7 +117,7 @@ def test_server_with_a_module_is_never_rewritten(tmp_path):
     with without_sidecar("own", **database.variables) as applier:
         with database.running():
             before = file.read_text(), database.admin("ACL LIST")
-            assert apply(applier, ORIGINAL_PASSWORD) == 503 and "start it with a writable aclfile" in applier.said
+            assert apply(applier, ORIGINAL_PASSWORD) == 503 and "Add an ACL file" in applier.said
             assert (file.read_text(), database.admin("ACL LIST")) == before
         file.write_text(taken_over := f"{file.read_text()}user default_login_ off\n")  # as 0.7.0 leaves it
         with database.running():
@@ -162,13 +169,91 @@ def test_sentinel_is_named_as_a_host_and_as_a_client(tmp_path):
     assert "settings: this is a Sentinel" in applier.said and "takeover: a replica or its monitor" in applier.said
 
 
-def test_log_tells_how_to_keep_a_rewritten_server_able_to_start(tmp_path):
+def test_log_warns_before_it_rewrites_a_server_and_the_manual_makes_that_start_again(tmp_path):
     """No command shows where a user was defined, so the applier cannot refuse only this server."""
     database = Redis(tmp_path, "default", ["--user", "reports", "on", ">reports", "+ping"])
     with without_sidecar("own", **database.variables) as applier, database.running():
         database.admin(OLD_RULES)
         assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, "new"), applier.call()) == (204, 204, 204)
-        assert applier.log.count("remove each user from its arguments and included files") == 1
+        assert applier.log.count(warning := "warning: the server has no aclfile") == 1
+        assert applier.log.index(warning) < applier.log.index("ready to rotate")
+    with pytest.raises(AssertionError, match="Duplicate user found"), database.running():
+        pass
     database.options = []
     with database.running():
         assert database.visit("default", "new") and "user reports on" in database.admin("ACL LIST")
+
+
+def test_password_that_a_script_sets_locks_no_pod_out(tmp_path):
+    database, variables = Redis(tmp_path, "app"), {"REDIS_USER": "app"}
+    with database.running():
+        database.admin(OLD_RULES)
+        with without_sidecar("own", **database.variables, **variables) as applier:
+            assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, "new")) == (204, 204)
+            database.admin("ACL SETUSER app resetpass >scripted")
+            assert apply(applier, "new", "new", "staged") == 409
+        assert database.visit("app", "new") and not database.visit("app", "staged")
+        with without_sidecar("own", **database.variables, **variables) as restarted:
+            assert apply(restarted, "new") == 204
+        assert database.visit("app", "new") and not database.visit("app", "scripted")
+
+
+@pytest.mark.parametrize("has_applier", [False, True], ids=["before the takeover", "after it"])
+def test_guide_adds_an_acl_file_that_keeps_every_login_and_admits_no_stranger(has_applier, tmp_path):
+    (fill,), (values,) = code("#### Add an ACL file"), code("#### Add an ACL file", "yaml")
+    (tmp_path / "included").write_text("user reports on >reports ~* +@all\n")
+    database, files = Redis(tmp_path, "default"), [tmp_path / "users", tmp_path / "included"]
+    files[0].write_text(f"user admin on >admin +@all\ninclude {files[1]}\n")
+    password = "first" if has_applier else ORIGINAL_PASSWORD
+
+    def type_step(client):
+        script = fill.partition(" -- ")[2].replace("/data", str(tmp_path)).replace("redis-cli", client)
+        return database.run(script, check=False).returncode
+
+    with without_sidecar("own", **database.variables) as applier:
+        with database.running():
+            database.admin(OLD_RULES)
+            if has_applier:
+                assert (apply(applier, ORIGINAL_PASSWORD), apply(applier, password)) == (204, 204)
+            stranger = database.client.partition(" --user")[0]
+            assert type_step(stranger) != 0 and not (tmp_path / "users.acl").exists()
+            assert type_step(database.client) == 0
+        for file in files:
+            file.write_text(re.sub(r"(?m)^user .*\n", "", file.read_text()))
+        database.options = f"--{yaml.safe_load(values)['redisConfig']}".replace("/data", str(tmp_path)).split()
+        with database.running():
+            assert database.visit("default", password) and database.visit("reports", "reports")
+            assert "NOAUTH" in database.run(f"{stranger} SET a 1").stdout
+            assert (apply(applier, password), apply(applier, "second")) == (204, 204) and "warning" not in applier.said
+    with database.running():
+        assert [each for each in (ORIGINAL_PASSWORD, "first", "second") if database.visit("default", each)] == [
+            "second"
+        ]
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["volume", "chart"])
+def test_guide_finds_a_server_whose_users_are_written_again_at_each_start(is_replaced, tmp_path):
+    *before, after = re.findall(r"`(ACL [^`]*)`", GUIDE.partition("**Test a restart")[2].partition("\n## ")[0])
+    database, file = Redis(tmp_path, "app"), tmp_path / "users"
+    with database.running():
+        database.admin("ACL SAVE")
+        of_the_chart = file.read_text()
+        database.admin("\n".join(before))
+    if is_replaced:
+        file.write_text(of_the_chart)
+    with database.running():
+        assert (database.admin(after) == "1") != is_replaced
+
+
+def test_server_that_0_7_0_has_rewritten_starts_without_the_repeated_module(tmp_path):
+    need("cc")
+    (tmp_path / "empty.c").write_text(EMPTY_MODULE)
+    shell("cc -shared -fPIC empty.c -o empty.so", tmp_path)
+    database, file = Redis(tmp_path, "default", ["--loadmodule", str(tmp_path / "empty.so")]), tmp_path / "users"
+    with database.running():
+        database.admin("ACL SETUSER default resetpass >new\nCONFIG REWRITE")
+    again = database.run(f"redis-server {file} --port 0 --unixsocket socket {' '.join(database.options)}", check=False)
+    assert "Can't load module" in again.stdout
+    file.write_text(re.sub(r"(?m)^loadmodule .*\n", "", file.read_text()))
+    with database.running():
+        assert database.visit("default", "new") and not database.visit("default", ORIGINAL_PASSWORD)
