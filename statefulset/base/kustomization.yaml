@@ -20,6 +20,7 @@ resources:
   - control/webhook-limits.yaml
   - control/rbac.yaml
   - control/grants.yaml
+  - deletion.yaml
   - control/control.yaml
   - control/webhook.yaml
   # Deleted last: see definition.yaml.

@@ -24,8 +24,8 @@ OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy"
 """Prefixes of the objects whose absence is only a warning: everything works until something else fails."""
 REQUIRED_ROLES: Final = ("raftsafe-review", "raftsafe-control")
 """Prefixes of the roles that are required although their kind is optional."""
-_LIMITS: Final = ("ValidatingAdmissionPolicy raftsafe-control-", "ValidatingAdmissionPolicyBinding raftsafe-control-")
-"""Prefixes of the policies that limit safe-control. Their absence is a warning too, as in a store before 0.7.0."""
+_LATER_POLICIES: Final = ("raftsafe-control-", "raftsafe-retain", "raftsafe-orphan")
+"""Prefixes of the policies that a store of an earlier release lacks. Their absence is a warning too."""
 
 
 def is_absent(facts: Facts) -> bool:
@@ -45,7 +45,7 @@ def install(facts: Facts, installed: Installed) -> Iterator[Finding]:
     required = [
         name
         for name in installed.absent
-        if not name.startswith(_LIMITS)
+        if not (name.startswith("ValidatingAdmissionPolicy") and name.split()[1].startswith(_LATER_POLICIES))
         and (not name.startswith(OPTIONAL_OBJECTS) or name.split()[1].startswith(REQUIRED_ROLES))
     ]
     optional = [name for name in installed.absent if name not in required]

@@ -54,6 +54,12 @@ def test_missing_limits_of_safe_control_are_a_warning_unlike_its_role() -> None:
     assert levels(facts(installed=installed(absent=["ClusterRole raftsafe-control"])), "install") == ["FAIL"]
 
 
+def test_policies_that_a_store_of_0_8_0_lacks_are_a_warning() -> None:
+    for name, level in (("retain", "warn"), ("orphan", "warn"), ("grants", "FAIL")):
+        absent = [f"ValidatingAdmissionPolicy{kind} raftsafe-{name}" for kind in ("", "Binding")]
+        assert levels(facts(installed=installed(absent=absent)), "install") == [level]
+
+
 def test_a_policy_that_kept_its_parameters_is_a_warning() -> None:
     policy = {"metadata": {"name": "raftsafe-control-evictions"}, "spec": {"paramKind": {"kind": "Pod"}}}
     there = installed()

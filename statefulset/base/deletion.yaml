@@ -1,0 +1,77 @@
+# Warns of a SafeSecret that its tool will delete and recreate, which withdraws its secret unless it is retained.
+# controller/_ownership.py has the same rule.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-retain
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [raftsafe.io]
+        apiVersions: ["*"]
+        operations: [CREATE, UPDATE]
+        resources: [safesecrets]
+  validations:
+    - expression: >-
+        object.spec.deletionPolicy == 'Retain' || !has(object.metadata.annotations)
+        || !object.metadata.annotations.exists(key,
+        key == 'helm.sh/hook' && !object.metadata.annotations[key].matches('^[ ,]*(test[^ ,]*[ ,]*)*$')
+        || key == 'argocd.argoproj.io/hook' && object.metadata.annotations[key] != 'Skip'
+        || key == 'argocd.argoproj.io/sync-options' && object.metadata.annotations[key].contains('Force=true'))
+      messageExpression: >-
+        'the SafeSecret ' + object.metadata.name + ' needs `deletionPolicy: Retain`. Its tool deletes and recreates ' +
+        'it; pods then lose the secret, and generated values change. `safe doctor` prints the remedy'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-retain
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-retain
+  validationActions: [Warn]
+---
+# The finalizer `orphan` is the only trace of `kubectl delete --cascade=orphan`, and the garbage collector removes it at
+# once. This makes the garbage collector retry until safe-control has seen it, and has left the secret in the store.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: raftsafe-orphan
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [raftsafe.io]
+        apiVersions: ["*"]
+        operations: [UPDATE]
+        resources: [safesecrets]
+  validations:
+    - expression: >-
+        !has(oldObject.metadata.deletionTimestamp) || !has(oldObject.metadata.finalizers)
+        || !('orphan' in oldObject.metadata.finalizers) || !has(object.metadata.finalizers)
+        || 'orphan' in object.metadata.finalizers || !('raftsafe.io/store' in object.metadata.finalizers)
+      message: the finalizer raftsafe.io/store must be removed first, or safe-control would delete the orphaned secret
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: raftsafe-orphan
+  labels:
+    app.kubernetes.io/name: raftsafe
+    app.kubernetes.io/component: control
+    app.kubernetes.io/part-of: raftsafe
+spec:
+  policyName: raftsafe-orphan
+  validationActions: [Deny]
