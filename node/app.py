@@ -1,9 +1,6 @@
 """Assembles and runs one store node. This is the only module that knows all of its parts.
 
 Parts start in dependency order and stop in reverse. If a background task or Raft fails, the process ends.
-
-The *data keys* encrypt the values, and are stored in the log, wrapped by the *root key* of the node's identity. The
-*hub* decides which sidecar gets which change.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
 """Commits what a leader adds to the log by itself: a new store's first data key, the next storage level once all
 members can read it, and the default quota from the nodes' settings.
-
-A quota with the scope INSTALLED is the default from the nodes' settings.
 """
 
 from __future__ import annotations

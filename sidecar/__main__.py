@@ -4,8 +4,7 @@ Each mode imports only what it needs: `check` runs while a pod starts, and must 
 loop. In the image, the script statefulset/images/safe-sidecar implements `check`. Settings come from the environment,
 because every process in the pod can read a command line.
 
-The *first complete set* is the first write that includes every secret that the pod requires. The application starts
-only after it. `check` reports whether it is there, `init` writes it and exits, and `run` keeps the files up to date.
+`check` reports whether the first set is complete, `init` writes it and exits, and `run` keeps the files up to date.
 """
 
 from __future__ import annotations

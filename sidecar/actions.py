@@ -1,6 +1,5 @@
 """The actions that the session (which decides) returns to the client (which does the I/O). Pure.
 
-A candidate is a second store node that the sidecar greets while it keeps its stream, to find out whether to switch.
 These are not dataclasses, because each dataclass would cost every pod another 7 KiB.
 """
 

@@ -1,10 +1,7 @@
 """The sidecar's event loop: passes events to the session, and performs the actions that the session returns.
 
-The client has one current stream. It may also have a stream to a candidate: another store node that it might switch to.
-
-The *session* (session.py) makes all decisions and does no I/O. A *stream* is one connection to a store node, and to
-*dial* is to open one. The node answers the sidecar's first message with WELCOME if it accepts the token, and BYE ends
-the stream. The *status file* in the volume shows the session's state.
+The client has one current stream, and may have another to a candidate. The *status file* in the volume shows the
+session's state.
 """
 
 from __future__ import annotations

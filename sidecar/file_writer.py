@@ -1,15 +1,9 @@
 """Applies an update to the volume: renders files, writes a new generation, and notifies the application.
 
-A generation is one directory with all the files, which a rename makes current. Everything except templates runs on the
-event loop: the volume is in memory, a megabyte takes well under a millisecond, and a thread would cost more than it
-saves.
+Everything except templates runs on the event loop: the volume is in memory, a megabyte takes well under a millisecond,
+and a thread would cost more than it saves.
 
-Other terms:
-
-- A *plan* holds the rendered files of the next generation.
-- A *swap* is the rename that makes a generation current. The previous generation is then *superseded*.
-- The *first set* is complete once the pod has every secret that it requires. The application starts only then.
-- A *partial* update has only removals, so that they need not wait for a write that is slow or fails.
+A *plan* holds the rendered files of the next generation.
 """
 
 from __future__ import annotations

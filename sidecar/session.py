@@ -1,19 +1,14 @@
 """Decides what a sidecar does next, for any order of events. It does no I/O: client.py calls it and performs the
 actions. Pure.
 
-Each `on_` method handles one event. `now` is monotonic time in seconds, and `jitter` is a random number from 0 to 1
-that spreads delays across sidecars. The method returns the actions to perform in order, the last of which sets the
-timer for on_timer(). A candidate is a second store node that is greeted while the stream stays open, to find out
-whether to switch to it.
+Each `on_` method handles one event. It returns the actions to perform in order, the last of which sets the timer for
+on_timer().
 
 link/schedule.py chooses the node, files/inventory.py the secrets to accept, files/schedule.py when to write them, and
 init_run.py how a run in init mode ends.
 
-A *stream* is one connection to a store node. The sidecar opens it with HELLO, and the node answers with WELCOME. The
-node then sends changes, which are *staged* until a SYNC *commits* them at an *index* of the store's log. The sidecar
-writes them, and answers with a *receipt* that lists the versions in its files. If the node belongs to a recreated or
-restored store, that store is *awaited* until its first SYNC, and its indexes and versions cannot be compared with those
-of the files.
+wire/protocol.py shows the order of messages. If the node belongs to a recreated or restored store, that store is
+*awaited* until its first SYNC, and its indexes and versions cannot be compared with those of the files.
 """
 
 from __future__ import annotations

@@ -9,4 +9,8 @@ workloads.py  explains grants and rollouts; privacy.py hides the pods of other n
 cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
 backup.py     streams backups; restore.py restores one
 pacing.py     shares the node among namespaces, with window.py
+
+A *result* is the dictionary that the store returns for a command: it has "ok", and on failure "code", "message" and
+"hint". A *rehearsal* is the store's dry run of commands. A caller's *team* is the namespace of its service account, or
+the user alone. In a restore, `saved` is a secret in the backup, and `existing` is the one of that name in the store.
 """

@@ -1,12 +1,7 @@
 """Provides what all handlers share: the node's services, pacing, consistent reads, and proposing changes.
 
-The *local copy* is this node's replica of the store. A *result* is the dictionary that the store returns for a command:
-it has "ok", and on failure "code", "message" and "hint". Values are encrypted before they are proposed.
-
-*Pacing* (node.api.pacing) makes a busy namespace wait in a queue while other namespaces make changes. A namespace's
-*window* (node.api.window) limits how many of its changes are in flight. A caller's *team* is the namespace of its
-service account, or the user alone. The store applies only the rules of its level, so this module makes the checks that
-older levels lack.
+The *local copy* is this node's replica of the store. Values are encrypted before they are proposed. The store applies
+only the rules of its level, so this module makes the checks that older levels lack.
 """
 
 from __future__ import annotations

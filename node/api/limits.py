@@ -8,8 +8,7 @@ that use little.
 A caller that writes secrets sequentially is never rejected: the default rate is more than a node commits per second, so
 only expensive requests (such as long lists) or pointless ones reach it.
 
-A *token* is one unit of the rate limit, not a bearer token. A team's *window* (node.api.window) is a fixed number of
-*slots*, which its changes hold while they are in flight.
+A *token* is one unit of the rate limit, not a bearer token.
 """
 
 from __future__ import annotations

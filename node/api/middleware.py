@@ -2,9 +2,7 @@
 
 The message of an unexpected exception is never logged or returned, because it may quote a secret value.
 
-An *open* route needs no token, and a *probe* is a route for the kubelet's health checks. *Pacing* (node.api.pacing)
-makes a busy namespace wait while other namespaces make changes. A caller's *team* is the namespace of its service
-account, or the user alone.
+An *open* route needs no token, and a *probe* is a route for the kubelet's health checks.
 """
 
 from __future__ import annotations

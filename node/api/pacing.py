@@ -11,8 +11,8 @@ loop. So on a loaded node, pacing starts as soon as such a request arrives, and 
 Costs are in the rate limit units of node.api.limits.
 
 This node is *loaded* if a namespace has just been busy or over its share. A namespace is *exposed* if the node is
-loaded and none of its own recent changes paces the others. A *team* is the namespace of the caller's service account,
-or the user alone. A queue is in *debt* if it has been charged more than its share has paid for so far.
+loaded and none of its own recent changes paces the others. A queue is in *debt* if it has been charged more than its
+share has paid for so far.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Handles the routes that show each namespace's usage and set its quota.
-
-A limit's *scope* says where it was set: for one namespace, as the DEFAULT for all namespaces, or as the INSTALLED
-default from the nodes' settings.
-"""
+"""Handles the routes that show each namespace's usage and set its quota."""
 
 from __future__ import annotations
 

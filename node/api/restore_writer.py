@@ -1,8 +1,4 @@
-"""Commits the commands of a restore, and writes an audit line for each secret. A dry run only rehearses them.
-
-A *step* is what the restore does with one secret (node/backup/plan.py). A *rehearsal* is the store's dry run of
-commands. A *result* is the dictionary that the store returns for a command.
-"""
+"""Commits the commands of a restore, and writes an audit line for each secret. A dry run only rehearses them."""
 
 from __future__ import annotations
 

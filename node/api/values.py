@@ -2,9 +2,6 @@
 
 A patch never returns a value. It loses no concurrent update, because it applies only to the version that it was built
 from. docs/reference/security.md lists every place that holds plaintext; add any new one to that list.
-
-A *generated* field gets its value from a pattern. With *overlap*, it has two *companions*, FIELD.previous and
-FIELD.next, which hold the other values that are valid during a rotation.
 """
 
 from __future__ import annotations

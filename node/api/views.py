@@ -1,7 +1,6 @@
 """Converts the store's records to API responses. These hold only metadata, never a value or its ciphertext.
 
-A rotation goes through *steps*: NEXT delivers the new value before it becomes current, PREVIOUS keeps the old value for
-a time afterwards, and CLEANUP keeps the other value of a cancelled rotation for that time.
+node/store/rotation.py describes the steps of a rotation.
 """
 
 from __future__ import annotations

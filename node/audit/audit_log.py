@@ -3,9 +3,6 @@
 The log alone must show who did what, and when. No line contains a value or a token. Refused callers cannot fill the
 disk: their first refusals get lines, and the rest are counted (quota.py). A reader that has stopped reading does not
 stop the store (sink.py), and a removed line can be detected (chain.py).
-
-A sink queues the lines for one destination. A line's owner is whoever caused it, and each owner may fill only a share
-of that queue.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 A secret's *access* is its grants and its attributes, such as its validity window. A secret is *recreated* if it was
 created again, usually from Git, in a store that replaces a lost one.
 
-A record's `trying` is its running canary, and `edited` is the log index of its last change other than the progress of a
-canary or rotation. A trial version from a backup is restored as *held back*: it is marked SUPERSEDED, and no pod gets
-it.
+A trial version from a backup is restored as *held back*: it is marked SUPERSEDED, and no pod gets it.
 
 Until one restore from another store is complete, a secret also counts as recreated if an apply generated its values, if
 its current value in one store is among its versions in the other, or if it was created after the backup. For any other

@@ -1,7 +1,6 @@
 """Decides how the rotation of a restored secret continues, and describes what a restore interrupts.
 
-A *step* is a phase of a rotation with overlap (node/store/rotation.py). NEXT delivers the new value before it becomes
-current, and PREVIOUS keeps the old value for a time afterwards.
+node/store/rotation.py describes the steps of a rotation.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Reports the health of this node's pods for each canary. On the leader, also advances or undoes each canary.
-
-Reports travel as Raft announcements, outside the log. Only the leader's decisions are committed.
-
-A canary gives a new version of a secret to one pod, then to a quarter of the pods, and then to all. Each of these
-stages is a wave, and `record.trying` is the stored state. An applier is the workload that must confirm each version
-before other pods get it. A node is stale while it has no quorum or is lagging. The store's level says which features
-all its nodes support.
-"""
+"""Reports the health of this node's pods for each canary. On the leader, also advances or undoes each canary."""
 
 from __future__ import annotations
 

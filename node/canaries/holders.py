@@ -1,7 +1,6 @@
 """Finds the pods of one node that hold a version on trial, and the service accounts that could try it. Pure.
 
-A version is on trial while a canary gives it only to the pods and service accounts that it has admitted. The applier
-takes no part in the canary.
+The applier takes no part in the canary.
 """
 
 from __future__ import annotations

@@ -12,12 +12,11 @@ The first row that applies decides:
 
 No time limit rolls a paused canary back, and trial.py takes none of its waves after the first.
 
-Pods are named as namespace/name. Times are monotonic seconds.
+Times are monotonic seconds.
 
-An admitted pod gets the version on trial. The first wave admits one pod by name. The second admits a quarter of the
-pods: each pod has a pseudorandom number, and those below the canary's `bound` are admitted. The third admits all. A
-departure records how an admitted pod dropped out, and a canary is vacant while it has no admitted pod. A pinned pod
-reads the secret only at startup, so no wave admits it.
+The first wave admits one pod by name. The second admits a quarter of the pods: each pod has a pseudorandom number, and
+those below the canary's `bound` are admitted. The third admits all. A departure records how an admitted pod dropped
+out, and a canary is vacant while it has no admitted pod. No wave admits a pinned pod.
 """
 
 from __future__ import annotations

@@ -1,14 +1,12 @@
 """Builds, encodes and parses a store node's report on one canary: the state of its pods, and which have left. Pure.
 
-A Standing is the status of one secret in one pod. A sidecar says goodbye when its pod is shut down, as in a rolling
-update or a drain. Its last receipt then shows how the application was doing with the new version. Pods are named as
-namespace/name, and ordered by `pod_number`.
+A sidecar says goodbye when its pod is shut down, as in a rolling update or a drain. Its last receipt then shows how the
+application was doing with the new version. Pods are ordered by `pod_number`.
 
 A report is announced as nested arrays. Nodes of older releases read them, so fields may only be appended.
 
-A canary gives the version "on trial" to pods in waves. The first wave admits one pod by name, and the second admits the
-pods whose pseudorandom number is below a bound. A pinned pod reads the secret only at startup. In a Standing, `well` is
-the application's health (None if unknown), and `counts` says whether a rollout waits for the pod.
+In a Standing, `well` is the application's health (None if unknown), and `counts` says whether a rollout waits for the
+pod.
 """
 
 from __future__ import annotations

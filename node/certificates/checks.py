@@ -1,8 +1,5 @@
 """Finds what is wrong with the certificates and keys in a secret's fields. Messages name only fields and dates.
 
-A *part* is a field, or one string in a field that is a JSON document. A *defect* is a finding that makes the fields
-unusable, and that the replaced version did not have.
-
 Every put, patch and apply is checked, including sealed values, dry runs and the fields that a patch keeps. Missing
 lines are found in certificates, requests, revocation lists, and public, private and OpenSSH keys, but not in PGP blocks
 or in keys with a Proc-Type header. In a JSON document of more than 32 KiB, keys are not compared.

@@ -3,8 +3,7 @@
 The dates come from the stored values, so they also cover what an earlier release stored and what a restore brings back.
 They are kept in memory only. Each version is decrypted once after the node starts, and never on the path of a write.
 
-A *write ID* identifies one encrypted version. The *released* version of a secret is the one that applications outside a
-canary have.
+A *write ID* identifies one encrypted version. The *released* version is the one outside a canary.
 
 A chain expires with its first certificate, or with an issuer on its longest-lasting path to a root, through any field.
 A trust store expires with its last certificate. The dates are shown to anyone who may get or list secrets.

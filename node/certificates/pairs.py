@@ -7,9 +7,9 @@ those for "certificate" and "key". `tls.crt` and `tls.key` are a pair because th
 `held` is always a set of public keys whose private keys are in the secret, and `certified` the set of those that have a
 certificate in it.
 
-A *part* is a field, or one string in a JSON document. It is *opaque* if it has a key or certificate that cannot be
-compared, and *embedded* if its PEM blocks are inside another format. Its *scope* is the secret or the JSON object that
-it is in. A *spare* key is one without a certificate in the secret.
+A part is *opaque* if it has a key or certificate that cannot be compared, and *embedded* if its PEM blocks are inside
+another format. Its *scope* is the secret or the JSON object that it is in. A *spare* key is one without a certificate
+in the secret.
 """
 
 from __future__ import annotations

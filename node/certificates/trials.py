@@ -2,8 +2,6 @@
 
 From level APPLICATIONS the write itself undoes a defective canary (node/store/defect_transitions.py). This covers
 canaries that began below that level, or through a node of an older release, and those whose validity window was moved.
-
-A *defect* makes the fields unusable, such as a key that does not match its certificate.
 """
 
 from __future__ import annotations

@@ -5,4 +5,7 @@ key to the cluster and generation; a file key to the cluster and purpose; a back
 its number and file. The audit key and the request key always derive from the first root key.
 
 Comparisons of values and MACs take constant time, and tokens are looked up by hash.
+
+To *wrap* a key is to encrypt it with another, usually the root key. `aad` is additional authenticated data: it is not
+encrypted, but decryption fails unless it is the same as for encryption.
 """

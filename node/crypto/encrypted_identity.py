@@ -4,8 +4,7 @@ The identity's files are encrypted together with a random key that only the KMS 
 If the key were derived from the identity or reused, a copy of an old identity could decrypt every later one, and
 rotating keys would protect nothing.
 
-To *wrap* a key is to encrypt it with another key. `Rings` is the identity in plaintext, and its *revision* increases
-with every change to its keys.
+`Rings` is the identity in plaintext.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 Because no two files share a key, the record number can be the nonce. A record that was moved, dropped or repeated
 therefore fails to decrypt at its new position.
-
-To *wrap* a key is to encrypt it with the root key. `aad` is additional authenticated data: it is not encrypted, but
-decryption fails unless it is the same as for encryption.
 """
 
 from __future__ import annotations

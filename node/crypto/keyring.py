@@ -10,7 +10,7 @@ replaces it with its store ID. Generation 0 encrypts no values: it is added to g
 Each write derives its own key from the data key and a random 128-bit write ID, and uses a random nonce. Two writes
 share a key and a nonce only if 224 random bits match, so the number of writes never forces a key rotation.
 
-To *wrap* a key is to encrypt it with the root key. Older storage levels have neither creation times nor retired keys.
+Older storage levels have neither creation times nor retired keys.
 """
 
 from __future__ import annotations

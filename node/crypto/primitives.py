@@ -1,7 +1,6 @@
 """The primitives that protect all data at rest: AES-256-GCM, HKDF-SHA256 and HMAC-SHA256.
 
 The algorithms are not configurable. To *seal* is to encrypt and authenticate, and to *open* is to verify and decrypt.
-`aad` is additional authenticated data: it is not encrypted, but must be the same for both operations.
 """
 
 from __future__ import annotations

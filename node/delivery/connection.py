@@ -5,7 +5,7 @@ streams share the same frames. Those that the network cannot take yet wait here 
 chunks, so a stuck reader costs one chunk and not a copy of everything.
 
 A stream begins with the sidecar's HELLO, which the node answers with WELCOME or REFUSED. A welcomed stream is a
-subscriber of the hub, which decides what it is sent.
+subscriber of the hub.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Explains in words why a workload gets a secret or does not. policy.py makes the decision. Pure.
 
-The applier of a secret is the workload that gets each new version first. Others wait until it has confirmed it.
-
-During a canary, only some pods get the newest version. A secret from another namespace is "left out" of a pod whose
-volume has no room for it.
+A foreign secret is "left out" of a pod whose volume has no room for it.
 """
 
 from __future__ import annotations

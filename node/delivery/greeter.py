@@ -6,7 +6,7 @@ behind the sidecar waits for its log, and then sends the sidecar elsewhere. So d
 because the sidecar would trust its empty set.
 
 Each store has an ID. If a store is lost and a new one is installed, running pods still have files "from another store",
-whose log index and versions mean nothing in the new one. The hub decides what a welcomed stream is sent.
+whose log index and versions mean nothing in the new one.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@ bucket of streams. A visit sends PING, and ends a stream that is silent or whose
 In a large store, a stream is *slow*: it gets a PING only every few heartbeats. While its token is watched
 (node/tokens/watched.py), it *rests* until that PING or an earlier deadline. Any event that needs a visit wakes it.
 
-The hub decides what sidecars are sent, and a tick lets it do the work that depends on time. The roster lists all
-connections, in BUCKETS buckets.
+A tick lets the hub do the work that depends on time. The roster has the connections in BUCKETS buckets.
 """
 
 from __future__ import annotations

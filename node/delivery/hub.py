@@ -7,8 +7,7 @@ which Raft's heartbeats share, and several changes before a sidecar's turn becom
 `work` alternates between a round, which indexes the recorded changes, and a turn for each affected subscriber. In its
 turn, a pass of SubscriberSync decides what the subscriber is sent.
 
-A SYNC ends a batch of frames, and makes the sidecar write its files. The sidecar answers with a receipt, which lists
-the versions in those files. A namespace is flooding while its secrets change hundreds of times a second.
+A namespace is flooding while its secrets change hundreds of times a second.
 """
 
 from __future__ import annotations

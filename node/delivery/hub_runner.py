@@ -1,8 +1,6 @@
 """Runs the hub on the event loop, and performs its actions on the connections.
 
-The hub decides what each sidecar is sent. It works in short slices, between which the loop serves other tasks.
-
-The roster lists this node's connections, and the trail writes the audit lines about deliveries.
+The hub works in short slices, between which the loop serves other tasks.
 """
 
 from __future__ import annotations

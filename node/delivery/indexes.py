@@ -2,8 +2,6 @@
 
 With 100 000 secrets and 10 000 sidecars, neither a new sidecar, a change nor the passing of time may cost a scan. The
 indexes only find what may be affected. They decide nothing, because they may lag behind the store.
-
-A grant is `namespace/serviceaccount`, where either part may be `*`.
 """
 
 from __future__ import annotations

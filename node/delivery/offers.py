@@ -1,7 +1,7 @@
 """Offers one secret to one subscriber: checks access, and sends what the pod lacks. Pure.
 
-The frames are SECRET (a value), GONE (remove the file) and DENIED (why a secret is not sent). Those up to a SYNC are a
-batch, which the sidecar writes at once. A pass (subscriber_sync.py) chooses the names. Costs are in the hub's units.
+The frames are SECRET (a value), GONE (remove the file) and DENIED (why a secret is not sent). A pass
+(subscriber_sync.py) chooses the names. Costs are in the hub's units.
 
 The version that is `due` is the one meant for a pod. It is older than the newest if the pod is outside a canary, or
 while the applier has not confirmed the newest. A slot is one place within the limit on a pod's number of secrets.

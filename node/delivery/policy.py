@@ -4,12 +4,10 @@ A workload is a namespace and a service account. A grant is `namespace/serviceac
 matches anything. There are no prefixes and no globs, and a malformed grant matches nobody. Without a grant nobody gets
 a secret, not even in the secret's own namespace.
 
-During a canary, a new version is "on trial": only some pods get it. The applier of a secret is the workload that gets
-each new version first, to put it into effect. An allowed secret can still be withheld, for example for lack of space
-(offers.py, volume_planner.py), but no other module can allow one.
+An allowed secret can still be withheld, for example for lack of space (offers.py, volume_planner.py), but no other
+module can allow one.
 
-`record.trying` is the running canary, if any. It admits pods in waves. It can also admit a new pod or a service
-account, to try the version at startup.
+A canary admits pods in waves. It can also admit a new pod or a service account, to try the version at startup.
 
 Only the history shows which withdrawals a pod has missed, and it records no revocation or expiry. So a pod that
 reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get

@@ -1,7 +1,6 @@
 """Tracks every delivery connection of this node, and the counts to which limits apply.
 
-A connection is "greeting" from its TLS handshake until its HELLO is answered. Once it is welcomed, it is subscribed to
-the hub, which decides what it is sent.
+A connection is "greeting" from its TLS handshake until its HELLO is answered, and subscribed once it is welcomed.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ names it. Anybody who may write a secret can grant it to every pod, so foreign s
 
 No step visits more than a few thousand entries, however many secrets are granted.
 
-A pod's own secrets are those of its namespace and those that it names. A footprint is the space that one secret takes.
-Effort is the number of index entries visited, by which the caller limits its work per iteration of the event loop.
+A pod's own secrets are those of its namespace and those that it names. Effort is the number of index entries visited,
+by which the caller limits its work per iteration of the event loop.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
 """Defines a subscriber, which is the hub's state for one sidecar's stream, and the actions that the hub returns.
 
-A pass compares what a subscriber holds with what it may have (subscriber_sync.py). 10 000 subscribers are in memory at
-once, so they have slots, and what most of them never need is None.
-
-The hub decides what each sidecar is sent. A SYNC ends a batch of frames and makes the sidecar write its files, and a
-receipt is its answer. GONE removes a file.
+10 000 subscribers are in memory at once, so they have slots, and what most of them never need is None.
 """
 
 from __future__ import annotations

@@ -5,11 +5,10 @@ up all lead to the same pass, over more or fewer names. Nothing is decided from 
 against the store's current record and the current time. So a secret that was revoked while it waited is never sent, and
 a version never goes back.
 
-offers.py decides what is sent for each name. The frames up to a SYNC are a batch, which the sidecar writes at once. For
-a pod that takes all its granted secrets, a pass has three parts: the removal of foreign secrets (unnamed ones from
-other namespaces) that no longer fit, the pod's named and own secrets, and the foreign secrets that fit. Usually they
-are one batch. They are several if the pod could not hold the old and the new files at once, or if much foreign data
-would delay its own secrets.
+offers.py decides what is sent for each name. For a pod that takes all its granted secrets, a pass has three parts: the
+removal of foreign secrets (unnamed ones from other namespaces) that no longer fit, the pod's named and own secrets, and
+the foreign secrets that fit. Usually they are one batch. They are several if the pod could not hold the old and the new
+files at once, or if much foreign data would delay its own secrets.
 
 The hub schedules the passes and limits the work in each slice. Costs are in its units of work.
 """

@@ -1,11 +1,7 @@
 """Tracks how much of one pod's volume is left for foreign secrets, and which of them get that space. Pure.
 
-The pod's share is the set of foreign secrets that fit (shares.py).
-
 A sidecar states the size of its volume in HELLO. Those of 0.1.0 and 0.2.0 do not, and a volume may be shared with other
 files. So after a receipt with `no_space`, the node assumes a smaller volume, until the files fit.
-
-A full pass checks every secret. A SYNC makes the sidecar write what it was sent, and a receipt reports the result.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Plans which foreign secrets a pod loses and gets in its next pass, so that its own secrets always fit. Pure.
 
-A SYNC makes the pod write what it was sent. The pod's share is the set of foreign secrets that fit into its volume;
-those are "admitted". Planning only withholds secrets, and grants none.
+The foreign secrets in the pod's share are "admitted". Planning only withholds secrets, and grants none.
 
-A full pass checks every secret, and sends a "full set". `placed` is what the pod's receipt reports, whereas `held` is
-what it was sent. The hub schedules the passes, and limits their effort in each iteration of the event loop.
+A full pass sends a "full set". The hub limits the effort of the passes in each iteration of the event loop.
 """
 
 from __future__ import annotations

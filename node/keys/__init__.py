@@ -8,5 +8,7 @@ kms.py               encrypts the identity with a KMS plugin; kms_grpc.py calls 
 kms_plan.py          decides when to write the Secret and when to trust a plugin; kms_monitor.py gathers the facts
 kms_switch.py        turns the KMS on and off
 
-The identity is the store's root key, sealing key and CAs, and each change of it is a new revision.
+The identity (`Rings`) is the store's root key, sealing key and CAs, and each change of it is a new revision. Data keys
+encrypt the values, are numbered by generation, and are wrapped (encrypted) by the root key. Each node has its own
+plugin for the key management service (KMS), which wraps the key that protects the identity's Secret.
 """

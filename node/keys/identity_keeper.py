@@ -8,9 +8,7 @@ content is saved in a copy first, because it may be the last copy of another sto
 The Secret is also how nodes learn that a key was rotated, or that the KMS was turned on or off. Each change is one
 write of a higher *revision*, which the other nodes load. So a crash leaves either the old state or the new one.
 
-The identity (`Rings`) is the store's root key, sealing key and CAs. With a key management service (KMS) turned on, the
-Secret holds it encrypted, and each node decrypts it through its own KMS plugin. An encrypted identity has a plaintext
-label that names its store and revision.
+With a KMS, the Secret holds the identity encrypted, with a plaintext label that names its store and revision.
 """
 
 from __future__ import annotations

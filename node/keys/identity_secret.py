@@ -1,8 +1,6 @@
 """Reads and writes the Secret that holds the store's identity, and the ConfigMap that records its root key's ID.
 
 The Secret holds either the identity's files in plaintext, or one file that a KMS protects (kms.json).
-
-The identity (`Rings`) is the store's root key, sealing key and CAs. A KMS is an external key management service.
 """
 
 from __future__ import annotations

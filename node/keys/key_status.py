@@ -8,9 +8,6 @@ Members announce their progress to each other:
 - `erased`: a log index up to which no replaced data key is left on its volume.
 
 Version 0.2.0 announces only `keys`. A *leftover* is a member that may still have a retired key in a file.
-
-Data keys encrypt the values, are numbered by generation, and are wrapped (encrypted) by the root key. The *ring* of one
-kind of key has the current key, older keys, and during a rotation the next key. Retiring removes the older keys.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Encrypts and decrypts the store's identity with a KMS plugin, and verifies every response of the plugin.
 
-The identity's files are encrypted locally with a random key, and only that key is sent to the key management service
-(KMS), which "wraps" (encrypts) it.
+The identity's files are encrypted locally with a random key, and only that key is sent to the KMS.
 """
 
 from __future__ import annotations

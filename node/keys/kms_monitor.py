@@ -2,9 +2,6 @@
 
 A *probe* is a random key that one node's plugin has wrapped. The other nodes try to decrypt it, and announce the result
 as their *verdict*. kms_plan.py decides what follows from the results.
-
-The plugin connects a node to the key management service (KMS) that encrypts the identity, which is the store's keys in
-a Kubernetes Secret. To wrap a key is to encrypt it with the KMS.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 Each node has its own plugin, and any of them may be misconfigured. So every node announces a *probe*, a random key that
 its plugin has wrapped, and the other nodes report whether their plugins can decrypt it.
-
-The plugin connects a node to the key management service (KMS), which wraps (encrypts) the key that protects the Secret.
 """
 
 from __future__ import annotations

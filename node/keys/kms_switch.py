@@ -1,8 +1,6 @@
 """Reports the state of the KMS for the admin API, and turns encryption of the identity Secret on or off.
 
-Each node reaches the key management service (KMS) through its own plugin. An objection is a reason why some member
-might be unable to decrypt the Secret, and it is pending if waiting may resolve it. The store's level says which
-features all its nodes support.
+An objection is a reason why some member might be unable to decrypt the Secret. It is pending if waiting may resolve it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Holds the keys that a running node uses, and keeps a copy of them in its identity directory.
 
-`Rings` is one revision of the store's identity: its root key, sealing key and CAs. Keys are rotated while the node
-runs, and `NodeKeys.activate` switches every user of them to a new revision at once.
-
-The `Ring` of one kind of key has the current key, the older ones that are not retired yet, and possibly the next.
+Keys are rotated while the node runs, and `NodeKeys.activate` switches every user of them to a new revision at once.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 No progress is stored: the remaining work is whatever is still encrypted with an older key. Clients notice nothing,
 because versions and indexes do not change.
 
-Data keys encrypt the values of secrets, and are numbered by generation. Each encryption of a value has its own random
-write ID.
+Each encryption of a value has its own random write ID.
 """
 
 from __future__ import annotations

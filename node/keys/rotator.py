@@ -9,8 +9,7 @@ leader continues where the rotation stopped.
 4. When nothing needs the old key, `safe keys retire` may remove it.
 5. Every node erases it from its files, and announces that (key_status.py).
 
-The keeper shares the identity between the nodes. Data keys encrypt the values, are numbered by generation, and are
-wrapped (encrypted) by the root key. To reseal is to re-encrypt values with the newest data key.
+To reseal is to re-encrypt values with the newest data key.
 """
 
 from __future__ import annotations

@@ -28,7 +28,22 @@ other messages are sent immediately, so that the other members work while this o
     transport.py  keeps the peers connected; connection.py has the protocol of one connection
     wal.py        stores the log on disk, with wal_writer.py; snapshot.py stores the snapshots
 
-A greeting is the first message on a connection, in which a node describes itself. A member ID is a pod's name followed
-by the identity of its disk. A disk is blank if it belongs to no cluster yet. The log's base is the index before its
-first entry.
+The modules share these terms:
+
+- A greeting is the first message on a connection, in which a node describes itself. An announcement is state that
+  nodes exchange outside the log.
+- A member ID is a pod's name followed by the identity of its disk. A disk is blank if it belongs to no cluster yet.
+- An entry is (data, index, term), and the first byte of its data is its kind. The log's base is the index before its
+  first entry. The commit hint is a commit index that is stored, so that a restarted member can apply entries without a
+  leader.
+- A step is one pass of the loop above. An LSN is the sequence number of a disk operation. A token is the driver's
+  handle for a request, and the core returns it with the outcome.
+- `seq` numbers the leader's rounds of messages, and responses repeat it. A peer's window is the limit on the entries
+  that it has been sent but has not acknowledged.
+- The WAL (write-ahead log) is the log on disk, and a segment is one of its files. Each file has its own key, which is
+  stored in its key header, wrapped (encrypted) by the root key.
+- The reserve is a file that holds free space for the log and the next snapshot. Room is the number of bytes that
+  ordinary writes may still use without it (room.py).
+- The scrub re-reads the files to find damage (scrub.py). Files that are damaged at startup are set aside: they are
+  renamed, and the node joins as a new member. An erasure round removes purged data from the disk (erasure.py).
 """

@@ -1,9 +1,9 @@
 """Decide how a store is formed: at the first start, or from one surviving member. This module does no I/O.
 
 A store forms automatically, and only once: two stores would acknowledge different entries with the same indexes and
-terms. The first pod by name decides the full list of voters, so there is no race. A blank disk is one that belongs to
-no store. A disk that is wiped later finds members that are not blank, and joins them. No store is formed while a
-connected pod has one on its volume, even one that has lost its majority: it may be the only copy.
+terms. The first pod by name decides the full list of voters, so there is no race. A disk that is wiped later finds
+members that are not blank, and joins them. No store is formed while a connected pod has one on its volume, even one
+that has lost its majority: it may be the only copy.
 
 `greetings` has the greeting of each connected peer, by member ID.
 """

@@ -1,9 +1,8 @@
 """Handle every Raft event, and make every change of role.
 
 The core has no sockets, files, clock or randomness of its own, so the simulator runs exactly this code. The driver
-passes in events, takes a `Ready` and performs its I/O; node/raft/__init__.py shows the loop. A token is the driver's
-handle for a request, and an LSN is the sequence number of a disk operation. The core consists of these parts, each of
-which uses only those listed before it:
+passes in events, takes a `Ready` and performs its I/O; node/raft/__init__.py shows the loop. The core consists of these
+parts, each of which uses only those listed before it:
 
     state              term, vote, role, indexes, and the messages that wait for the disk
     membership         the voters and learners
@@ -19,9 +18,7 @@ which uses only those listed before it:
     reclaim            replacing the files on a full volume with smaller ones
     pacing             when the next tick is due, and what a late one means
 
-A pre-vote asks the voters whether an election could succeed, without changing any term. In the response to a vote or
-pre-vote, "term" is the term of the election, and "current" is the voter's own term. The commit hint is a commit index
-that is stored in the log, so that a restarted member can apply entries without a leader.
+election.py explains pre-votes, and the terms in a response to a vote.
 """
 
 from __future__ import annotations

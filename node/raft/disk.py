@@ -3,11 +3,7 @@
 Results are reported to the core on the event loop. One batch of the log is written at a time. The files are checked
 regularly, because writing and syncing a deleted file succeeds. upkeep.py handles free space and damage.
 
-The WAL (write-ahead log) is the Raft log on disk, which consists of segment files. A step is one pass of the core's
-loop. The reserve is a file that holds free space for the log and the next snapshot. The scrub re-reads the files to
-find damage. Files that are found damaged at startup are set aside: they are renamed, and the node joins as a new
-member. An erasure round deletes the old files that may still contain purged data. A rewrite restores lost files from
-memory.
+A rewrite restores lost files from memory.
 """
 
 from __future__ import annotations

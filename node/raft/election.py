@@ -7,8 +7,8 @@ counts the votes, and core.py changes the role.
 Fast elections rule out read leases: a new leader may be elected while the old leader's lease still runs. Reads use
 ReadIndex instead (read_index.py).
 
-A pre-vote asks the voters whether an election could succeed, without changing any term. A blank disk belongs to no
-cluster yet, and never votes. In a response, "term" is the term of the election, and "current" is the voter's own term.
+A pre-vote asks the voters whether an election could succeed, without changing any term. A blank disk never votes. In a
+response, "term" is the term of the election, and "current" is the voter's own term.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 A crash loses data that was not synced, and a file name is durable only once its directory is synced. The simulator runs
 the same WAL on a fake disk with these properties. An OSError is always passed on to the caller.
 
-The log consists of segment files. DiskTrouble reports that the disk has lost data or cannot be written, with a remedy
-for the operator. Each file has its own key, which is stored in its header, wrapped (encrypted) by the root key.
+DiskTrouble has a remedy for the operator.
 """
 
 from __future__ import annotations

@@ -4,10 +4,7 @@ The log is truncated only from the first entry that conflicts, and never at or b
 advances only over entries that the same message proves to match. Unmodified pysyncobj follows neither rule, and loses
 acknowledged writes.
 
-An entry is (data, index, term), and the first byte of its data is its kind. The log's base is the index before its
-first entry; a snapshot covers everything up to it. A window is the number of entries that a leader sends without
-waiting for an acknowledgement. A response repeats the message's "seq", its sequence number, and reports the room (free
-space for writes) on this volume.
+A snapshot covers everything up to the log's base. A response reports the room on this volume.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Define what the Raft core needs from its environment: a state machine, snapshots, timing and file keys.
 
 The driver of the core supplies them. The driver is either the store node (node.py) or the simulator.
-
-To wrap a file's key is to encrypt it with the root key.
 """
 
 from __future__ import annotations

@@ -7,8 +7,7 @@ operation is held until then (state.py:Outbox).
 The base is a placeholder for the entry before the first one held: index 0 on a new disk, and later the last compacted
 entry. It is at position 0 of `Log.entries`, so that list is never empty.
 
-An entry is the tuple (data, index, term), so `entry[0]` is its data, `entry[1]` its index and `entry[2]` its term. The
-commit hint is a commit index that is stored on disk, so that a restarted member can apply entries without a leader.
+An entry is the tuple (data, index, term), so `entry[0]` is its data, `entry[1]` its index and `entry[2]` its term.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ A member stops if it receives data of a level that it does not support. The leve
 member has supported the next one for some hours; until then, any member can be rolled back. A store without data has
 nothing to roll back to, and starts at the highest level that all members support. This module does no I/O.
 
-A greeting is the first message on a connection; its field "reads" has the highest level that the sender supports.
+The field "reads" of a greeting has the highest level that the sender supports.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ A member ID consists of the pod name and the identity of its disk ("safe-0.4f1c.
 member, and cannot vote again under the old ID. A configuration takes effect as soon as it is appended (Ongaro's thesis,
 4.1), also after a restart, and is undone if its entry is truncated.
 
-A learner receives the log but does not vote. The `configured` names are the pod names in SAFE_PEERS. The first byte of
-a log entry is its kind.
+The `configured` names are the pod names in SAFE_PEERS.
 """
 
 from __future__ import annotations

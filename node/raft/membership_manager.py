@@ -5,8 +5,7 @@ starts as a learner, and becomes a voter once it has caught up. A voter is remov
 commit the removal. A scale-down removes the highest ordinals first. The leader goes last: it hands over, and its
 successor removes it.
 
-A learner receives the log but does not vote. A member ID is a pod's name followed by the identity of its disk, and
-`name_of` returns the pod's name. A disk is new if it has never been a member.
+A disk is new if it has never been a member.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ stepper.py runs the core in steps. After an exception, no further step runs: `fa
 process.
 
 A token is the handle of a request: a future for a local caller, or (member, request number) for a request that a peer
-forwarded. An announcement is state that nodes exchange outside the log; its message type is "word". The state machine
-erases data when a secret is purged or a key is retired.
+forwarded. The message type of an announcement is "word". The state machine erases data when a secret is purged or a key
+is retired.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
 """Manage this node's peers: which to dial and accept, when to form a cluster, and when to change its members.
 
-An announcement is state that nodes exchange outside the log.
-
 A disk is new if it has never joined under its ID. At the first start, blank disks form a cluster by writing the list of
 voters as log entry 1. In a greeting, "level" is the level in use, "reads" is the highest one that the node supports,
 and "release" is the first release that can read the level in use.

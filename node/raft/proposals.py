@@ -1,10 +1,7 @@
 """Queue proposed commands, admit them to the log if the volumes have room, and apply them once committed.
 
-A token is the driver's handle for a proposal, and receives its outcome. Room is the number of bytes that ordinary
-writes may still use on a volume (room.py).
-
-The first byte of an entry is its kind, and the rest of a REGULAR entry is a command for the state machine. The outcome
-LOST means that the command may or may not be applied. REFUSED and OVERLOADED mean that nothing changed.
+A REGULAR entry holds a command for the state machine. The outcome LOST means that the command may or may not be
+applied. REFUSED and OVERLOADED mean that nothing changed.
 """
 
 from __future__ import annotations

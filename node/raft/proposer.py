@@ -4,8 +4,7 @@ A follower forwards requests to the leader. The caller gets an answer by its dea
 request is queued for an absent leader, or waits for an election that cannot succeed.
 
 The outcome of a request is APPLIED or READ if it succeeded. REFUSED and OVERLOADED mean that nothing changed, and LOST
-means that the result is unknown. `Retry` is the error that tells a client to try again; `unsure()` marks it to say that
-the change may have been made.
+means that the result is unknown.
 """
 
 from __future__ import annotations

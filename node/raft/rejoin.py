@@ -5,8 +5,7 @@ has this member sends it heartbeats, and the node requests a read index from it.
 majority has confirmed its leadership, and a leader has every acknowledged write. This works with leaders of all
 releases.
 
-A read index is the leader's answer to a request for a linearizable read. To set files aside is to rename them as
-damaged, so that the node starts with a blank disk, which belongs to no store.
+A read index is the leader's answer to a request for a linearizable read.
 """
 
 from __future__ import annotations

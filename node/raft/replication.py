@@ -3,11 +3,8 @@
 Only an entry of the leader's own term is committed by counting replicas (Raft 5.3, 5.4.2 and figure 8), and the leader
 counts only its durable entries. The bytes in flight to each peer are bounded.
 
-Each call to `replicate` is a round with a sequence number, `seq`, which responses repeat. To rewind is to resend from
-an earlier index. A response to a message from before the last rewind causes no further rewind.
-
-A peer's window is the limit on the entries that it has been sent but has not acknowledged. An entry is (data, index,
-term). Room is the free space that writes may use on a peer's volume.
+Each call to `replicate` is a round. To rewind is to resend from an earlier index. A response to a message from before
+the last rewind causes no further rewind.
 """
 
 from __future__ import annotations

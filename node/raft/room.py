@@ -5,8 +5,6 @@ has no content, and occupies that space so that nothing else on the volume can t
 files that were set aside count toward the reserve. When space runs out, the older snapshot is deleted first, then the
 reserve shrinks, and the files that were set aside go last.
 
-Room is the space that ordinary writes may use without touching the reserve.
-
 The log's segment files end in ".seg", snapshots in ".rss", and files that are still being written in ".part".
 """
 

@@ -1,7 +1,6 @@
 """Re-read a running node's files a little at a time, to find damage while the data is still in memory.
 
-This is called scrubbing. A segment is one file of the log: a header, then records, then preallocated zeros. A
-`RecordExtent` has the offsets at which a segment's records begin and end, and their checksum.
+A segment has a header, then records, then preallocated zeros.
 """
 
 from __future__ import annotations

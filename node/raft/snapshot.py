@@ -8,9 +8,7 @@ chunks by a worker thread, and never held in memory as one blob.
     file   = magic (8) | header length (2) | key header | record*
     record = length (4) | AES-256-GCM ciphertext, numbered from 0: meta, chunk*, end
 
-Each file has its own key, which is stored in the key header, wrapped (encrypted) by the root key. The last byte of the
-magic is the format number. The WAL is the Raft log on disk. The scrub re-reads the files of a running node to find
-damage.
+The last byte of the magic is the format number.
 """
 
 from __future__ import annotations

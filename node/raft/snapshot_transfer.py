@@ -4,8 +4,7 @@ The encrypted file is sent as it is stored on the leader's disk, in pieces. Its 
 identifies it, so an interrupted transfer resumes at the acknowledged offset and never mixes two files. **A transfer is
 acknowledged as done only after the file is verified, fsynced and loaded.** A member never returns to an older state.
 
-`seq` is the sequence number of the leader's current round of messages. To install a snapshot is to verify the received
-file and load it.
+To install a snapshot is to verify the received file and load it.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
 """Hold the state that all parts of the Raft core share, and the messages that wait for the disk.
 
-Role, term, vote and indexes are inherited from pysyncobj (pinned.py). An LSN is the sequence number of a disk operation
-(log.py). A token is the driver's handle for a request; the core returns it with the outcome. Room is the number of
-bytes that ordinary writes may still use on a volume (room.py).
-
-`log.hard_lsn` is the LSN of the operation that stores the current term and vote. A segment is one file of the log on
-disk.
+Role, term, vote and indexes are inherited from pysyncobj (pinned.py).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Drive the Raft core on asyncio: decide when a step runs, and carry out its I/O.
 
-A step is one pass of the loop in node/raft/__init__.py, implemented by `_step` and `_write_and_apply`. Only the event
-loop's thread uses the core. Operations that arrive while a batch is being written form the next batch.
+`_step` and `_write_and_apply` implement a step. Only the event loop's thread uses the core. Operations that arrive
+while a batch is being written form the next batch.
 """
 
 from __future__ import annotations

@@ -1,13 +1,9 @@
 """Maintain a running node's volume, about once a second, with the blocking work in threads.
 
-Upkeep measures free space and refills the reserve (room.py), and scrubs the files: it re-reads a part of them to find
-damage (scrub.py). It has damaged files rewritten. It also deletes the damaged files that were set aside at startup,
-once the node is a voter again.
+Upkeep measures free space, refills the reserve, and scrubs a part of the files. It has damaged files rewritten. It also
+deletes the damaged files that were set aside at startup, once the node is a voter again.
 
-The reserve is a file that holds free space for the log and the next snapshot. Room is the space that ordinary writes
-may use without it. Files are set aside by renaming them. An erasure round takes a snapshot and deletes the older files,
-which removes purged data and frees space; an erasure is pending until then. The WAL is the log on disk, and consists of
-segment files. Its end mark is a small file that records how far it is durable.
+An erasure is pending until an erasure round has deleted the older files.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Writing to a deleted file succeeds, so `check_files` must be called regularly. A
 the core passes the entire log to `rewrite`. The same applies to a damaged segment (`mark_damaged`), except that the old
 files are kept until the new one is complete.
 
-wal_writer.py appends to the log, and explains segments, sealing and DiskTrouble.
+wal_writer.py appends to the log, and explains sealing.
 """
 
 from __future__ import annotations

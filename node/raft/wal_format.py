@@ -13,9 +13,7 @@ begins with a START operation, which repeats the node's durable state and the ta
 authentication tag of its last record. Segments therefore cannot be dropped or swapped either. The loss of whole records
 at the end of the last segment cannot be seen in the file; end_mark.py detects that.
 
-The WAL (write-ahead log) is the Raft log on disk, and a segment is one of its files. The key header has the file's key,
-wrapped (encrypted) by the root key. An operation is a tuple that starts with its kind. The commit hint is the commit
-index that is stored for a restart.
+An operation is a tuple that starts with its kind.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 Each segment starts with the tail of the previous one: the authentication tag of its last record (wal_format.py). The
 end mark records how far the log was durable (end_mark.py).
 
-A segment is one file of the log, and holds records, each with a batch of operations. Its first operation is a START,
-which has the member ID, the durable state and that tail. Preallocated zeros may follow the last record.
+A segment holds records, each with a batch of operations. Its first operation is a START, which has the member ID, the
+durable state and that tail.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ A full disk is not fatal: space is freed (room.py) and the write is retried. If 
 the write blocks. The core then sees a stalled disk, and gives up its leadership.
 
 To seal a batch is to encrypt it as a record. Each segment begins with a START operation, which repeats the durable
-state. DiskTrouble reports that the disk has lost data or cannot be written, with a remedy for the operator.
+state.
 """
 
 from __future__ import annotations

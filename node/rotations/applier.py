@@ -1,7 +1,6 @@
 """Decides whether a secret's applier has confirmed a version, and whether applications must wait for that. Pure.
 
-The applier confirms a version when all its pods have passed their `verify` check with it. `record.applying` has the
-last version that was `confirmed`, and the last that was `released` to the applications.
+The applier confirms a version when all its pods have passed their `verify` check with it.
 
 `verify` should itself apply the values, because a pod that has missed a version is verified, but not notified.
 """

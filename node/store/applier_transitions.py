@@ -1,10 +1,5 @@
 """Starts and ends the wait for an applier (applier.py), from storage level APPLICATIONS.
 
-Applications keep the "released" version until the applier has confirmed a newer one. `Record.applying` is the state of
-that wait, or None. `Record.trying` is the running canary, or None. It has the number (`before`) and the attributes of
-the version that pods outside the canary keep. From level EVIDENCE, `Record.kept` and `Record.kept_trial` have the same
-for the wait.
-
 docs/internals/delivery.md#invariants lists what these transitions must preserve.
 
 A waiting version that is replaced is marked superseded. If no version was ever released, an undo would have nothing to

@@ -2,8 +2,6 @@
 
 Pods are admitted in three waves: one pod, then a quarter, then all. An admitted pod stays admitted, because a pod never
 goes back to a lower version. canary_transitions.py changes this state, and node/canaries/ decides when.
-
-The new version is "on trial". Pods that are not admitted keep the "settled" version, which came before it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Collects the names that have changed since they were last drained, so that the hub handles each once per burst.
 
 This is not part of the replicated state. It is lost at a restart, after which every name counts as changed anyway.
-
-The hub is the part of a node that delivers secrets to pods. To drain the changes is to remove and return them.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 A command that breaks a limit cannot be encoded, so the log holds no command that every node would refuse. Checks that
 depend on stored data are in transitions.py.
-
-A field that is marked `since(LEVEL)` exists from that storage level (levels.py).
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 No state in between is ever visible, so the value reaches neither the applier nor the pods of a canary that was running.
 Below level APPLICATIONS the leader undoes it instead (node/certificates/trials.py).
-
-`Record.trying` is the running canary, or None. To undo it is to write another version with the earlier content. The
-mark DELETED identifies the version that a secret had when it was deleted, and UNDONE one whose canary was undone.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Decides what the commands about data keys do; see transitions.py. A retired key is stored as a short placeholder.
 
-A data key encrypts the values of secrets. It is numbered by its generation, and stored wrapped (encrypted) by the root
-key. The placeholder of a retired key has RETIRED_KEY_BYTES bytes. To seal a value is to encrypt it, and a write ID
-identifies one ciphertext. The results carry a generation or a count in place of a secret's version.
+To seal a value is to encrypt it, and a write ID identifies one ciphertext. The results carry a generation or a count in
+place of a secret's version.
 """
 
 from __future__ import annotations

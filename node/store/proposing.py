@@ -1,8 +1,4 @@
-"""Checks and adjusts a command against the node's local state before it is proposed. Nothing here is replicated.
-
-`Record.trying` is the running canary, or None, and has the attributes of the settled version. MARKS and CHANGE_RULES
-are storage levels, which are versions of the stored format and of the rules (levels.py).
-"""
+"""Checks and adjusts a command against the node's local state before it is proposed. Nothing here is replicated."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Builds the record that a put leaves; see transitions.py.
-
-During a canary, the newest version is "on trial", and pods outside the canary keep the "settled" version.
-
-`Record.trying` is the running canary, or None. A mark records how a version reached the pods, or how it ended. NONE
-stands for a secret without attributes, and for a put that clears all of them. `level` is the store's storage level;
-below MARKS and CHANGE_RULES, the rules of older releases apply.
-"""
+"""Builds the record that a put leaves; see transitions.py."""
 
 from __future__ import annotations
 

@@ -2,8 +2,8 @@
 
 A limit is set for a "scope": one namespace, the default for all namespaces, or the default of the installation.
 
-The resources are the number of secrets and their bytes, in the order of the fields of `Usage`. The "weight" of a record
-or version is the number of bytes that it counts. OWN is the namespace of the store's own secrets.
+The resources are the number of secrets and their bytes, in the order of the fields of `Usage`. OWN is the namespace of
+the store's own secrets.
 """
 
 from __future__ import annotations

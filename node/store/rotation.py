@@ -13,7 +13,7 @@ A rollback or an undo can bring back a row with two values. Its step is CLEANUP,
 Each row accepts the values that its neighbors sign with. node/generated/ builds the versions, and node/rotations/
 decides when.
 
-A secret's period is the interval between scheduled rotations. `t` is the time of a command, in milliseconds.
+A secret's period is the interval between scheduled rotations.
 
 The schedule waits one period after a value first gets one, after a patch sets the value, and if a rotation became due
 while the secret was deleted or on trial. A rollback brings back the older version's rotation settings if its fields

@@ -1,9 +1,6 @@
 """Keeps a secret's rotation settings, step and schedule in line with its fields, from level CHANGE_RULES.
 
-`attributes.patterns` has the generated fields, and the period is the interval between scheduled rotations. With an
-overlap, each generated field has two companions, `.previous` and `.next`, whose values are also accepted. The step
-CLEANUP removes those other values when the overlap ends. A recipe holds the rotation settings of an older version.
-`Record.trying` is the running canary, or None. `t` is the time of the command, in milliseconds.
+rotation.py describes the steps and the period.
 """
 
 from __future__ import annotations

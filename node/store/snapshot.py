@@ -11,8 +11,7 @@ level, the release and the columns. A missing column takes the default of Record
 A snapshot comes from a disk or from a peer of another release. Anything incomplete or malformed in it is Fatal, because
 a state that is wrong on one node would stay wrong.
 
-A column is a stored field, with each attribute of a secret as a column of its own. A tombstone is the last version
-number of a purged secret, and the floor is the highest version of any tombstone that was dropped.
+columns.py defines the columns.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Holds the replicated state: records, tombstones, data keys, the results of recent requests, and totals for limits.
 
-A snapshot holds exactly this state, so a loaded state can be swapped in as one object. A "tombstone" is the last
-version number of a purged secret. A "weight" is the number of bytes that count against the store's limit.
+A snapshot holds exactly this state, so a loaded state can be swapped in as one object.
 """
 
 from __future__ import annotations

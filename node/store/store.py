@@ -3,8 +3,7 @@
 It therefore uses no I/O, clock or randomness. Any error that a caller can cause becomes a result. Any other error is
 raised, and stops the node.
 
-A tombstone is the last version number of a purged secret. Data keys encrypt the values, are numbered by generation, and
-are stored wrapped (encrypted) by the root key. A reseal encrypts values again with another data key.
+A reseal encrypts values again with another data key.
 
 Nothing may depend on the interpreter either, such as its Unicode tables. Expiry is evaluated at delivery, and not here.
 Only a put, a rollback and an undo create a version. An unknown command or key in the log stops the node, which would

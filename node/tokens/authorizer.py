@@ -4,9 +4,8 @@ Permissions come from Kubernetes RBAC: this module has no policy of its own. A s
 for the admin audience, because every pod has a token for the API server. No caller is admitted on an answer that is too
 old, and unknown callers cannot use up the reviews that known users need.
 
-A right is a permission for one verb on one resource. A team is the group that shares a rate limit: one user, or all
-service accounts of a namespace. A token with REQUEST_PREFIX stands for a client certificate. Its owner has created a
-CertificateSigningRequest that is named after the token's hash, and the token authenticates as that creator.
+A token with REQUEST_PREFIX stands for a client certificate. Its owner has created a CertificateSigningRequest that is
+named after the token's hash, and the token authenticates as that creator.
 """
 
 from __future__ import annotations

@@ -18,11 +18,6 @@ completed system call does. Two things differ from the kubelet:
 
 The methods that write are generators. Each bare `yield` follows a change to the file system, and marks a point at which
 tests simulate a crash.
-
-Other terms:
-
-- A *swap* is the rename that makes a generation current. The *manifest* lists a generation's files and versions.
-- A set is *complete* once it has every secret that the pod requires. The application starts only then.
 """
 
 from __future__ import annotations

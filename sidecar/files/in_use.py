@@ -11,7 +11,6 @@ not delay a rotation.
 
 Other terms:
 
-- The *first set* is complete once the pod has every secret that it requires.
 - `Manifest.started` has the version at startup of each secret that has changed since, or 0 if the secret was absent. It
   is None if those versions are unknown.
 - A *former* secret has its value from a store that has since been recreated or restored, so its version cannot be

@@ -4,16 +4,10 @@ A change is first staged, then committed by a SYNC, and finally written. Two rul
 secret's floor (the highest version seen) is never accepted, and a secret is removed only by a committed SYNC.
 
 If the store is recreated or restored, its identity changes and versions start again. Values from the earlier store are
-called former. A foreign secret is one from another namespace that the pod does not name.
+called former.
 
-The node sends these messages on a *stream*, which is one connection to it:
-
-- WELCOME answers the sidecar's HELLO, which lists the versions that the pod has.
-- SECRET and GONE each carry one change, which is *staged*.
-- SYNC *commits* the staged changes at an *index* of the store's log. A *full* SYNC also says that the pod should have
-  only the secrets that were named on this stream.
-
-The *first set* is complete once the files have every secret that the pod requests. The application starts only then.
+SECRET and GONE each carry one change. A *full* SYNC also says that the pod should have only the secrets that were named
+on this stream. HELLO lists the versions that the pod has.
 """
 
 from __future__ import annotations

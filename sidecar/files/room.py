@@ -1,8 +1,6 @@
 """Measures how much the pod's volume can hold. The store node uses this to decide which foreign secrets it sends.
 
 Anyone can grant a foreign secret to this pod, so it must never keep the pod's own secrets from working.
-
-During a *swap*, the old and the new set of files both exist.
 """
 
 import contextlib

@@ -3,8 +3,7 @@
 A write can take seconds (a template) or fail for hours (a full volume), and streams come and go in the meantime. A
 revoked value must not wait for that, so a partial update, which has only the removals, replaces the write in progress.
 
-A change is *committed* when the node ends a batch of changes with a SYNC message. A *full* update has all committed
-changes. A rendered file is *dropped* if it is absent from the volume. Times are monotonic seconds.
+A *full* update has all committed changes. A rendered file is *dropped* if it is absent from the volume.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 No link is followed, no file is overwritten, and no other user can read a file before it is complete. Functions raise
 OSError unless they say otherwise.
-
-The link `..data` points to the current generation. The *plain view* is an optional second directory with the same
-layout.
 """
 
 from __future__ import annotations

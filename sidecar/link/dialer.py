@@ -4,7 +4,7 @@ An address may drop all packets, and waiting for it would take longer than a fai
 cluster accepts TCP within milliseconds, so the next address is dialed after a tenth of a second. A node that has
 accepted TCP is merely busy, as all are after one of them fails, so it gets at least a second for TLS.
 
-A *route* is one IP address of one store node. A *head start* is the time that a dial gets before the next one begins.
+A *head start* is the time that a dial gets before the next one begins.
 """
 
 from __future__ import annotations

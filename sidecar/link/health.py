@@ -1,8 +1,4 @@
-"""Tracks whether the connected store node is alive, whether it is stale, and when to try another. Pure.
-
-A stale node has no quorum or is lagging. A candidate is another node that the sidecar greets while it keeps its stream.
-Times are monotonic seconds, and `jitter` is a random number from 0 to 1. This module does no I/O.
-"""
+"""Tracks whether the connected store node is alive, whether it is stale, and when to try another. Pure."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Decides which addresses to dial, in which order, and when. Pure.
 
 The aims are to spread sidecars over all store nodes, to leave a failed node at once, and to limit the dial rate when
-all nodes are down. Times are monotonic seconds, and `jitter` is a random number from 0 to 1.
+all nodes are down.
 
 A *refusal* is a node's answer that it does not accept this sidecar. An *init run* is a sidecar in an init container,
 which exits instead of retrying forever.

@@ -2,11 +2,10 @@
 
 A burst of changes causes one notification, and unchanged files cause none. There is one attempt at a time, of either
 kind, and a change during an attempt restarts the sequence. If that keeps happening, an interim check gives a result for
-an earlier change. This module does no I/O, and times are monotonic seconds.
+an earlier change.
 
 An *attempt* is one notification or one health check. The pod *confirms* an index when the attempts for its files have a
-result. It sends that index to the store node in a *report*, because rotations wait for it. A notify rule's `debounce`
-is the time to wait for further changes, and its `spread` is the longest random delay that is added.
+result. It sends that index to the store node in a *report*, because rotations wait for it.
 """
 
 from __future__ import annotations

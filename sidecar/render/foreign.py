@@ -1,7 +1,7 @@
 """Chooses which foreign secrets go into a rendered file that contains all of a pod's secrets.
 
-A foreign secret is from another namespace, and the pod does not name it. Anyone can grant one to the pod, so it must
-never make a file fail: the file includes those that it can hold, and omits the rest.
+Anyone can grant such a secret to the pod, so it must never make a file fail: the file includes those that it can hold,
+and omits the rest.
 """
 
 from __future__ import annotations

@@ -11,9 +11,8 @@ A quoting mistake causes an outage, so the tests check the output with real pars
 not UTF-8 requires `base64` (which applies to the whole file), and duplicate keys and missing secrets are errors. A
 RenderError never contains a secret value.
 
-A *rule* describes one file: its path, its format, and the secrets that it lists. A rule that lists none uses all
-secrets of the pod. For `environ`, `rule.variables` has the items of SAFE_ENV: `SECRET`, `SECRET:*` for all fields under
-their own names, or `SECRET:FIELD as NAME`.
+For `environ`, `rule.variables` has the items of SAFE_ENV: `SECRET`, `SECRET:*` for all fields under their own names, or
+`SECRET:FIELD as NAME`.
 """
 
 from __future__ import annotations

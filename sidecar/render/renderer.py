@@ -9,9 +9,8 @@ contain a removed secret or field, it is dropped instead, until it can be render
 a container must not start with outdated ones. An optional file that does not exist yet only causes a warning. A foreign
 secret (see foreign.py) never makes a file fail.
 
-A *manifest* lists the files of a generation. A *rule* describes one rendered file, and uses all of the pod's secrets if
-it lists none. If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The optional
-*plain view*, a second directory, still shows them.
+If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The plain view still shows
+them.
 """
 
 from __future__ import annotations

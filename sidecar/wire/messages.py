@@ -3,7 +3,7 @@
 Each received message is validated once, so other code can trust its types, names and sizes. Field names are keys on the
 wire, and cannot be renamed.
 
-The *client* is a sidecar, and a *stream* is its connection to a store node.
+The *client* is a sidecar.
 """
 
 # No `from __future__ import annotations` here: the codec reads the annotations at run time.

@@ -1,8 +1,5 @@
 """Calculate delivery lag for each phase of a run, and verify it against the promised limits. Pure.
 
-The writes of each secret are numbered from 1. An Ack is a write that the store acknowledged. A sighting is a write's
-number and the time when a pod's files first had it. The steady phase is the one before the first fault.
-
 The lag of a write ends when a pod has that write or a newer one, because nobody needs a value that was replaced.
 """
 

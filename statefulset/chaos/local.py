@@ -1,8 +1,6 @@
 """Run `safe chaos` locally: kill or partition the nodes of a private development cluster according to the plan.
 
-Writer threads keep updating secrets, and one reader process keeps checking the files of all simulated pods. The plan is
-a list of kills; each names the nodes that fail together, and the time. Lag is the time from the acknowledgement of a
-write until it is in a pod's files.
+Writer threads keep updating secrets, and one reader process keeps checking the files of all simulated pods.
 """
 
 from __future__ import annotations

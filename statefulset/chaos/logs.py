@@ -1,8 +1,6 @@
 """Parse the JSON lines that reader.py and writer.py print. Pure.
 
-The writer numbers the writes of each secret from 1. The reader reports sightings: a write's number, and the time when a
-pod's files first had it. A violation is a file that is missing, incomplete, mixed with another write, or older than
-before.
+A violation is a file that is missing, incomplete, mixed with another write, or older than before.
 
 A log is read repeatedly from its start while the run continues, so its last line may be incomplete.
 """

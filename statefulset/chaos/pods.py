@@ -1,9 +1,9 @@
 """Run `safe chaos pods`: delete store pods according to the plan, while pods in a temporary namespace write and read.
 
 The run's own pods are one writer, which keeps updating secrets, and several readers, which check their files. Both
-report through their logs. The workspace names their namespace and pods. The record collects what the run observes, and
-any entry in its `problems` fails the run. until(check, seconds) repeats `check` until it returns "", and returns its
-last result, which describes what is still missing. It also retries while the API server is unavailable.
+report through their logs. The record collects what the run observes, and any entry in its `problems` fails the run.
+until(check, seconds) repeats `check` until it returns "", and returns its last result, which describes what is still
+missing. It also retries while the API server is unavailable.
 
 Each deletion names the pod's UID, so that a retried request cannot delete its replacement. Recorded times use the
 writer's clock.

@@ -1,8 +1,5 @@
 """Format a chaos report as text, or as one HTML file with a chart of faults, lag and errors.
 
-A RunRecord is what a run observed, and a Report is the verdict on it, in which `wrong` lists the violations. A phase
-lasts from one fault to the next. Lag is the time from the acknowledgement of a write until it is in a pod's files.
-
 The HTML loads nothing and has no script. Horizontal positions are percentages, so that the chart fits a phone without
 shrinking its text.
 """

@@ -1,9 +1,5 @@
 """Decide whether a chaos run passed, and calculate its figures. Pure.
 
-A phase lasts from one kill to the next; the steady phase comes before the first. An Ack is a write that the store
-acknowledged, and its lag is the time from then until it is in a pod's files. A sweep, or scan, is one pass of the
-reader through all files.
-
 A run with too few writes, reads or kills does not pass.
 """
 

@@ -2,8 +2,6 @@
 
 Consoles export the newest line first, and lines with the same timestamp in any order. Lines from JSON records and CSV
 cells are therefore sorted by their sequence numbers. Lines of a text log must be in order, or exactly reversed.
-
-A *link* is the parsed form of one audit line. A *chain* is the lines of one run of a node, numbered from 0 by `seq`.
 """
 
 from __future__ import annotations

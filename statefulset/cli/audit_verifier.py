@@ -1,7 +1,7 @@
 """Verifies one audit log, in any form that the log reader accepts, and explains why it cannot be verified.
 
-A *chain* is the audit lines of one run of a node, and a *link* is what is needed to verify one line. Hashes cover a
-line's exact text, so a line cannot be verified if a log collector has kept only its parsed fields.
+audit_chain.py defines chains and links. Hashes cover a line's exact text, so a line cannot be verified if a log
+collector has kept only its parsed fields.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Explains failed attempts to reach the store, and builds the error for a call that no server completed.
 
-A `Failure` is one failed attempt. Its kind is `unreachable` without a connection, `lost` if the connection broke or
-timed out, `untrusted` for a rejected certificate, `answered` for a retryable error status, and `untimely` if the token
-is not valid by that node's clock. A `Stop` has each server's last failure, and is `unsure` if a change may have been
-applied.
+retries.py defines the kinds of `Failure`. A `Stop` has each server's last one, and is `unsure` if a change may have
+been applied.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Asks the API server which pods exist, for census.py. A request that fails leaves its result unknown.
 
 Single objects are fetched as lists too, because safe-control may list pods and Nodes but not get them.
-
-A pod's `machine` is its Kubernetes node, and it is `abandoned` if its status shows that this node is NotReady. `HIDDEN`
-replaces the namespace of a pod that the caller may not see.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Checks patterns against the level of the store before they are sent, because a 0.3.0 node would misread them.
 
-A *pattern* describes the random values of a generated field. Below the level `CHANGE_RULES`, the store may still have a
-0.3.0 node.
+Below the level `CHANGE_RULES`, the store may still have a 0.3.0 node.
 """
 
 from __future__ import annotations

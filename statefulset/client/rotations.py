@@ -2,7 +2,7 @@
 
 A rotation with *overlap* has two steps. In `next`, pods receive the new value beside the current one. In `previous`,
 the new value is current, and the old one is kept for a time. A rotation without overlap may have the step `canary`, in
-which a few pods test the value. A sidecar's `pinned` secrets are those that its application reads only at startup.
+which a few pods test the value.
 """
 
 from __future__ import annotations

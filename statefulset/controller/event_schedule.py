@@ -4,7 +4,7 @@ Writes are rate-limited, so that many pods with one problem do not flood the API
 its last write (the API server's --event-ttl), so a lasting trouble is written again periodically, as the same Event
 with a higher count.
 
-A *trouble* is one problem of one object, usually a pod. A *pass* is one run of the periodic check that finds troubles.
+A *pass* is one run of the periodic check that finds troubles.
 """
 
 from __future__ import annotations

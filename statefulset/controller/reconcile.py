@@ -3,12 +3,10 @@
 Decisions depend only on the current state, so a restart, a lost watch event or a second replica changes nothing. The
 controller never sees a value: the manifest holds sealed ones, which only store nodes can decrypt.
 
-A version is *on trial* from the start of its canary until it passes. The store *marks* a version in its history if it
-did not pass, or if no pod tried it.
+The store *marks* a version in its history if it did not pass, or if no pod tried it.
 
-A *canary* gives a new version to some pods first, and is *undone* if they fail with it. To *put* is to write a new
-version to the store. `resource` is the SafeSecret, and `stored` is its secret in the store, or None if there is none. A
-secret's *attributes* are its settings, such as the rotation schedule: UNSET keeps one, and None clears it.
+`resource` is the SafeSecret, and `stored` is its secret in the store, or None if there is none. UNSET keeps an
+attribute, and None clears it.
 
 https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/ (status, finalizers)
 """

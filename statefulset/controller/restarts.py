@@ -12,16 +12,14 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 - An undone canary. Pods that started with its version are replaced at once.
 - An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
-A foreign secret, which is from another namespace and not named by the pod, skips no pause (restart_foreign.py).
+A foreign secret skips no pause (restart_foreign.py).
 
 Pods without a connection report nothing, and are left to restart_cut_off.py.
 
 Whatever prevents a restart (restart_plan.py) is logged, and recorded as an Event on the pods.
 
-A *receipt* is what a pod's sidecar last reported. A *canary* puts a new version *on trial* in some pods, and is
-*undone* if they fail with it; a pod that started with such a version is *rejected*. A `workload` is a kind and a name,
-its `document` is its API object, and a `moment` is a value of the restart annotation. A version is *paced* if its
-change continues only when the pods have it, and it may then skip the pause between restarts once.
+A pod that started with the version of an undone canary is *rejected*. A `workload` is a kind and a name, its `document`
+is its API object, and a `moment` is a value of the restart annotation. restart_pauses.py defines *paced* versions.
 """
 
 from __future__ import annotations

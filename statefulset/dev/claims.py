@@ -1,7 +1,5 @@
 """Find a tmpfs, and lock a private directory in it for one run.
 
-A claim is such a directory together with the lock on it.
-
 Secret values may be written only to memory. A user can run one `safe dev` at a time, and each run removes its own files
 and those that a killed run left behind.
 """

@@ -1,8 +1,7 @@
 """A cluster of real processes on loopback: store nodes, a token issuer and sidecars.
 
 The issuer stands in for the Kubernetes API server: it signs and reviews tokens. The supervisor stands in for the
-kubelet: it starts, restarts and stops the processes. A workload is a simulated pod, which consists of a sidecar and its
-directory.
+kubelet: it starts, restarts and stops the processes.
 
 `safe dev`, its check, the process tests and the benchmarks all use it. It runs the same programs as a real cluster,
 with no more privileges than a pod has. It uses threads, so tests need no event loop.

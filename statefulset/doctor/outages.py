@@ -2,8 +2,6 @@
 
 Kubernetes marks a node NotReady about 50 s after its last heartbeat. Until then, there are two signs of an outage: its
 kubelet answers no port-forward while others do, and its Lease falls behind the others.
-
-A `machine` is the name of a Kubernetes node.
 """
 
 from __future__ import annotations

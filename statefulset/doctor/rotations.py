@@ -1,8 +1,4 @@
-"""Checks generated secrets: their patterns, values and settings, and whether their rotations make progress.
-
-The store generates such a secret's values from *patterns*, such as `[a-z]{32}`, and a *rotation* replaces them with new
-ones.
-"""
+"""Checks generated secrets: their patterns, values and settings, and whether their rotations make progress."""
 
 from __future__ import annotations
 

@@ -2,4 +2,8 @@
 
 An *exposure* is the fact that a *holder* (a pod, token or user) had a version of a secret. A *copy* is a backup or a
 replica, which holds every secret. A *gap* is something that the logs do not show, which may make the answer incomplete.
+
+The *question* has the filters of the query, and its *range* is the period from `since` to `until`. The *ledger*
+collects the exposures. A *collector* is a log shipper, such as Fluent Bit, and a *member* is one key of a JSON object,
+with its value. A *kept* version is one that the store still has in the secret's history, which lists the newest first.
 """

@@ -4,8 +4,7 @@ Each start of a store node writes its own *chain* of numbered lines. Lines may a
 so each *run* of consecutive numbers is stored in the temporary database; the numbers between runs are missing lines.
 Hashes are not checked here, because collectors reformat lines. `safe audit verify` checks them.
 
-The *question* has the filters of the query, and its *range* is the period from `since` to `until`. A *delivery* is a
-secret that a store node sent to a pod.
+A *delivery* is a secret that a store node sent to a pod.
 """
 
 from __future__ import annotations

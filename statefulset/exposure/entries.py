@@ -1,8 +1,7 @@
 """Decodes an audit line from a log: either its original text, or the JSON members that a collector parsed from it.
 
-A *collector* is a log shipper, such as Fluent Bit. A *member* is one key of a JSON object, with its value. A store node
-writes each line with `event` first and `mac` last. The `mac` links the line to the previous one in a hash *chain*, so
-it can be verified only with the line's exact text.
+A store node writes each line with `event` first and `mac` last. The `mac` links the line to the previous one in a hash
+*chain*, so it can be verified only with the line's exact text.
 """
 
 from __future__ import annotations

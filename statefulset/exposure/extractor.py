@@ -4,9 +4,8 @@ An audit line can follow a prefix, be a string in a JSON record or a CSV cell, h
 be split into pieces. These shapes nest, and are recognized by content, not by product. Where a record has both the
 original line and members parsed from it, the original is used, because a collector can overwrite members.
 
-A *collector* is a log shipper, and a *member* is one key of a JSON object, with its value. An *original* line is the
-exact text that a store node wrote, which ends with its `mac`. A *piece* is one part of a long line that a container
-runtime has split. A *remnant* is what is left of a damaged audit line.
+An *original* line is the exact text that a store node wrote, which ends with its `mac`. A *piece* is one part of a long
+line that a container runtime has split. A *remnant* is what is left of a damaged audit line.
 
 Some text *quotes a client*: it repeats what a caller sent, such as the reason for a change. A client could put a forged
 audit line there, so such text is never searched.

@@ -1,8 +1,4 @@
-"""Runs one exposure query: reads the log files, consults the store, and prints the answer.
-
-The *question* has the filters of the query. The *ledger* collects the exposures, and the *coverage* tracks which
-periods the logs cover.
-"""
+"""Runs one exposure query: reads the log files, consults the store, and prints the answer."""
 
 from __future__ import annotations
 

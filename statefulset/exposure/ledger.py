@@ -1,16 +1,14 @@
 """Records who had which version of a secret, from audit lines in any order and with any number of duplicates.
 
-A *holder* is a pod, token or user that had a value. Only lines that match the question are kept, in a temporary SQLite
-file, so memory grows with neither the logs nor the answer. The file contains only names and numbers, and has no
-directory entry.
+Only lines that match the question are kept, in a temporary SQLite file, so memory grows with neither the logs nor the
+answer. The file contains only names and numbers, and has no directory entry.
 
 A version counts unless the log shows that its holder gave it up before the queried range began. Only a pod can do that:
 by receiving a newer version that it does not pin, or by terminating. Users and tokens without a pod keep their values.
 
-The *question* has the filters of the query, and its *range* is the period from `since` to `until`. A pod *pins* a
-secret that its application reads only at startup. In a line, the `claimed_` fields are what a sidecar said about
-itself, which nobody has verified. `fields` names the fields that a request wrote or read, and `fields_set` those whose
-values it set, or that the caller supplied. sql.py describes the tables.
+In a line, the `claimed_` fields are what a sidecar said about itself, which nobody has verified. `fields` names the
+fields that a request wrote or read, and `fields_set` those whose values it set, or that the caller supplied. sql.py
+describes the tables.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 A new root key over existing data loses every secret, and two keys at the first start make two stores. So no key is
 created if there is evidence of an earlier one in any of three places: the Secret that holds the key, the ConfigMap that
 records its ID, or the pod's own volume.
-
-The *identity* consists of the root key, which encrypts the store's data, and the store's CAs.
 """
 
 from __future__ import annotations

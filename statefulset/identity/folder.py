@@ -1,8 +1,6 @@
 """Creates, validates and installs the files of an identity, in a directory that is held in memory.
 
 Only `safe-node` knows the format of these files, so it is run as a subprocess to create and validate them.
-
-The *identity* consists of the store's root key and CAs.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ It carries out the steps from decide.py until the identity is installed or the s
 pods run it concurrently. If the API server or the KMS stays unavailable, it exits, so that the kubelet restarts it and
 the pod's status shows the failure.
 
-The *identity* consists of the store's root key and CAs. It is kept in a Secret, which a key management service (KMS)
-may encrypt.
+The identity is kept in a Secret, which a key management service (KMS) may encrypt.
 """
 
 from __future__ import annotations

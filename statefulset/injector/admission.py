@@ -3,8 +3,7 @@
 Pods in the store's namespace and in the system namespaces are never changed: a store that waited for itself would never
 start.
 
-A pod may also have the annotations of HashiCorp Vault's agent injector, which are translated to raftsafe's. A
-namespace's *policies* are its LimitRanges and ResourceQuotas.
+A pod may also have the annotations of HashiCorp Vault's agent injector, which are translated to raftsafe's.
 
 https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/
 """

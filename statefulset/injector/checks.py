@@ -3,8 +3,7 @@
 A pod that can never start, or whose annotations contradict each other, is denied with the cause. Less serious problems
 are warnings.
 
-The sidecar's *mode* is native (a sidecar container), classic (an init container and a regular container), or init (only
-an init container, which fetches the files once). A pod's *targets* are the containers that get the files.
+patch.py describes the sidecar's modes. A pod's *targets* are the containers that get the files.
 """
 
 from __future__ import annotations

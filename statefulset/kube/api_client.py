@@ -1,8 +1,5 @@
 """The `kubernetes` package's ApiClient, configured from an Endpoint.
 
-An Endpoint (kube/endpoint.py) holds the API server's address, TLS settings and credentials. Its exchange() adds the
-credentials to a request, and handles redirects and Retry-After.
-
 The package's own loaders are not used: they differ from kubectl, and write a client's private key to a temporary file.
 Each difference from the package's defaults has a test in tests/unit/statefulset/kube/test_api_client.py.
 """

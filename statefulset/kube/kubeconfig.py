@@ -1,7 +1,6 @@
 """The kubeconfig loader: turns a context into an Endpoint the way client-go does.
 
-An Endpoint (kube/endpoint.py) is an API server's address, TLS settings and credentials. A Login is the credentials for
-one request: an Authorization header, a client certificate with its key, or both. A store node accepts only tokens.
+A Login has an Authorization header, a client certificate with its key, or both. A store node accepts only tokens.
 
 A combination of fields that kubectl rejects, but whose meaning is clear, gets a warning.
 tests/packaging/manifests/kubeconfig compares the result with kubectl's requests; add a case there for each new field.

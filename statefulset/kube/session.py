@@ -1,8 +1,5 @@
 """The few requests that `safe` makes to reach a store, without the `kubernetes` package, which is slow to import.
 
-The Endpoint holds the API server's address, TLS settings and credentials, and its exchange() handles retries and
-redirects. A Link is one HTTP connection.
-
 Several threads may use a Session at once; each request has a connection to itself. No error quotes a response body.
 """
 

@@ -3,9 +3,8 @@
 In a preview, the store's dry run gives the result for each secret. Which fields and grants differ is determined here,
 with the user's permissions: only a user who may read a value can see whether it is the same.
 
-A *batch* is the secrets of one atomic request. A *blank* field has no value in its file, as when a template variable
-was not set. The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result
-`updated` means a new version, and `changed` means that only grants or attributes changed.
+The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result `updated`
+means a new version, and `changed` means that only grants or attributes changed.
 """
 
 from __future__ import annotations

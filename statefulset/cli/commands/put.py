@@ -1,8 +1,6 @@
 """`safe put` and `safe patch`: write one secret, or some of its fields.
 
-A rotation with *overlap* also delivers the next and the previous value, as the fields FIELD.next and FIELD.previous. A
-*pattern* describes the random values of a generated field. `change` is the attributes that the options set or clear,
-such as the validity window and the rotation settings.
+`change` is the attributes that the options set or clear, such as the validity window and the rotation settings.
 """
 
 from __future__ import annotations

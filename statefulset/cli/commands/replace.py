@@ -2,9 +2,7 @@
 
 It takes the same steps as safe-control, which continues them if this command ends early.
 
-A *member* is a store node, with its pod and its PersistentVolumeClaim (`claim`); its `machine` is its Kubernetes node.
-`Facts` are a snapshot of the members and of the `record`, the saved progress of replacements. `manually` computes the
-next step from them as a `Decision`, and the `Replacer` reads the facts and carries out the steps.
+statefulset/controller/replacement has those steps, and their terms.
 """
 
 from __future__ import annotations

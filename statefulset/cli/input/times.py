@@ -1,8 +1,6 @@
 """Parses times (a timestamp, a date, a duration such as 30d, or `never`), and the options for a secret's attributes.
 
 A time without a zone is refused: it would depend on where the command runs. A date is a whole day in UTC.
-
-`RECIPE` has the attributes that are rotation settings.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Reads the facts for a member's replacement, and carries out the decisions.
 
-Every request is idempotent, and the process may exit after any of them. A `machine` is a Kubernetes node, and the
-*record* is the state of the replacement, stored in a ConfigMap.
+Every request is idempotent, and the process may exit after any of them.
 
 The *survey* describes the cluster's Nodes and storage. A *write* is a log entry that is committed only to show that the
 store has a quorum; it allows deletions for a few seconds. *Steering labels* are set on the other members' pods, so that

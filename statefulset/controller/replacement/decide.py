@@ -5,11 +5,7 @@ follows from the current state, so any process can take the next one. Until the 
 checked again, and the replacement is dropped if one no longer holds. The old volume is released only after the other
 voters have committed a fresh write.
 
-In identifiers, `machine` is a Kubernetes node and `claim` is a PVC.
-
-A *member* is one of the store's pods, with its PVC. The *record* is the state that is stored between steps: the
-outages, the current replacement, and for each member a *note* that explains its state to operators. An *absence*
-describes the Kubernetes node that cannot run a member.
+The record has the outages, the current replacement, and for each member a *note* that explains its state to operators.
 """
 
 from __future__ import annotations

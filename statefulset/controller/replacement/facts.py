@@ -1,7 +1,5 @@
 """Defines the observed state on which replacement decides, and detects members whose Kubernetes node is down. Pure.
 
-In identifiers, `machine` is a Kubernetes node, `node` is a store node, and `claim` is a PVC.
-
 A Kubernetes node is *fenced* if it is known not to run its pods: its Node is deleted or has the out-of-service taint.
 """
 

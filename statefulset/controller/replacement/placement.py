@@ -1,8 +1,7 @@
 """Predicts whether a member's new pod can get a Kubernetes node without another member, and a volume there. Pure.
 
-Each `why_` method returns an explanation for operators, or "" if there is no obstacle. In identifiers, `machine` is a
-Kubernetes node and `claim` is a PVC or its template. A node is *free* if it has no other member and the scheduling
-constraints allow the pod on it.
+Each `why_` method returns an explanation for operators, or "" if there is no obstacle. A `claim` can also be a PVC's
+template. A node is *free* if it has no other member and the scheduling constraints allow the pod on it.
 
 https://kubernetes.io/docs/concepts/storage/storage-classes/#volume-binding-mode
 """

@@ -1,7 +1,6 @@
 """Runs safe-control's periodic replacement pass, and reports its results in the log and as Events on the StatefulSet.
 
-The *record* is the replacement's stored state, which has a *note* for operators about each member that is being
-replaced or waits for it.
+The record has a *note* for operators about each member that is being replaced or waits for it.
 """
 
 from __future__ import annotations

@@ -1,11 +1,9 @@
 """Decides whether a member may be replaced now. Pure.
 
 Each `why_` function returns an explanation for operators, or "" if there is no obstacle. That alone never allows a
-deletion, which needs a DeletionPermit. In identifiers, `machine` is a Kubernetes node and `claim` is a PVC.
+deletion, which needs a DeletionPermit.
 
-`facts.write` is a log entry that was committed only to show that the store has a quorum. A Kubernetes node is *fenced*
-if its Node is deleted or has the out-of-service taint, so that its pods are known not to run. A replacement is `apart`
-if the new pod must not share a Kubernetes node with another member.
+`facts.write` is a log entry that was committed only to show that the store has a quorum. facts.py defines *fenced*.
 """
 
 from __future__ import annotations

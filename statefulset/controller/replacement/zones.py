@@ -1,7 +1,6 @@
 """Chooses the zones for a member's new pod, and finds a zone whose loss would cost the quorum. Pure.
 
-A `machine` is a Kubernetes node, and it is *free* if it has no member and can run one. `facts.survey` describes the
-cluster's Nodes, and is None if they may not be read.
+A Kubernetes node is *free* if it has no member and can run one.
 """
 
 from __future__ import annotations
