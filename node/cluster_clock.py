@@ -81,7 +81,6 @@ class ClusterClock:
         self._vote()
 
     def record_api_time(self, wall_ms: int) -> None:
-        """Record the API server's current time."""
         self._api = self._offset(wall_ms)
         self._vote()
 

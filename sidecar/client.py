@@ -175,7 +175,6 @@ class Client:
         )
 
     def on_write_failed(self, update: FilesUpdate, code: str) -> None:
-        """Report a failed write to the session."""
         self._perform_all(self._session.on_write_failed(time.monotonic(), wall_ms(), update, code))
 
     def on_files_damaged(self) -> None:
@@ -264,7 +263,6 @@ class Client:
     def _perform_for_candidate(
         self, action: DialCandidate | GreetCandidate | SwitchToCandidate | CloseCandidate
     ) -> None:
-        """Perform an action that concerns the candidate."""
         if isinstance(action, DialCandidate):
             self._dialing_candidate = asyncio.get_running_loop().create_task(self._dial_candidate(action.dial))
             self._dialing_candidate.add_done_callback(self.on_task_done)
@@ -380,7 +378,6 @@ class Client:
         self._write_status()
 
     def _write_status(self) -> None:
-        """Write the status file if the session's status has changed."""
         status = self._session.status(time.monotonic())
         if status == self._status:
             return

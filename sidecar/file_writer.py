@@ -90,7 +90,6 @@ class FileWriter:
         self.files = Generations(
             settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started
         )
-        """The generations in the pod's volume."""
         self._renderer = Renderer(settings.render, self.files, settings.optional_files, settings.private_secrets)
         self._room = room.UNKNOWN
         """The capacity that was last reported to a node."""

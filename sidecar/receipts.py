@@ -39,7 +39,6 @@ class Receipts:
         self.unrendered = self.unrendered | unrendered if partial else unrendered
 
     def record_report(self, report: m.Report | None) -> None:
-        """Record the latest state of the application."""
         self.report = report
 
     @property

@@ -414,7 +414,6 @@ class Session:
         return actions
 
     def _build_hello(self, token: str, have: Mapping[str, int]) -> m.Hello:
-        """Build a HELLO that reports the versions in `have`."""
         # An init container is `followed` if a sidecar container runs after it.
         keeps_running = self._settings.mode == "run" or self._settings.followed
         return m.Hello(

@@ -84,7 +84,6 @@ def installed_name(name: str, namespace: str) -> str:
 
 
 def service_host(name: str, namespace: str) -> str:
-    """Return the DNS name of a Service."""
     return f"{name}.{namespace}.svc"
 
 

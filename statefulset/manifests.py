@@ -388,7 +388,6 @@ def _update_policy(spec: Document, namespace: str) -> None:
 
 
 def _update_selector(selector: Document, namespace: str) -> None:
-    """Replace the default namespace with `namespace` in a namespace selector."""
     for expression in selector.get("matchExpressions", ()):
         if "values" in expression:
             expression["values"] = [namespace if value == NAMESPACE else value for value in expression["values"]]
@@ -463,7 +462,6 @@ def _edit_pvc(spec: Document, storage_class: str | None, size: str | None) -> No
 
 
 def _edit_backup(spec: Document, options: Options) -> None:
-    """Apply the options to the spec of the backup CronJob."""
     spec["schedule"] = options.backup
     if options.backup_time_zone is not None:
         spec["timeZone"] = options.backup_time_zone

@@ -125,7 +125,6 @@ async def sealing_key(api: AdminApi, call: Call[Nothing, Nothing]) -> SealingKey
 
 
 async def document(api: AdminApi, call: Call[Nothing, Ignored]) -> web.Response:
-    """Return the OpenAPI document."""
     return web.Response(body=_encoded_document(), content_type="application/json")
 
 
@@ -153,7 +152,6 @@ async def ready(api: AdminApi, call: Call[Nothing, Ignored]) -> web.Response:
 
 
 def why_not_ready(status: RaftStatus) -> str | None:
-    """Return the reason that the node is not ready, or None if it is ready."""
     if status.ready:
         return None
     if status.disk.trouble:

@@ -181,7 +181,6 @@ class _DeclaredType(NamedTuple):
     """The type's limits, and the messages and hints that node.model attaches to it."""
 
     def accepts(self, value: object) -> bool:
-        """Return whether `value` is valid for this type."""
         # None can be a valid result, so NotImplemented marks a failure.
         return _convert(self.annotation, value, invalid=NotImplemented) is not NotImplemented
 

@@ -153,11 +153,9 @@ class RequestLimits:
             self._windows.leave(*ctx.window_slots)
 
     def requests_of_team(self, team: str) -> int:
-        """Return the number of requests that `team` has in progress."""
         return self._requests_by_team.get(team, 0)
 
     def is_only_request_of_caller(self) -> bool:
-        """Return whether the current request is its caller's only one in progress."""
         return self._requests_by_subject.held(context.current().subject) == 1
 
     def _check_requests(self, team: str) -> None:
@@ -233,7 +231,6 @@ class RequestLimits:
         return ReservedBody(data, self, len(data))
 
     def release_body_bytes(self, size: int) -> None:
-        """Release `size` bytes of the memory reserved for the current request's body."""
         ctx = context.current()
         ctx.reserved_bytes -= size
         self._bytes -= size
@@ -347,7 +344,6 @@ class ConcurrencyQuota:
         return self._held.get(subject, 0)
 
     def release(self, subject: str | None, amount: int) -> None:
-        """Release an amount that the subject has taken."""
         left = self._held.pop(subject, 0) - amount
         if left:
             self._held[subject] = left

@@ -37,8 +37,6 @@ def _digests(fields: Fields) -> Fields:
 
 
 class Logins:
-    """The logins of one secret."""
-
     def __init__(self, record: Record, decrypt: Callable[[Version], Fields]) -> None:
         self._record, self._decrypt = record, decrypt
 

@@ -47,7 +47,6 @@ class Metrics(Collector):
         self._registry.register(self)
 
     def text(self) -> bytes:
-        """Return all metrics in the text format."""
         text: bytes = generate_latest(self._registry)
         return text
 

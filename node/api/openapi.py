@@ -102,7 +102,6 @@ def _operation(route: AnyRoute, schemas: dict[Any, Json]) -> Json:
 
 
 def _query_parameter(field: msgspec.structs.FieldInfo) -> Json:
-    """Return the Parameter object for one field of a query type."""
     schema = _simplify_schema(msgspec.json.schema(field.type) | {"default": field.default})
     if isinstance(schema.get("type"), list):
         schema["type"] = schema["type"][0]  # a query has no null

@@ -74,7 +74,6 @@ class PacingQueue:
     turn: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     """Held by the request at the head of the queue."""
     waiting: int = 0
-    """The number of requests in the queue."""
 
 
 class Pacer:

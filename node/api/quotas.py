@@ -31,7 +31,6 @@ def _namespace_quota(store: Store, namespace: str) -> Quota:
 
 
 def _store_quota(store: Store) -> Quota:
-    """Return the usage and limits of the whole store."""
     secrets = Share(used=store.stored_secrets, limit=store.limits.secrets, source="")
     return Quota(
         namespace="", secrets=secrets, bytes=Share(used=store.stored_bytes, limit=store.limits.stored_bytes, source="")

@@ -56,8 +56,6 @@ def new_origin(api: AdminApi) -> Origin:
 
 
 class RestoreCommands:
-    """Builds the commands of one restore."""
-
     def __init__(self, api: AdminApi, reader: BackupReader) -> None:
         self._api, self._reader, self._store = api, reader, api.services.store
         self.decrypted: Decrypted = {}

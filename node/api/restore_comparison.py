@@ -22,7 +22,6 @@ class Comparison:
         self._api, self._reader, self._store = api, reader, api.services.store
 
     def has_same_values(self, saved: Record, existing: Record) -> bool:
-        """Return whether both records have the same fields and values."""
         if saved.fields != existing.fields:
             return False
         existing_values = self._api.services.decryptor.open_value(
@@ -49,7 +48,6 @@ class Comparison:
         return (describe_brought_back(saved.name, names),) if names else ()
 
     def is_from_other_store(self) -> bool:
-        """Return whether another store has saved the backup."""
         assert self._reader.header is not None, "the header precedes the first record"
         return self._reader.header.store != self._api.services.key_metadata.store
 

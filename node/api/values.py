@@ -39,7 +39,6 @@ GENERATE_COST: Final = 10
 
 
 def decrypt_version(api: AdminApi, name: str, content: Version | Record) -> dict[str, bytes]:
-    """Return the plaintext fields of one version of the secret `name`."""
     return api.services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
 
 

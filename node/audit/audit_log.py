@@ -135,7 +135,6 @@ def refusals() -> Mapping[tuple[str, str], int]:
 
 
 def sink_stats() -> dict[str, dict[str, int]]:
-    """Return the result of Sink.stats for each stream, by name."""
     return {sink.name: sink.stats() for sink in _sinks}
 
 

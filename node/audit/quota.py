@@ -29,8 +29,6 @@ Caller = tuple[tuple[str, str], ...]
 
 @dataclasses.dataclass(slots=True)
 class RefusalWindow:
-    """One caller's refusals in one window."""
-
     caller: Caller
     since: float
     """When the window began, on the monotonic clock."""

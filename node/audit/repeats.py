@@ -26,8 +26,6 @@ Client = TypeVar("Client", bound=Hashable)
 
 @dataclasses.dataclass(slots=True)
 class ClientWindow(Generic[Client]):
-    """One client's activity in one window."""
-
     since: float
     """When the window began, on the monotonic clock."""
     streams: int = 0

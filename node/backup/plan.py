@@ -62,7 +62,6 @@ class RestoreSelection:
         return not (self.names or self.namespaces)
 
     def has(self, name: str) -> bool:
-        """Return whether the restore covers this secret."""
         return self.everything or name in self.names or name.partition("/")[0] in self.namespaces
 
     def check(self, known: set[str]) -> None:
@@ -102,13 +101,11 @@ class RestoreStep(NamedTuple):
         return RestoreStep(self.name, "skipped", code=code, reason=reason)
 
     def grants(self) -> dict[str, tuple[str, ...]]:
-        """Return the grants that this step adds and removes."""
         before = set(() if self.before is None else self.before.grants)
         after = set(() if self.after is None else self.after.grants)
         return {"added": tuple(sorted(after - before)), "removed": tuple(sorted(before - after))}
 
     def view(self) -> RestoreChange:
-        """Return the description of this step for the response."""
         if self.action == "skipped":
             return RestoreChange(name=self.name, action=self.action, code=self.code, reason=self.reason)
         grants = self.grants()
@@ -128,8 +125,6 @@ class RestoreStep(NamedTuple):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RestorePlan:
-    """Decides what a restore does with each secret."""
-
     part: RestoreSelection
     replace: bool
     """Whether existing secrets are overwritten, and those that the backup lacks are deleted."""

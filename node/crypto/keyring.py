@@ -26,7 +26,6 @@ from node.crypto.rootkey import WRAPPED_KEY_BYTES, RootKey, wrapped_by
 from node.errors import Retry
 
 STORE_ID_BYTES: Final = 16
-"""The size of a store ID."""
 
 
 def is_retired(wrapped: bytes) -> bool:
@@ -53,7 +52,6 @@ class Keyring:
         self._derivations: dict[int, Derivation] = {}
         """Derives the key of each write, for the same generations as `_keys`."""
         self._generation_by_store_id: dict[str, int] = {}
-        """The generation of each data key, by its store ID."""
         self._store = ""
         """The store ID of the lowest generation, or "" until there is a data key."""
 
@@ -69,7 +67,6 @@ class Keyring:
 
     @property
     def retired(self) -> int:
-        """The number of retired data keys."""
         return len(self._wrapped) - len(self._keys)
 
     @property
@@ -151,7 +148,6 @@ class Keyring:
         return f"data key\0{self._cluster}\0{generation}".encode()
 
     def has_loaded(self, keys: Mapping[int, bytes]) -> bool:
-        """Return whether this keyring has loaded exactly these stored keys."""
         return self._wrapped == keys
 
     def absorb(self, keys: Mapping[int, bytes]) -> None:
@@ -187,7 +183,6 @@ class Keyring:
         self._wrapped[generation] = wrapped
 
     def _store_id_of(self, key: bytes) -> bytes:
-        """Derive the store ID of a data key."""
         return derive(key, b"store identity", self._cluster.encode())[:STORE_ID_BYTES]
 
     def new_key(self, generation: int) -> bytes:

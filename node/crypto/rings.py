@@ -55,8 +55,6 @@ _RESTORE_HINT: Final = "restore the store's identity Secret"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Key:
-    """One key of the identity."""
-
     id: str
     """Eight hexadecimal digits that reveal nothing about the key."""
     made_ms: int
@@ -108,7 +106,6 @@ class Rings:
 
     revision: int
     rings: Mapping[str, Ring]
-    """The ring of each kind in KINDS."""
     audit_key: bytes = dataclasses.field(repr=False)
     """Derived from the first root key, and kept when that is retired. It decrypts nothing."""
     request_key: bytes = dataclasses.field(repr=False)
@@ -220,7 +217,6 @@ class Rings:
 
 
 def _encode_key(key: Key) -> dict[str, Any]:
-    """Return the JSON object for one key in keys.json."""
     text = {"key": base64.b64encode(key.private).decode(), "certificate": key.certificate.decode()}
     return {"id": key.id, "made_ms": key.made_ms, "since_ms": key.since_ms, **text}
 

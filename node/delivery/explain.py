@@ -122,7 +122,6 @@ def _detail(record: Record, rule: str, code: str) -> str:
 
 
 def _format_time(at_ms: int | None) -> str:
-    """Format a time in UTC, to the second."""
     if at_ms is None or at_ms > MAX_DATETIME_MS:
         return f"{at_ms} ms since the epoch"
     return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

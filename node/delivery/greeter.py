@@ -103,7 +103,6 @@ class HelloCheck:
         return await self.identify(hello.token), version
 
     def welcome(self, hello: m.Hello, version: int, stale: bool, heartbeats_per_ping: int = 1) -> m.Welcome:
-        """Build the WELCOME that answers an accepted HELLO."""
         heartbeat_ms = round(self._limits.heartbeat * heartbeats_per_ping * 1000)
         is_restored_from_it = self.is_from_other_store(hello) and self._inherits(hello.store)
         return m.Welcome(

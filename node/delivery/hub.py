@@ -104,7 +104,6 @@ class Hub(SubscriberRegistry):
 
     @property
     def busy(self) -> bool:
-        """Whether `work` has something to do."""
         return bool(self._ready or self._changed or self._round)
 
     @property

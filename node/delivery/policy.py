@@ -279,7 +279,6 @@ def is_pinned(mode: str, pinned: Container[str], name: str) -> bool:
 
 
 def is_granted(grants: Container[str], namespace: str, serviceaccount: str) -> bool:
-    """Return whether any of these grants matches the workload."""
     exact, any_account, any_namespace, everybody = matching_grants(namespace, serviceaccount)
     return exact in grants or any_account in grants or any_namespace in grants or everybody in grants
 

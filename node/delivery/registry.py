@@ -33,7 +33,6 @@ class SubscriberRegistry:
         self._last_id = 0
 
     def __len__(self) -> int:
-        """Return the number of subscribers."""
         return len(self._subscribers)
 
     def subscriber(self, subscriber_id: int) -> Subscriber | None:
@@ -80,7 +79,6 @@ class SubscriberRegistry:
         ]
 
     def receipts_of(self, subscriber_ids: Iterable[int]) -> Iterator[Receipt]:
-        """Yield a receipt for each of these subscribers that is still connected."""
         for subscriber_id in subscriber_ids:
             if (subscriber := self._subscribers.get(subscriber_id)) is not None:
                 yield subscriber.receipt(self._node)

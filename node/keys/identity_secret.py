@@ -87,13 +87,11 @@ def data_of(document: Document | None) -> Data:
 
 
 def secret_data(identity: Rings | EncryptedIdentity) -> Data:
-    """Return the Secret's data for a plaintext or an encrypted identity."""
     files = identity.files() if isinstance(identity, Rings) else {encrypted_identity.FILE: identity.file()}
     return {name: base64.b64encode(data).decode() for name, data in files.items()}
 
 
 def files_of(data: Data) -> dict[str, bytes]:
-    """Decode a Secret's data into files."""
     return {name: base64.b64decode(text) for name, text in data.items()}
 
 
@@ -106,7 +104,6 @@ def plaintext_part(data: Data) -> Data:
 
 
 def rings_in(files: Mapping[str, bytes]) -> Rings | None:
-    """Return the plaintext identity in these files, or None if it is missing or invalid."""
     try:
         return rings.read(files)
     except (Fatal, KeyError):
@@ -114,7 +111,6 @@ def rings_in(files: Mapping[str, bytes]) -> Rings | None:
 
 
 def encrypted_in(data: Data) -> EncryptedIdentity | None:
-    """Return the encrypted identity in a Secret's data, or None if it is missing or invalid."""
     try:
         return encrypted_identity.read(base64.b64decode(data[encrypted_identity.FILE]))
     except (Fatal, KeyError, binascii.Error):

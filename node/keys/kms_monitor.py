@@ -191,7 +191,6 @@ class KmsMonitor:
 
 
 def _decode_report(announced: object) -> PluginReport | None:
-    """Decode a member's announced report. Return None if it is missing or malformed."""
     try:
         return msgspec.msgpack.decode(announced, type=PluginReport) if isinstance(announced, bytes) else None
     except msgspec.DecodeError:

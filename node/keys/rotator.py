@@ -47,7 +47,6 @@ MAX_CHANGE_ATTEMPTS: Final = 5
 """How often a change of the identity is attempted when it conflicts with other changes."""
 CHANGE_RETRY_SECONDS: Final = 0.2
 COMMIT_TIMEOUT_SECONDS: Final = 5.0
-"""The timeout for committing one command."""
 REFRESH_TIMEOUT_SECONDS: Final = 2.0
 """The timeout for loading the newest keys on demand, for example before this process exits."""
 POLL_INTERVAL_SECONDS: Final = 0.05
@@ -384,7 +383,6 @@ class KeyRotator:
 
 
 def _raise_if_refused(result: Result) -> None:
-    """Raise Rejected if the store refused the command."""
     if not result.ok:
         raise Rejected(result.message, code=result.code, hint=result.hint)
 

@@ -102,7 +102,6 @@ def _cron_job_of(owner: Workload, first_minute: int) -> Workload | None:
 
 
 def workload_of(metadata: Mapping[str, Any]) -> Workload:
-    """Return the workload of a pod with this metadata."""
     return convert(metadata, Metadata).workload
 
 

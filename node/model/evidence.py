@@ -134,7 +134,6 @@ def _why_not_restarted(pod: PodFacts) -> Gap | None:
 
 
 def reported_facts(pod: Standing) -> PodFacts:
-    """Return the facts that a pod's sidecar has reported."""
     return PodFacts(
         notify=pod.notify_kind,
         verifies=pod.verifies,

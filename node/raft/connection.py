@@ -77,8 +77,6 @@ def encode(message: Message) -> bytes:
 
 
 class Connection(asyncio.Protocol):
-    """One TLS connection to a peer."""
-
     def __init__(self, owner: _Owner, dialed: str | None) -> None:
         self.owner = owner
         self.dialed = dialed
@@ -96,7 +94,6 @@ class Connection(asyncio.Protocol):
         self._stream: asyncio.Transport | None = None
         """The TLS stream; None before the connection is made, and after it is closed."""
         self._certificate_names: frozenset[str] = frozenset()
-        """The DNS names in the peer's certificate."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Read the names in the peer's certificate. The dialing side then greets first."""

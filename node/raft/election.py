@@ -129,7 +129,6 @@ class Election:
         self._send_to_voters({"type": "request_vote", "term": state.term, **self._log_end(), "transfer": transfer})
 
     def _send_to_voters(self, message: Message) -> None:
-        """Send a message to all other voters."""
         for member in self._membership.config.voters:
             if member != self._state.member:
                 self._state.outbox.send(member, message)

@@ -63,9 +63,7 @@ class EndMark:
         self._handle = -1
         """The file descriptor of the mark file; -1 while it is not open."""
         self._written: LogEnd | None = None
-        """The mark that was last written, or None."""
         self._synced: LogEnd | None = None
-        """The mark that was last synced, or None."""
 
     def set(self, mark: LogEnd) -> None:
         """Write the mark. Sync it now if the segment or the file size has changed, and otherwise leave that to

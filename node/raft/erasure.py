@@ -27,8 +27,6 @@ Otherwise a steady stream of purges would keep the disk of a large store busy.
 
 @dataclasses.dataclass
 class ErasureRound:
-    """The progress of one erasure round."""
-
     index: int
     """The round removes the data that was erased up to this log index."""
     closed: tuple[int, int] | None = None
@@ -54,7 +52,6 @@ class Erasure:
         self.short_of_space = False
         """Whether the volume needs the space that a round would free. The driver sets it, and a round clears it."""
         self._round: ErasureRound | None = None
-        """The round in progress, or None."""
         self._urgent_index = 0
         """Erasures up to this index do not wait for the pause."""
         # When the last round ended, and how long its snapshot took. Together they determine when the pause ends.

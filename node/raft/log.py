@@ -139,7 +139,6 @@ class Log:
         self._queue((COMMIT, 0))
 
     def add(self, command: bytes, index: int, term: int) -> None:
-        """Append one entry."""
         self.extend([(command, index, term)])
 
     def set_term(self, term: int, vote: str | None) -> None:

@@ -121,7 +121,6 @@ class RaftNode:
                 await asyncio.sleep(0.005)
 
     def peer_addresses(self) -> tuple[str, ...]:
-        """Return the IP addresses of the connected peers."""
         return tuple(self._transport.hosts().values())
 
     async def stop(self, timeout: float = 1.0) -> None:
@@ -329,7 +328,6 @@ class RaftNode:
 
     @property
     def last_applied(self) -> int:
-        """The log index of the last entry that this node has applied."""
         return self.core.state.last_applied
 
     @property

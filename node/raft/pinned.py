@@ -57,7 +57,6 @@ def _library_field(name: str) -> Any:
     mangled = f"_SyncObj__{name}"
 
     def write(self: object, value: Any) -> None:
-        """Set the library's field."""
         setattr(self, mangled, value)
 
     return property(operator.attrgetter(mangled), write)  # attrgetter takes half the time of a function

@@ -82,8 +82,6 @@ class Progress:
 
 
 class Replication:
-    """The leader's side of log replication."""
-
     def __init__(self, state: RaftState, membership: Membership) -> None:
         self._state, self._membership, self._log = state, membership, state.log
         self._snapshots = SnapshotSender(state)
@@ -177,7 +175,6 @@ class Replication:
         return alive + (1 if self._membership.is_voter else 0) >= self._membership.config.quorum
 
     def _other_voters(self) -> list[Progress]:
-        """Return the progress of the voters other than this member."""
         progress = self.progress
         return [progress[member] for member in self._membership.config.voters if member in progress]
 

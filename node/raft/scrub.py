@@ -83,7 +83,6 @@ class ScrubPass:
 
     @property
     def done(self) -> bool:
-        """Whether all files have been checked."""
         return not self._checks
 
     def step(self, budget: int = STEP_BYTES) -> list[tuple[str, str]]:

@@ -166,7 +166,6 @@ def check(read: scrub.Read, name: str, keys: FileKeys) -> scrub.Check:
     offset = reported_offset = 0
 
     def take(size: int) -> bytes:
-        """Read the next `size` bytes of the file."""
         nonlocal offset
         offset += size
         return read(name, offset - size, size)
@@ -190,7 +189,6 @@ def _rewrapped_header(data: bytes, keys: FileKeys) -> bytes:
 
 
 def _with_current_digest(path: Path, meta: SnapshotMeta) -> SnapshotMeta:
-    """Return `meta` with the file's current digest."""
     with path.open("rb") as file:
         return dataclasses.replace(meta, digest=hashlib.file_digest(file, "sha256").digest())
 
@@ -208,7 +206,6 @@ class SnapshotFolder:
         self._latest: SnapshotMeta | None = None
         """The newest durable snapshot, which is the one in use; None if there is none."""
         self._receiving: SnapshotMeta | None = None
-        """The snapshot that is being received, or None."""
         self._received = 0
         """How many of its bytes have been written."""
         self.allocate: Callable[[Path, int], None] = lambda path, size: None
@@ -319,7 +316,6 @@ class SnapshotFolder:
             self.discard_transfer()
 
     def discard_transfer(self) -> None:
-        """Discard a partly received snapshot, if there is one."""
         self._receiving, self.receive_error = None, ""
         self._drop_part()
 

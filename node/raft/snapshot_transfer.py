@@ -87,8 +87,6 @@ class SnapshotSender:
 
 
 class SnapshotReceiver:
-    """Receives a snapshot from the leader on a follower."""
-
     def __init__(self, state: RaftState) -> None:
         self._state = state
         self.installing: SnapshotMeta | None = None
@@ -121,7 +119,6 @@ class SnapshotReceiver:
                 self.piece_written(meta, next_offset)
 
     def _already_applied(self, meta: SnapshotMeta) -> bool:
-        """Return whether this member has already applied everything in the snapshot."""
         return meta.index <= min(self._state.commit_index, self._state.last_applied)
 
     def piece_written(self, meta: SnapshotMeta, next_offset: int) -> None:

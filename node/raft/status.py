@@ -28,7 +28,6 @@ class RaftStatus(Replica, frozen=True, kw_only=True):
 
 
 def role_of(core: Core) -> str:
-    """Return the member's role as the status shows it."""
     if core.membership.blank:
         return "blank"
     if not core.membership.is_voter:

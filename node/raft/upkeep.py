@@ -336,7 +336,6 @@ class Upkeep:
 
     # -- status --------------------------------------------------------------------------------------------------
     def record_loss(self) -> None:
-        """Count a loss of files."""
         self._update_status(losses=self._status.losses + 1, lost_ms=self._clock.wall_ms())
 
     def _update_status(self, **changes: Any) -> None:

@@ -59,11 +59,9 @@ class Segment:
     batches: list[list[Op]]
     """The operations of each intact record."""
     records_start: int
-    """The offset of the first record."""
     records_end: int
     """The offset at which the intact records end."""
     last_record_start: int
-    """The offset of the last intact record."""
     tail: bytes
     """The authentication tag of that record."""
 
@@ -80,7 +78,6 @@ def is_flipped(data: bytes, magic: bytes) -> bool:
 
 
 def header(key_header: bytes) -> bytes:
-    """Build the header of a new segment."""
     head = MAGIC + _LENGTH.pack(len(key_header)) + key_header
     return head + _CRC.pack(zlib.crc32(head))
 
@@ -94,7 +91,6 @@ def rewrapped_header(data: bytes, keys: FileKeys) -> bytes:
 
 
 def has_header(data: bytes) -> bool:
-    """Return whether `data` starts with an intact segment header."""
     return _parse_header(data) is not None
 
 
@@ -256,9 +252,7 @@ class EndState:
     term: int = 0
     vote: str | None = None
     index: int = 0
-    """The index of the last entry."""
     last_term: int = 0
-    """The term of the last entry."""
     commit: int = 0
     """The last commit hint."""
 

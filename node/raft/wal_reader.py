@@ -35,8 +35,6 @@ class RecordExtent(NamedTuple):
 
 @dataclasses.dataclass(slots=True)
 class SegmentFile:
-    """One segment file of the log."""
-
     number: int
     highest_index: int = 0
     """The highest index ever added in it. The file may be deleted once a snapshot covers that index."""
@@ -112,7 +110,6 @@ def read(files: Files, keys: FileKeys) -> StoredLog:
 
 
 def _read_mark(files: Files) -> end_mark.LogEnd | None:
-    """Return the end mark, or None if it is damaged or cannot be read."""
     try:
         return end_mark.parse(files.read(end_mark.NAME))
     except OSError:

@@ -229,7 +229,6 @@ def undo(
 
 
 def is_undo(old: Record | None, record: Record) -> bool:
-    """Return whether the change from `old` to `record` is the undo of a canary."""
     if old is None or old.trying is None or record.canary is None:
         return False
     return record.canary.undone and record.canary.version == old.version

@@ -21,7 +21,6 @@ class Outcome(Struct, frozen=True, gc=False):
     result: bytes
     """The msgpack result for the caller."""
     records: tuple[Record, ...] = ()
-    """The records to add or replace."""
     purged: str | None = None
     """The name of the secret to remove."""
     key: tuple[int, bytes] | None = None
@@ -40,7 +39,6 @@ def refusal(code: str, message: str, hint: str) -> Rejected:
 
 
 def encode_refusal(error: Rejected) -> bytes:
-    """Encode the result of a refused command."""
     return encode({"ok": False, "code": error.code, "message": error.message, "hint": error.hint})
 
 

@@ -64,7 +64,6 @@ def logins_of(fields: Fields, names: Iterable[str]) -> set[Login]:
 
 
 def with_login(fields: Fields, slot: str, names: Iterable[str], login: Login) -> dict[str, bytes]:
-    """Return `fields` with `login` in a slot."""
     return {**fields, **{name + slot: value for name, value in zip(sorted(names), login, strict=True)}}
 
 

@@ -149,14 +149,12 @@ class Recipe(Stored, frozen=True, array_like=True):
 
     @staticmethod
     def of(attributes: Attributes, overlapping: bool) -> Recipe:
-        """Extract the rotation settings from `attributes`."""
         if not attributes.generate:
             return NO_RECIPE
         every, overlap, canary = attributes.rotate_every, attributes.overlap, attributes.rotate_canary
         return Recipe(attributes.generate, every or None, overlap or None, canary or None, overlapping)
 
     def over(self, attributes: Attributes) -> Attributes:
-        """Return `attributes` with these rotation settings."""
         return replace(
             attributes,
             generate=self.generate,

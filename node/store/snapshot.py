@@ -105,7 +105,6 @@ class _Answer(Stored, frozen=True, array_like=True):
 
 
 def _columns_at(kind: type[Stored], level: int) -> tuple[Column, ...]:
-    """Return the columns of `kind` that a store at `level` writes."""
     return tuple(column for column in columns(kind) if column.level <= level)
 
 

@@ -309,7 +309,6 @@ class Store:
 
     @property
     def changes_waiting(self) -> bool:
-        """Whether `drain_changes` has more changes to return."""
         return len(self._changes) > 0
 
     def list(self, namespace: str | None = None, prefix: str = "", after: str = "", limit: int = 100) -> Page:

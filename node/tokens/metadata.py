@@ -41,16 +41,12 @@ class ListMeta(msgspec.Struct, rename="camel"):
 
 
 class Page(msgspec.Struct):
-    """One page of a list."""
-
     kind: Literal["PartialObjectMetadataList"]
     metadata: ListMeta
     items: list[Object] | None
 
 
 class Event(msgspec.Struct, gc=False):
-    """One event of a watch."""
-
     type: Literal["ADDED", "MODIFIED", "DELETED", "BOOKMARK", "ERROR"]
     object: Object
 

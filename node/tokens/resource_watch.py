@@ -123,7 +123,6 @@ class ResourceWatch:
         return Presence.ABSENT if existed_at <= self._changed_at else Presence.UNKNOWN
 
     def reset(self) -> None:
-        """Forget all objects."""
         self.on_not_live(self._live)
         self._live, self._terminating = set(), {}
         self._current_until, self._change_due_at = -math.inf, math.inf

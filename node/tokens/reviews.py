@@ -108,7 +108,6 @@ class TokenReview:
 
 
 def build_token_review(token: str, audience: str | None) -> dict[str, Any]:
-    """Build the TokenReview that asks whose token this is."""
     spec: dict[str, Any] = {"token": token}
     if audience is not None:
         spec["audiences"] = [audience]
@@ -116,7 +115,6 @@ def build_token_review(token: str, audience: str | None) -> dict[str, Any]:
 
 
 def build_access_review(user: User, right: Right) -> dict[str, Any]:
-    """Build the SubjectAccessReview that asks whether a user has a right."""
     attributes = {
         "group": GROUP,
         "resource": right.resource,

@@ -93,7 +93,6 @@ class _TokenState:
     requested_at: float = 0.0
     """When a check last found its review due and could not start it, in monotonic seconds."""
     review_task: asyncio.Task[None] | None = None
-    """The review in progress."""
 
 
 @dataclasses.dataclass(slots=True)

@@ -32,8 +32,6 @@ MAX_BYTES: Final = 8 << 20
 
 
 class SecretEntry(NamedTuple):
-    """One secret in a generation."""
-
     version: int
     path: str
     """Relative to the generation. It is a file if the only field is `value`, and otherwise a directory."""
@@ -53,8 +51,6 @@ class SecretEntry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The contents of one generation."""
-
     index: int = 0
     """The index in the store's log up to which the files are current."""
     complete: bool = False

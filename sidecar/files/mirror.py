@@ -128,7 +128,6 @@ class Mirror:
                     self.remove(name)
 
     def _current(self) -> str:
-        """Return the name of the current copy, or "" if there is none."""
         return os.readlink(f"{self.path}/{DATA}") if os.path.isdir(f"{self.path}/{DATA}") else ""
 
     def _has(self, path: str, file: File) -> bool:
@@ -138,7 +137,6 @@ class Mirror:
             return False
 
     def _paths(self, copy: str) -> set[str]:
-        """Return the paths of a copy's files."""
         base = f"{self.path}/{copy}"
         return {f"{parent}/{name}".removeprefix(f"{base}/") for parent, _, names in os.walk(base) for name in names}
 

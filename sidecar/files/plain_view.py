@@ -91,7 +91,6 @@ class PlainView:
         }
 
     def _list_mirrors(self) -> list[str]:
-        """Return the names of all mirrors in the view's directory."""
         with contextlib.suppress(OSError):
             return [name for name in os.listdir(self._directory) if name.startswith(_GENERATION_PREFIX)]
         return []

@@ -51,7 +51,6 @@ class WriteSchedule:
     def __init__(self, inventory: Inventory) -> None:
         self._inventory = inventory
         self._in_progress: FilesUpdate | None = None
-        """The update that is being written, or None."""
         self._is_queued = False
         """Whether there are committed changes that the write in progress does not include."""
         self._retry_at: float | None = None

@@ -103,7 +103,6 @@ class Staleness:
         self._lost_at = self._fresh_at = now
 
     def record_connection(self, now: float) -> None:
-        """Record that a node has accepted the stream."""
         self._lost_at, self._connected_at, self._logged = None, now, False
 
     def record_disconnection(self, now: float) -> None:
@@ -179,7 +178,6 @@ class CandidateSearch:
         self.home: Route | None = None
         """The original node, which the sidecar left because it was stale."""
         self._stale = False
-        """Whether the current node is stale."""
         self._tries = 0
         """The failed tries since the node became stale, which determine the pause."""
 

@@ -89,7 +89,6 @@ class DialSchedule:
         """The addresses of other nodes that a stopping node has sent."""
         self._is_small_store = False
         self.current: Route | None = None
-        """The route of the latest connection."""
         self.refusals = 0
         """Consecutive refusals since a node last accepted the sidecar."""
 
@@ -113,7 +112,6 @@ class DialSchedule:
         return Dial(self._nodes, self.avoided(now), jitter, self._suggested, self.current)
 
     def set_current(self, route: Route) -> None:
-        """Record the route of the new connection."""
         self.current = route
 
     def avoid(self, now: float, seconds: float = AVOID_SECONDS, route: Route | None = None) -> None:

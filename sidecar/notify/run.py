@@ -121,7 +121,6 @@ class Notifier:
         self._next_check = asyncio.get_running_loop().call_later(seconds, self._check_application)
 
     def _schedule_attempt(self) -> None:
-        """Set the timer for the next attempt, if one is scheduled."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -129,7 +128,6 @@ class Notifier:
             self._timer = asyncio.get_running_loop().call_later(max(0.0, due - time.monotonic()), self._start_attempt)
 
     def _start_attempt(self) -> None:
-        """Start the notification or the health check that is due."""
         self._timer = None
         rule = self.follow_up.begin()
         self._attempt = asyncio.get_running_loop().create_task(_attempt(rule, self.follow_up.retried_error))

@@ -282,7 +282,6 @@ def _read_start(path: str) -> str:
 
 
 def _is_only_process(proc: str) -> bool:
-    """Return whether the sidecar is the only visible process."""
     return not any(entry.isdigit() and int(entry) != os.getpid() for entry in os.listdir(proc))
 
 

@@ -365,7 +365,6 @@ async def render_templates(plan: RenderPlan, own_namespace: str) -> RenderPlan:
 
 
 def _has_new_content(plan: RenderPlan, path: str) -> bool:
-    """Return whether the plan has new content for this file."""
     return path in plan.rendered and plan.rendered[path].data is not None
 
 

@@ -35,8 +35,6 @@ RESTART: Final = "restart"
 
 
 class NotifyRule(NamedTuple):
-    """How the application is notified of changed files."""
-
     kind: str
     """"signal", "http" or "restart"."""
     what: str

@@ -28,7 +28,6 @@ REPLACED: Final = "replaced"
 MAX_RULES: Final = 32
 """The rendered files that a pod may request. Every generation has to include each of them."""
 MAX_TEMPLATE_CHARACTERS: Final = 256 << 10
-"""The limit for the text of one template."""
 MAX_VARIABLE_BYTES: Final = 128 << 10
 """Linux's limit for one `NAME=value` and its NUL when it starts a program (MAX_ARG_STRLEN, execve(2))."""
 FILTERS: Final = ("sh", "json", "yaml", "properties", "b64encode", "b64decode", "fromjson", "percentencode", "bytes")
@@ -53,8 +52,6 @@ class Variable(NamedTuple):
 
 
 class RenderRule(NamedTuple):
-    """Describes one rendered file."""
-
     path: str
     format: str
     secrets: tuple[str, ...] = ()

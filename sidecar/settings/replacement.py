@@ -91,7 +91,6 @@ class Replacement(NamedTuple):
     containers: Mapping[str, Variables]
 
     def referenced(self) -> set[str]:
-        """Return the secrets that the pod refers to."""
         parts: list[Volume | Variables] = [*self.volumes.values(), *self.containers.values()]
         return {source.secret for part in parts for source in references(part)}
 
@@ -109,7 +108,6 @@ class Replacement(NamedTuple):
 
 
 def references(part: Volume | Variables) -> list[VariableSource | VolumeSource]:
-    """Return the references to secrets of one volume or container."""
     return [*part.sources] if isinstance(part, Volume) else [source for source in part if source.secret]
 
 

@@ -35,7 +35,6 @@ class Declared:
     __slots__ = ()
 
     def to_body(self) -> dict[str, Any]:
-        """Return the body of this message's frame."""
         return encode(self)
 
     @classmethod
@@ -84,7 +83,6 @@ def decode(kind: type, body: Body) -> list[Any]:
 
 # -- checks ------------------------------------------------------------------------------------------------------
 def number(low: int = 0, high: int = MAX_NUMBER) -> Check:
-    """Build a check for an integer from `low` to `high`."""
 
     def check(key: str, value: Any) -> int:
         if type(value) is not int or not low <= value <= high:  # isinstance would accept a bool
@@ -95,7 +93,6 @@ def number(low: int = 0, high: int = MAX_NUMBER) -> Check:
 
 
 def text(low: int, high: int) -> Check:
-    """Build a check for a string of `low` to `high` characters."""
 
     def check(key: str, value: Any) -> str:
         if type(value) is not str or not low <= len(value) <= high:
@@ -132,14 +129,12 @@ def secret_versions(low: int) -> Check:
 
 
 def flag(key: str, value: Any) -> bool:
-    """Check that the value is a boolean."""
     if type(value) is not bool:
         raise ProtocolError(f"{key} is not true or false")
     return value
 
 
 def secret_name(key: str, value: Any) -> str:
-    """Check that the value is a valid `namespace/name`."""
     if type(value) is not str or not names.is_secret(value):
         raise ProtocolError(f"{key} is not namespace/name")
     return value

@@ -260,7 +260,6 @@ class Secret(Declared):
 
     @property
     def size(self) -> int:
-        """The total bytes of all values."""
         return sum(map(len, self.fields.values()))
 
 

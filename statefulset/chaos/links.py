@@ -117,7 +117,6 @@ class LinkedCluster(DevCluster):
         self.links.silence([*outgoing, *incoming])
 
     def mend(self) -> None:
-        """End all partitions."""
         self.links.silence(())
 
 

@@ -19,8 +19,6 @@ REVIEWS: Final = kube_paths.access_reviews("SelfSubjectAccessReview").everywhere
 
 @dataclasses.dataclass(frozen=True)
 class Permission:
-    """A Kubernetes permission."""
-
     where: Where
     """The store's namespace, the run's namespace, or cluster scope."""
     verbs: tuple[str, ...]

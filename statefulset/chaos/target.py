@@ -21,8 +21,6 @@ class TargetError(Exception):
 
 @dataclasses.dataclass(frozen=True)
 class StoreTarget:
-    """The store that a run tests."""
-
     namespace: str
     nodes: tuple[str, ...]
     """The names of its pods."""

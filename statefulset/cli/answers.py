@@ -57,13 +57,11 @@ def note_stale(stale: bool, what: str = "answer") -> None:
 
 
 def note_failures(failures: Iterable[Failure]) -> None:
-    """Report each server that did not respond, with the reason."""
     for failure in failures:
         output.note(f"{failure.server} did not respond: {failure.message}")
 
 
 def describe_fields(record: Secret | Version) -> str:
-    """List the names and sizes of the fields of a secret or of one version."""
     return ", ".join(f"{field.name} ({output.size(field.size)})" for field in record.fields)
 
 
@@ -86,5 +84,4 @@ def grant_matches(grant: str, workload: str) -> bool:
 
 
 def is_granted(grants: Sequence[str], workload: str) -> bool:
-    """Return whether any of the grants matches the workload."""
     return any(grant_matches(grant, workload) for grant in grants)

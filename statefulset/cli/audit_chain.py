@@ -57,10 +57,7 @@ class Link(NamedTuple):
 
 @dataclass(frozen=True)
 class _ChainStart:
-    """The first line of a chain."""
-
     line: int
-    """Its line number in the log."""
     is_in_file: bool
     """The node wrote it to a file, and not to standard output."""
     after: tuple[str, int, str] | None

@@ -237,7 +237,6 @@ def _remove_quietly(part: Path) -> None:
 
 
 def timestamped_path(folder: Path, now: float) -> Path:
-    """Return the path in this directory for a backup that is taken at `now`."""
     return folder / time.strftime("raftsafe-%Y%m%dT%H%M%SZ.backup", time.gmtime(now))
 
 

@@ -111,7 +111,6 @@ class ApplyOutcome:
     index: int = 0
     """The log index of the last batch that was applied."""
     applied: list[AppliedSecret] = dataclasses.field(default_factory=list)
-    """The store's result for each applied secret."""
     unknown: list[str] = dataclasses.field(default_factory=list)
     """The secrets of a batch that was sent and got no response."""
     not_applied: list[str] = dataclasses.field(default_factory=list)

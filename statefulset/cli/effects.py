@@ -53,7 +53,6 @@ def note(answer: Change | AppliedSecret) -> None:
 
 
 def describe_outcome(answer: Written) -> str:
-    """Describe the version that a write resulted in."""
     if answer.undone:
         result = "" if answer.undone.deleted else f" by version {answer.undone.version}"
         return f"{answer.name} version {answer.version} was stored and undone{result}"

@@ -37,7 +37,6 @@ class Seconds(click.FloatRange):
 def custom_timeout_option(
     help_text: str, default: float = 60.0, maximum: float = 86_400
 ) -> Callable[[Function], Function]:
-    """Return a --timeout option, in seconds, with this help text."""
     return click.option(
         "--timeout",
         type=Seconds(min=0.1, max=maximum),
@@ -132,7 +131,6 @@ name_json_and_timeout = combine(printing.name_option, json_and_timeout)
 
 
 def consistency(local: bool) -> Literal["linearizable", "local"]:
-    """Return the read consistency to request, with or without --local."""
     return "local" if local else "linearizable"
 
 

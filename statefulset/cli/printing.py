@@ -54,7 +54,6 @@ def output_format() -> str:
 
 
 def only_names() -> bool:
-    """Return whether `-o name` was given."""
     return output_format() == "name"
 
 

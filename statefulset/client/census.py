@@ -46,7 +46,6 @@ class Pod:
     """The name of its Kubernetes node."""
     created_ms: int
     terminating: bool
-    """Whether it is being deleted."""
     abandoned: bool
     """Whether its status shows that its Kubernetes node is NotReady."""
     must_connect: bool = False
@@ -87,7 +86,6 @@ class Census:
     pods: Mapping[Name, Pod | None] = dataclasses.field(default_factory=dict)
     """The pods that were looked up. None means that the pod does not exist or has terminated."""
     not_ready_nodes: frozenset[str] = frozenset()
-    """The Kubernetes nodes that are NotReady."""
     consumers: Consumers | None = None
     """The pods that use the secret, or None if they were not listed."""
     why: str = ""

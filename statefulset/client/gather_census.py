@@ -150,7 +150,6 @@ class PodLookup:
 
 
 def _run_in_batches(calls: Sequence[Callable[[], Result]]) -> list[Result]:
-    """Run the calls concurrently in limited batches, and return their results in order."""
     return [
         result
         for first in range(0, len(calls), MAX_CONCURRENT_REQUESTS)

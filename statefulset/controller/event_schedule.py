@@ -35,8 +35,6 @@ Item = TypeVar("Item")
 
 @dataclasses.dataclass(slots=True)
 class _TroubleHistory:
-    """The history of one trouble."""
-
     since: float
     """When the trouble was first seen."""
     written: float | None = None

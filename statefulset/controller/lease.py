@@ -30,7 +30,6 @@ this must not be less than in any earlier release.
 RENEW_DEADLINE_SECONDS: Final = 10
 """How long after a renewal the leader may start tasks. The rest of the Lease's duration lets the last one finish."""
 RENEW_INTERVAL_SECONDS: Final = 5.0
-"""The interval between renewals."""
 RETRY_SECONDS: Final = 2.0
 """The interval between attempts to acquire the Lease, and the delay after a failed renewal."""
 

@@ -29,7 +29,6 @@ class PodMemory:
         self._pruned_ms = 0
 
     def record(self, pod: PodHealth, deleted: bool = False) -> None:
-        """Record the current state of a pod."""
         with self._lock:
             last = self._pods.pop(pod.uid, None)
             if not deleted:

@@ -81,7 +81,6 @@ def _outdated(owner: Document, pods: Iterable[Document]) -> list[Document]:
 
 
 def _has_run(container: Document) -> bool:
-    """Return whether the container has run before."""
     return bool(container.get("restartCount") or container.get("lastState"))
 
 
@@ -97,6 +96,5 @@ def never_bound(owner: Document, pvcs: Iterable[Document]) -> Iterator[Document]
 
 
 def uses_pvc(pod: Document, pvc_name: str) -> bool:
-    """Return whether the pod has a volume for this PVC."""
     volumes = pod["spec"].get("volumes") or ()
     return any((volume.get("persistentVolumeClaim") or {}).get("claimName") == pvc_name for volume in volumes)

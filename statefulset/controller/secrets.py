@@ -66,7 +66,6 @@ RETAIN_HINT: Final = (
 
 
 def path_of(name: str) -> str:
-    """Return the API path of the SafeSecret `namespace/name`."""
     namespace, _, short_name = name.partition("/")
     return kube_paths.SAFE_SECRETS.one(namespace, short_name)
 

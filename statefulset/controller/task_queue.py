@@ -38,7 +38,6 @@ class TaskQueue(Generic[T]):
         """Since when only urgent tasks were taken, although that of a group was due."""
         self._numbers = itertools.count()
         self._entries: dict[T, _Entry] = {}
-        """The current entry of each queued task."""
         self._tasks: dict[int, T] = {}
         """The task of each current entry, by number. An entry in a heap that is not listed here is obsolete."""
         self._waiting: list[_Entry] = []
@@ -64,7 +63,6 @@ class TaskQueue(Generic[T]):
         heapq.heappush(self._waiting, entry)
 
     def remove(self, task: T) -> None:
-        """Remove a task if it is queued."""
         if (entry := self._entries.pop(task, None)) is not None:
             del self._tasks[entry.number]
         # A replica without the Lease never takes a task, so obsolete entries would accumulate.

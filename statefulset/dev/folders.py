@@ -54,7 +54,6 @@ class Folders:
         return path
 
     def node_data(self, name: str) -> Path:
-        """Return a node's data directory, and create it if necessary."""
         path = self.data / name
         path.mkdir(mode=0o700, exist_ok=True)
         return path

@@ -132,7 +132,6 @@ class DevCluster:
         self.options = options
         self.log = log
         self.names = installation.pod_names(options.nodes)
-        """The names of the store nodes."""
         self.workloads: dict[str, Workload] = {}
         self.supervisor = Supervisor(log, restart=options.restart)
         self.tokens = TokenFiles()
@@ -247,7 +246,6 @@ class DevCluster:
         return self.supervisor[name]
 
     def running(self) -> list[str]:
-        """Return the names of the nodes whose process is running."""
         return [name for name in self.names if self.node(name).alive]
 
     def kill(self, name: str) -> float:

@@ -185,7 +185,6 @@ class Issuer:
 
 
 def _uid(*words: str) -> str:
-    """Derive a stable UID from the given names."""
     return str(uuid.uuid5(uuid.NAMESPACE_URL, "/".join(words)))
 
 

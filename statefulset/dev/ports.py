@@ -27,8 +27,6 @@ _EPHEMERAL_RANGE_FILE: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
 
 @dataclasses.dataclass(frozen=True)
 class NodePorts:
-    """The ports of one node's listeners."""
-
     peer: int
     delivery: int
     admin: int

@@ -266,7 +266,6 @@ def _matches(word: str, words: Collection[str]) -> bool:
 
 
 def _load_roles(path: Path) -> dict[str, list[dict[str, Any]]]:
-    """Read the rules of each role in a manifest."""
     documents = yaml.safe_load_all(path.read_text("utf-8"))
     return {role["metadata"]["name"]: role["rules"] for role in documents if role}
 

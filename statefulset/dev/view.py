@@ -36,8 +36,6 @@ IDLE_REFRESH_SECONDS: Final = 30.0
 
 @dataclasses.dataclass(frozen=True)
 class Snapshot:
-    """The state of the cluster at one moment."""
-
     nodes: Mapping[str, Status | None]
     """Each node's status, or None if it does not respond."""
     processes: Mapping[str, str]
@@ -137,7 +135,6 @@ def node_row(name: str, status: Status | None, process: str) -> tuple[str, ...]:
 
 
 def describe_files(report: Sidecar | None, join: Callable[[Sequence[str]], str] = ", ".join) -> str:
-    """Describe the secret versions in a sidecar's files, as its node reports them."""
     if report is None:
         return "not connected; its files are unchanged"
     placed = join([f"{name}@{version}" for name, version in sorted(report.placed.items())]) or "nothing yet"
@@ -185,7 +182,6 @@ def shorten(text: str, width: int = MAX_NAME_LENGTH) -> str:
 
 
 def join_first_names(names: Sequence[str]) -> str:
-    """Join the first few names, and count the rest."""
     more = [f"{len(names) - MAX_NAMES_PER_CELL} more"] if len(names) > MAX_NAMES_PER_CELL else []
     return ", ".join([*map(shorten, names[:MAX_NAMES_PER_CELL]), *more])
 

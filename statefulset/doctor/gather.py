@@ -174,7 +174,6 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float, nam
 
 
 def _or_unknown(query: Callable[[], Result]) -> Result | Unknown:
-    """Return the result of a query, or an Unknown with the reason why it failed."""
     try:
         return query()
     except ClientError as error:
@@ -432,5 +431,4 @@ def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: f
 
 
 def gather_from_environment(cluster: ClusterOptions, timeout: float) -> Facts:
-    """Gather the facts with this process's environment and user ID."""
     return gather(os.environ, os.getuid(), cluster, timeout)

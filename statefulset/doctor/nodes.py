@@ -219,7 +219,6 @@ def _highest_skew_ms(node: Node) -> float:
 
 
 def _reported_clock_problems(nodes: Sequence[Node]) -> list[str]:
-    """Describe the problems that the nodes themselves report about their clocks."""
     return [
         f"{node.server}: {node.status.clock.trouble}" for node in nodes if node.status and node.status.clock.trouble
     ]

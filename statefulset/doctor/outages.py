@@ -72,7 +72,6 @@ def outages(facts: Facts) -> list[Outage]:
 
 
 def down_nodes(facts: Facts) -> set[str]:
-    """Return the names of the Kubernetes nodes that are down."""
     return {outage.machine for outage in outages(facts)}
 
 

@@ -141,7 +141,6 @@ def _drained_member(facts: Facts, installed: Installed, pod: Any) -> tuple[str, 
 
 
 def _why_not_ready(facts: Facts, installed: Installed, pod: Any) -> str:
-    """Describe why a pod is not ready."""
     if deadline := pod["metadata"].get("deletionTimestamp"):
         if facts.now_ms - pod_status.ms(deadline) <= STUCK_AFTER_MS:
             return _disruption(pod) or DELETING
@@ -267,6 +266,5 @@ def images(facts: Facts, installed: Installed) -> Iterator[Finding]:
 
 
 def _image(pod: Any) -> str:
-    """Return the image of the first container of a pod or a pod template, or ""."""
     containers = pod.get("spec", {}).get("containers") or [{}]
     return str(containers[0].get("image") or "")

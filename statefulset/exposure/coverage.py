@@ -143,7 +143,6 @@ class Coverage:
                     self._all_members |= names
 
     def _store_run(self, chain: _Chain) -> None:
-        """Store the chain's current run in the database."""
         chain.last_seq = max(chain.last_seq, chain.high)
         self._db.add("runs", chain.name, chain.low, chain.high, chain.low_at, chain.high_at)
 
@@ -230,7 +229,6 @@ class Coverage:
                 yield Gap("release", node, chain.first_at, chain.last_at if chain.ended else None, detail)
 
     def _dropped_line_gaps(self) -> Iterator[Gap]:
-        """Yield a gap for each time that a node reported dropping lines."""
         for name, _, since, at, count, owners in self._db.run("SELECT * FROM dropped GROUP BY chain, seq ORDER BY at"):
             detail = f"it dropped {output.counted(count, 'line')} because its output was blocked"
             yield Gap("dropped", self._chains[name].node, since, at, detail + (f", of {owners}" if owners else ""))

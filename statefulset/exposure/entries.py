@@ -103,7 +103,6 @@ def overwritten_members(entry: LogEntry) -> list[str]:
 
 
 def _convert(record: dict[str, Any]) -> AuditLine | None:
-    """Decode a record as an AuditLine. Return None if that fails."""
     with contextlib.suppress(ValueError, RecursionError):
         return _decode(json.dumps(record, ensure_ascii=False).encode("utf-8", "replace"))
     return None

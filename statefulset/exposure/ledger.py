@@ -213,7 +213,6 @@ class Ledger:
             )
 
     def _matches_secret(self, secret: str | None) -> bool:
-        """Return whether a secret matches the question."""
         return secret is not None and self._question.secret in ("", secret)
 
     def _matches_holder(self, line: AuditLine, namespace: str, account: str) -> bool:

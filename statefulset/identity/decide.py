@@ -68,7 +68,6 @@ Step = Create | RecordKeyId | Use | Refuse
 
 
 def decide(observed: Observation, namespace: str) -> Step:
-    """Return the next step for a pod in `namespace`."""
     wait = "nothing was changed or deleted, and a running node restores the Secret within seconds. If none is running"
     # `kubectl apply` would fail on an existing Secret, and print the copy's keys in its error.
     create = f"{wait}, run kubectl -n {namespace} create -f COPY. If you have no copy, see {_LOST_KEY_URL}"

@@ -93,7 +93,6 @@ def review(
 
 
 def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
-    """Return the response that denies the pod of a review."""
     status = {"code": 400, "reason": "BadRequest", "message": _sentences.DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
@@ -243,7 +242,6 @@ def _printable(text: str) -> str:
 
 
 def _first_user(pod: Mapping[str, Any]) -> int | None:
-    """Return the `runAsUser` of the pod's first container, if it sets one."""
     containers = pod["spec"].get("containers") or [{}]
     user: int | None = (containers[0].get("securityContext") or {}).get("runAsUser")
     return user

@@ -78,8 +78,6 @@ class InvalidOption(PodDenied):
 
 @dataclass(frozen=True)
 class Options:
-    """The injection options of one pod."""
-
     mode: str = "native"
     path: str = DEFAULT_PATH
     size: str = DEFAULT_SIZE
@@ -343,7 +341,6 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
 
 
 def _full_names(listed: str, namespace: str) -> tuple[str, ...]:
-    """Return the full names of the secrets in a list."""
     return tuple(qualified_name(item, namespace) for item in list_items(listed) if item != REFERENCED)
 
 
@@ -356,5 +353,4 @@ def _env_secrets(text: str) -> list[str]:
 
 
 def qualified_name(name: str, namespace: str) -> str:
-    """Return a secret's full name, adding `namespace` if the name has none."""
     return name if "/" in name else f"{namespace}/{name}"

@@ -20,7 +20,6 @@ REPLICA_SET: Final = "ReplicaSet"
 
 
 def wants_restart(annotations: Mapping[str, str] | None) -> bool:
-    """Return whether these annotations ask for a restart after a change."""
     return (annotations or {}).get(NOTIFY, "").split()[:1] == [RESTART]
 
 

@@ -274,7 +274,6 @@ def _unwritten_warning(key: str) -> str:
 
 
 def _ignored_warning(key: str) -> str:
-    """Return the warning for a Vault annotation that has no effect."""
     if key.startswith(TEMPLATE_PREFIX):
         return f"{VAULT}{key} is not translated: the file contains JSON; use {PREFIX}render for another format"
     if key.startswith("agent-inject-command-"):

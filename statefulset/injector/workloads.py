@@ -59,7 +59,6 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
 
 
 def _replaced_secrets(spec: Document, annotations: Mapping[str, str]) -> set[str]:
-    """Return the replaced Secrets that the pod refers to."""
     referenced = {name for container in _containers(spec) for name in environment.secret_names(container)}
     referenced.update(name for volume in spec.get("volumes") or () for name in volumes.secret_names(volume))
     return referenced & {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}

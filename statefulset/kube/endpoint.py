@@ -57,7 +57,6 @@ class Login:
 
     def __init__(self, header: str = "", certificate: bytes = b"", key: bytes = b"") -> None:
         self.header = header
-        """The value of the Authorization header, or ""."""
         self.certificate, self.key = certificate, key
         """The client certificate and its key, as PEM."""
 

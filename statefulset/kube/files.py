@@ -42,7 +42,6 @@ class ConfigMapping:
         self.values, self.source = values, source
 
     def text(self, key: str) -> str:
-        """Return a string, or "" if the field is missing."""
         value = self.values.get(key)
         if value is None or isinstance(value, str):
             return value or ""
@@ -119,7 +118,6 @@ class MergedConfig:
 
     def __init__(self) -> None:
         self.current = ""
-        """The current context, or ""."""
         self.clusters: dict[str, ConfigMapping] = {}
         self.users: dict[str, ConfigMapping] = {}
         self.contexts: dict[str, ConfigMapping] = {}

@@ -61,7 +61,6 @@ class KubeconfigUser:
     """
 
     def __init__(self, path: str, context: str) -> None:
-        """Load `context` from the kubeconfig at `path`, and build its Endpoint."""
         # `self.context` and `self.user` are names; `cluster` and `user` are their settings.
         config = load(path)
         self.context, self.user, cluster, user = config.chosen(context)

@@ -91,12 +91,10 @@ def restarts(pod: Document) -> dict[str, int]:
 
 
 def is_container_running(pod: Document, name: str) -> bool:
-    """Return whether the pod's container or init container with this name is running."""
     return any(each["name"] == name and "running" in (each.get("state") or {}) for each in _containers(pod))
 
 
 def _is_problem(kind: str, state: Document) -> bool:
-    """Return whether a container state has a reason that indicates a problem."""
     return bool(state.get("reason")) and (kind, state["reason"]) not in NORMAL_STATES
 
 

@@ -52,8 +52,6 @@ def authorization(name: str, user: files.ConfigMapping) -> Callable[[], str]:
 
 
 class _Oidc:
-    """The `oidc` auth provider of one user."""
-
     def __init__(self, name: str, config: files.ConfigMapping) -> None:
         # `_source` is the path of the kubeconfig file. It becomes "" if refreshed tokens cannot be saved there.
         self._name, self._source, self._config = name, config.source, config

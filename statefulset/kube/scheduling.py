@@ -55,11 +55,9 @@ class Machine:
     taints: tuple[Document, ...]
     allocatable: Amounts
     drivers: frozenset[str] = frozenset()
-    """The names of its CSI drivers."""
 
     @classmethod
     def of(cls, node: Document) -> Machine:
-        """Extract the fields from a Node object."""
         spec, status = node.get("spec") or {}, node.get("status") or {}
         ready = pod_status.condition(node, "Ready")
         taints = tuple(spec.get("taints") or ())

@@ -462,7 +462,6 @@ def _describe_preview(entry: SecretPreview) -> str:
 def _read_optional(
     client: Client, route: routes.Route[Nothing, Any, Data], name: str, tolerated_code: str
 ) -> Data | None:
-    """Send a read request, and return None if it is refused with `tolerated_code`."""
     try:
         return client.get(route, name).data
     except ClientError as error:

@@ -108,7 +108,6 @@ class Revocation:
 
     @property
     def has_removed_grants(self) -> bool:
-        """Return whether any grant was removed."""
         return bool(self.gone or self.narrowed)
 
     def lines(self, name: str) -> list[str]:
@@ -118,7 +117,6 @@ class Revocation:
 
 
 def classify_revocation(workloads: Sequence[str], before: Sequence[str], after: Sequence[str]) -> Revocation:
-    """Classify the named workloads by the secret's grants before and after the revocation."""
     still = tuple(
         (workload, grant) for workload in workloads for grant in after if answers.grant_matches(grant, workload)
     )

@@ -85,7 +85,6 @@ def status(as_json: bool, timeout: float) -> None:
 
 
 def _row(ring: KeyRing) -> tuple[str, ...]:
-    """Return the row of one key ring in the table of `safe keys status`."""
     since = ring.since_ms
     age = output.counted(round((time.time() * 1000 - since) / MS_PER_DAY), "day") if since else "-"
     older = ", ".join(key.id for key in ring.older) or "-"

@@ -133,7 +133,6 @@ def _send_change(change: requests.QuotaChange, as_json: bool, timeout: float) ->
 
 
 def _describe_limits(entry: Quota) -> str:
-    """Describe the limits of a quota, and where an inherited one comes from."""
 
     def describe_limit(resource: Resource) -> str:
         usage = share(entry, resource)

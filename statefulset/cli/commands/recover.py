@@ -206,7 +206,6 @@ def _restart_as_only_member(client: Client, best: Survivor, gone: tuple[str, ...
 
 
 def _has_quorum(client: Client, member: str) -> bool:
-    """Return whether this member responds and has a quorum."""
     try:
         return any(survivor.quorum and survivor.member == member for survivor in _query_nodes(client))
     except ClientError:

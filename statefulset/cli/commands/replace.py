@@ -80,7 +80,6 @@ class _ManualReplacement:
         self._started_at = time.time()
         """When this command started, in Unix seconds."""
         self._under_way = False
-        """Whether the replacement has started."""
         self._refusal = ""
         """Why the most recent decision refuses the replacement, or ""."""
         self._printed_note = ""

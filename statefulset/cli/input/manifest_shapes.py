@@ -196,7 +196,6 @@ def _conform_fields(value: dict[str, Any], shape: dict[str, Any], path: FieldPat
 
 
 def _types(shape: Any) -> tuple[type, ...]:
-    """Return the types that a value of this shape may have."""
     if isinstance(shape, dict | _MapOf):
         return (dict,)
     if isinstance(shape, list):

@@ -24,7 +24,6 @@ from statefulset.client import attributes, timestamps
 NEVER: Final = "never"
 """The word that clears a time or another attribute."""
 _MAX_DURATION_NANOSECONDS: Final = durations.MAX_COUNT * duration.UNITS["w"]
-"""The longest duration that is accepted as a time."""
 FORMAT_HINT: Final = "use 2027-01-31, 2027-01-31T12:00:00Z, a duration from now such as 30d or 1h30m, or never"
 _HELP: Final = {
     "not_before_ms": "Deliver it from this time: RFC 3339, a date (its start in UTC), a duration (2h), or never.",
@@ -114,7 +113,6 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
 
 
 def _attribute_option(name: str, word: str) -> Callable[[Any], Any]:
-    """Return the option --WORD, which sets the attribute `name`."""
     metavar = "TIME" if attributes.is_time(name) else "DURATION" if name in RECIPE else _METAVARS.get(name, "VALUE")
     text = _HELP.get(name, "Set this attribute of the secret; never clears it.")
     return click.option(f"--{word}", name, metavar=metavar, help=text, expose_value=False, callback=_collect_attribute)

@@ -48,8 +48,6 @@ class DeleteClaim:
 
 @dataclasses.dataclass(frozen=True)
 class DeletePod:
-    """Delete the member's pod."""
-
     pod: Document
     force: bool
     """Whether to delete it without waiting for its kubelet."""
@@ -158,7 +156,6 @@ def _current_replacement(facts: Facts) -> Replacement | None:
 
 
 def _outage_start(outages: dict[str, Outage], member: Member) -> float:
-    """Return when the member's outage began, or 0 if it has none."""
     return outages[member.name].since if member.name in outages else 0.0
 
 

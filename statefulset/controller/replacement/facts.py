@@ -57,7 +57,6 @@ class Survey:
 
     machines: Mapping[str, Machine]
     classes: Sequence[Document]
-    """The StorageClasses."""
     spare: Callable[[], Sequence[Document]]
     """Returns the PersistentVolumes that are Available."""
     capacities: Callable[[], Sequence[Document]]

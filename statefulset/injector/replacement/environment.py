@@ -128,7 +128,6 @@ def _rewrite_env(
 
 
 def _secret_reference(entry: Document) -> Document:
-    """Return the reference to a Secret in an entry of `env` or `envFrom`, or {}."""
     return entry.get("secretRef") or (entry.get("valueFrom") or {}).get("secretKeyRef") or {}
 
 
@@ -204,7 +203,6 @@ def warnings(container: Container, sources: Variables) -> Iterator[str]:
 
 
 def secret_names(container: Container) -> set[str]:
-    """Return the Secrets from which the container takes variables."""
     entries = (entry for key in ("envFrom", "env") for entry in container.get(key) or ())
     return {name for entry in entries if (name := _secret_reference(entry).get("name"))}
 
