@@ -309,7 +309,6 @@ class Session:
     # -- the stream ------------------------------------------------------------------------------------------------
 
     def _enter_phase(self, phase: Phase, now: float) -> None:
-        """Enter a phase, and cancel any scheduled dial."""
         self._phase, self._phase_started_at, self._dial_at = phase, now, None
 
     def _dial(self, now: float, jitter: float) -> Action:

@@ -413,7 +413,6 @@ def _edit_user(pod: Document, options: Options) -> None:
 
 
 def _edit_control(pod: Document, options: Options) -> None:
-    """Apply the options to the pod spec of safe-control, which runs the webhook and the controller."""
     _edit_user(pod, options)
     if options.kms:
         kms_plugin.add_to_client(pod)
@@ -433,7 +432,6 @@ def _edit_control(pod: Document, options: Options) -> None:
 
 
 def _edit_nodes(spec: Document, options: Options) -> None:
-    """Apply the options to the spec of the store's StatefulSet."""
     pod = spec["template"]["spec"]
     _edit_user(pod, options)
     spec["replicas"] = options.replicas

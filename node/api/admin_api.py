@@ -380,7 +380,6 @@ def effects_on_secret(batch_result: dict[str, Any], name: str) -> dict[str, Any]
 
 
 def raise_if_rejected(result: dict[str, Any]) -> None:
-    """Raise the matching error if the store rejected the command."""
     if not result["ok"]:
         raise problems.from_result(result["code"], result["message"], result["hint"])
 

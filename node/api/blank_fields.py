@@ -1,7 +1,6 @@
 """Rejects a write in which a blank field would replace a value.
 
-A field is *blank* if its source gave no value, such as `password:` in YAML (node/model/blank.py). The node makes this
-check, because a user who may write a secret often may not read it.
+The node makes this check (node/model/blank.py), because a user who may write a secret often may not read it.
 """
 
 from __future__ import annotations

@@ -39,7 +39,6 @@ _STALE_HEADER: Final[Json] = {
 
 
 def document() -> Json:
-    """Return the OpenAPI document of the admin API."""
     types = [Problem, *(model for route in ROUTES for model in (route.body, route.answer) if model is not Nothing)]
     references, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     schemas = dict(zip(types, references, strict=True))

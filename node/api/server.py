@@ -128,7 +128,6 @@ class AdminServer:
             await next_tick(HEARTBEAT_SECONDS)
 
     def _has_connections(self) -> bool:
-        """Return whether any connection is open or in its TLS handshake."""
         server, acceptor = self._runner.server, self._acceptor
         return bool((server and server.connections) or (acceptor and acceptor.pending_handshakes))
 

@@ -1,7 +1,6 @@
 """Decides the next step of a canary from the reports of the nodes and the status of the pods. Pure.
 
-A canary gives a new version to running pods in waves (progress.py), while their status in Kubernetes is checked
-(health.py). In the final startup stage, pods that read the secret only at startup are restarted with it (startup.py).
+The waves (progress.py) come first, and then the startup stage (startup.py). health.py judges the pods of both.
 
 The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py),
 and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.

@@ -3,8 +3,7 @@
 An identity is created once. Replacing the root key would make the existing data permanently unreadable, so a rotation
 keeps the old and the new key side by side (rings.py).
 
-`Rings` is an identity in memory: the current, older and next keys of each kind. After the first rotation, keys.json
-(`rings.FILE`) holds all of them.
+`Rings` is an identity in memory. After the first rotation, keys.json (`rings.FILE`) holds all its keys.
 """
 
 from __future__ import annotations
@@ -69,7 +68,6 @@ def _write_new_keys(folder: Path, cluster: str) -> None:
 
 
 def _has_entries(folder: Path) -> bool:
-    """Return whether the directory exists and is not empty."""
     try:
         return any(folder.iterdir())
     except FileNotFoundError:

@@ -1,7 +1,4 @@
-"""The operations that copy data keys into a backup, and from a backup into the store.
-
-A data key is *wrapped* (encrypted) by the root key or by the key of a backup.
-"""
+"""The operations that copy data keys into a backup, and from a backup into the store."""
 
 from __future__ import annotations
 

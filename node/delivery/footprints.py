@@ -1,7 +1,4 @@
-"""Computes the space that secrets take in a pod's volume. Pure.
-
-A footprint is the space that one secret takes.
-"""
+"""Computes the space that secrets take in a pod's volume. Pure."""
 
 from __future__ import annotations
 

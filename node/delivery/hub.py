@@ -108,7 +108,6 @@ class Hub(SubscriberRegistry):
 
     @property
     def waiting(self) -> int:
-        """How many subscribers wait for a turn."""
         return len(self._ready)
 
     @property

@@ -149,7 +149,6 @@ class KmsMonitor:
         return any(has_reached(announced.get("keys"), revision) for announced in self._raft.announcements().values())
 
     def has_untested_probe(self) -> bool:
-        """Return whether a member is waiting for this node to test its probe."""
         return any(probe.digest not in self.report.verdicts for probe in self._member_probes())
 
     def _member_probes(self) -> list[Probe]:

@@ -3,8 +3,6 @@
 Both sides first send a greeting, and the name in a greeting must be in the sender's certificate. With TLS 1.3, the
 dialer's handshake finishes before its certificate is checked, so it waits for the peer's greeting. No message is
 accepted from a peer before its greeting, except a dialed peer's notice that this node was replaced.
-
-A frame is one encoded message.
 """
 
 from __future__ import annotations
@@ -213,7 +211,6 @@ class Connection(asyncio.Protocol):
             stream.close()
 
     def close_gracefully(self) -> None:
-        """Send the queued frames, and then close the connection."""
         self.flush()
         if self._stream is not None:
             self._stream.close()

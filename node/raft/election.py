@@ -51,7 +51,6 @@ class Election:
         self._state.election_deadline = clock.now() + wait
 
     def delay_until(self, earliest: float) -> None:
-        """Start no election before the time `earliest`."""
         self._state.election_deadline = max(self._state.election_deadline, earliest)
 
     def take_request_to_lead(self) -> bool:

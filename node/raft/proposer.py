@@ -251,13 +251,11 @@ class Proposer:
         )
 
     def _timeout_error(self) -> Retry:
-        """Build the error for a request that reached its deadline."""
         if not self.core.has_quorum:
             return self._no_quorum_error()
         return Retry(f"the cluster {_sentences.NO_ANSWER}", hint="try again", subcode=UNKNOWN_OUTCOME)
 
     def _no_quorum_error(self) -> Retry:
-        """Build the error for a request that cannot reach a majority of the voters."""
         voters, reachable = self.core.membership.config.voters, self._voters_in_reach()
         return Retry(
             f"no quorum: {reachable} of {len(voters)} voters are reachable from {name_of(self.core.member)}",

@@ -53,7 +53,6 @@ def write(path: Path, keys: FileKeys, meta: SnapshotMeta, chunks: Iterable[bytes
     with open(os.open(path, os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC, 0o600), "wb", buffering=1 << 20) as out:
 
         def put(data: bytes) -> None:
-            """Write bytes, and add them to the file's digest and size."""
             nonlocal size
             out.write(data)
             digest.update(data)
@@ -128,7 +127,6 @@ class _Reader:
         return data
 
     def _read_record(self) -> tuple[str, Any]:
-        """Read and decrypt the next record, and return its kind and body."""
         length = _RECORD.unpack(self._read_exactly(_RECORD.size))[0]
         if length > MAX_RECORD_BYTES:
             raise self._damage_error("a record exceeds the maximum length")

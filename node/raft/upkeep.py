@@ -331,7 +331,6 @@ class Upkeep:
             self._update_status(repairs=self._status.repairs + 1)
 
     def _record_damage(self, problem: str) -> None:
-        """Show `problem` in the status as the most recent damage."""
         self._update_status(damage=problem, damage_ms=self._clock.wall_ms())
 
     # -- status --------------------------------------------------------------------------------------------------

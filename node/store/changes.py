@@ -41,12 +41,10 @@ class Changes:
         self._max_removed = max_removed
 
     def changed(self, name: str, index: int) -> None:
-        """Note that the record of `name` was added or changed."""
         self._removed.pop(name, None)
         self._changed[name] = index
 
     def gone(self, name: str, index: int) -> None:
-        """Note that the record of `name` was removed."""
         self._changed.pop(name, None)
         self._removed.pop(name, None)  # so that the name moves to the end, as the newest
         self._removed[name] = index

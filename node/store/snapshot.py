@@ -245,7 +245,6 @@ class Stream:
         return self._take_records()
 
     def _take_records(self) -> list[Record]:
-        """Remove the records that have been read from the loader's state, and return them."""
         state = self._loader.state
         taken, state.records = list(state.records.values()), {}
         return taken

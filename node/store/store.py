@@ -205,7 +205,6 @@ class Store:
 
     @property
     def level(self) -> int:
-        """The storage level; see node/store/levels.py."""
         return self._state.level
 
     @property

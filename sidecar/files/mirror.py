@@ -111,7 +111,6 @@ class Mirror:
         return previous if copy else ""
 
     def touch(self, copy: str) -> None:
-        """Give all files of a copy the current time."""
         for path in self._paths(copy):
             os.utime(f"{self.path}/{copy}/{path}")
 

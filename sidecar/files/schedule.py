@@ -32,7 +32,6 @@ FileErrors = Mapping[str, str]
 
 
 def describe(errors: FileErrors) -> str:
-    """Join the messages into one line."""
     return "; ".join(errors.values())
 
 

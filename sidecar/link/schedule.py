@@ -135,7 +135,6 @@ class DialSchedule:
         return maximum * (0.5 + 0.5 * jitter)
 
     def reset_back_off(self) -> None:
-        """Reset the backoff after a stable stream."""
         self._failures = 0
 
     def record_welcome(self, heartbeat_seconds: float = SLOW_HEARTBEAT_SECONDS) -> None:

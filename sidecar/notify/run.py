@@ -136,7 +136,6 @@ class Notifier:
         )
 
     def _on_notification_done(self, task: asyncio.Task[Outcome]) -> None:
-        """Record the result of a notification, and log its error if that is new."""
         if task.cancelled():
             return
         error, previous_error = _outcome_of(task).error, self.follow_up.report().notify
@@ -147,7 +146,6 @@ class Notifier:
             self._on_all_notified()
 
     def _on_health_check_done(self, task: asyncio.Task[Outcome]) -> None:
-        """Record the result of a health check, and log if the application's health has changed."""
         if task.cancelled():
             return
         before = self.follow_up.health_error

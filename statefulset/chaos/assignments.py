@@ -1,7 +1,4 @@
-"""Define the secrets that a chaos run writes, and which pod reads each. Local and cluster runs share them. Pure.
-
-A chaos run kills store nodes while writers keep updating secrets, and checks what the pods' files contain.
-"""
+"""Define the secrets that a chaos run writes, and which pod reads each. Local and cluster runs share them. Pure."""
 
 from __future__ import annotations
 

@@ -39,7 +39,6 @@ def _package_conflict_advice() -> str:
 
 
 def main() -> None:
-    """Run the command line, and exit with its exit code."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Ctrl-\ at the prompt would write the value to a core file
     if _print_version_if_requested():
         return

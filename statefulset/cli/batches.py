@@ -1,9 +1,6 @@
 """Splits declared secrets into batches, checks them with dry runs, and sends them.
 
 A batch is the secrets of one apply request. Each batch is atomic, but several together are not.
-
-A dry run reports the secrets and bytes that a batch would add (`needs`) and those that are still free (`room`), for the
-whole store and for each namespace.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Reports what a command did to a secret's canary or rotation in progress, and to its schedule.
-
-A canary is `undone` if it was rolled back, and `untried` if it was skipped.
-"""
+"""Reports what a command did to a secret's canary or rotation in progress, and to its schedule."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Lists the secrets that have an applier, and describes what they wait for.
-
-While a change waits for it, the secret has `applying`, in which `released` is the version that applications get
-meanwhile, or 0 for none.
-"""
+"""Lists the secrets that have an applier, and describes what they wait for."""
 
 from __future__ import annotations
 

@@ -46,7 +46,6 @@ def check_declared(client: Client, secrets: Iterable[Declared]) -> None:
 
 
 def _stored_patterns(client: Client, name: str) -> Mapping[str, str]:
-    """Return a secret's current patterns, or none if it does not exist."""
     try:
         return client.get(routes.GET_SECRET, name).data.patterns
     except ClientError as error:

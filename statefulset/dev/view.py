@@ -1,7 +1,4 @@
-"""Show the state of a development cluster, as a live display or as one line for each change. It shows no values.
-
-A sidecar's report is what its node knows about it; `placed` has the version of each secret in its files.
-"""
+"""Show the state of a development cluster, as a live display or as one line for each change. It shows no values."""
 
 from __future__ import annotations
 

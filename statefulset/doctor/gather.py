@@ -238,7 +238,6 @@ def _probe_server(
 
 
 def _certificate_time_ms(moment: Any) -> int:
-    """Convert a time from a certificate to milliseconds since the epoch."""
     return ssl.cert_time_to_seconds(str(moment)) * 1000
 
 

@@ -1,7 +1,4 @@
-"""Checks the KMS that encrypts the identity, the Secret with the root key. Without a plugin there is no finding.
-
-A KMS is an external key management service, which each store node calls through a plugin in its pod.
-"""
+"""Checks the KMS that encrypts the identity, the Secret with the root key. Without a plugin there is no finding."""
 
 from __future__ import annotations
 

@@ -145,7 +145,6 @@ def certificates(facts: Facts) -> Iterator[Finding]:
 
 
 def _ca_finding(name: str, days_left: float) -> Finding:
-    """Build the finding for the server CA or the peer CA, which expires soon or has expired."""
     level: Level = "FAIL" if days_left < CA_FAIL_DAYS else "warn"
     days = output.counted(abs(round(days_left)), "day")
     what = f"the store's {name} CA " + (f"expires in {days}" if days_left > 0 else f"expired {days} ago")
@@ -173,7 +172,6 @@ def _check_node_certificates(facts: Facts, nodes: Sequence[Node], left_ms: Mappi
 
 
 def _renewal_hint(facts: Facts, node: str) -> str:
-    """Return the remedy for a node whose certificate must be renewed."""
     restart = commands.kubectl(facts, f"delete pod {node}") if isinstance(facts.installed, Installed) else "restart it"
     return f"a node renews its certificate within a minute of its due time; if not, check its log, then {restart}"
 

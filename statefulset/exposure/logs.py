@@ -95,7 +95,6 @@ class LogReader:
 
 
 def no_audit_line(unreadable: int) -> ClientError:
-    """Build the error for input in which no audit line could be read."""
     message = "the input has no audit line"
     if unreadable:
         message += f" that can be read, and {count_lines(unreadable)} with parts of one"

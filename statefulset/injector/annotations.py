@@ -2,8 +2,6 @@
 
 An invalid or unknown annotation denies the pod with a message that names it. Otherwise the pod would start with missing
 or wrong secrets, which is noticed much later.
-
-The `_parse_` functions raise ValueError with a text that completes "annotation NAME must be".
 """
 
 from __future__ import annotations

@@ -48,7 +48,6 @@ class ConfigMapping:
         raise unusable(f"{key} is not a string")
 
     def flag(self, key: str) -> bool:
-        """Return a boolean, or False if the field is missing."""
         value = _FLAGS.get(str(self.values.get(key) or "").lower())
         if value is None:
             raise unusable(f"{key} is not a boolean")
@@ -62,7 +61,6 @@ class ConfigMapping:
         return [str(item) for item in items]
 
     def part(self, key: str) -> ConfigMapping:
-        """Return a nested mapping, which is empty if the field is missing."""
         mapping = self.values.get(key) or {}
         if not isinstance(mapping, dict):
             raise unusable(f"{key} is not a mapping")

@@ -16,7 +16,6 @@ class ReleaseError(Exception):
 
 
 def report(message: str) -> None:
-    """Write a line to standard error."""
     sys.stderr.write(f"{message}\n")
 
 

@@ -2,9 +2,7 @@
 
 A survivor is a node that still has data. The one with the newest log restarts as the only member of the store.
 
-In a survivor's report, `lost` means that a majority of the disks is lost, and `emptied` names the voters that came back
-with new disks. `missing` counts committed log entries that it lacks, and `unsure` counts its changes that may not be
-committed. `pods_ahead` counts the pods that have seen changes which it has not applied.
+node/api/recovery.py says when a voter is `emptied`.
 """
 
 from __future__ import annotations

@@ -22,7 +22,6 @@ SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 
 
 def uid(document: Document | None) -> str:
-    """Return the object's UID, or "" if it does not exist."""
     return str(document["metadata"]["uid"]) if document else ""
 
 

@@ -132,7 +132,6 @@ def _secret_reference(entry: Document) -> Document:
 
 
 def is_replaced(entry: Document, replaced: Mapping[str, str]) -> bool:
-    """Return whether an entry of `env` or `envFrom` refers to a replaced Secret."""
     return _secret_reference(entry).get("name") in replaced
 
 
