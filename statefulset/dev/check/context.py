@@ -94,6 +94,13 @@ class Context:
         self.printed += [result.out, result.err]
         return result
 
+    def listed_versions(self, *options: str) -> dict[str, int]:
+        """Return each secret's version, according to `safe list` with these options."""
+        done = self.safe("list", *options, "--json")
+        if done.code != 0:
+            raise StepError("`safe list` to succeed", f"exit code {done.code}: {done.err.strip()}")
+        return {record["name"]: record["version"] for record in json.loads(done.out)["secrets"]}
+
     def put(self, name: str, value: bytes) -> int:
         """Write a value with `safe put`, and return its version. Raise StepError unless that is the next version."""
         result = self.safe("put", f"demo/{name}", "--for", GRANT, "--allow-empty", "--json", stdin=value)

@@ -7,7 +7,6 @@ The steps print the times that they measure, and assert none.
 
 from __future__ import annotations
 
-import json
 import os
 import time
 
@@ -103,7 +102,7 @@ def everything_lost(context: Context) -> StepResult:
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
     ready = time.monotonic() - began
-    versions = _versions(context)
+    versions = context.listed_versions()
     wanted = {f"demo/{name}": stored.version for name, stored in context.acknowledged.items()}
     if versions != wanted:
         raise StepError(f"every acknowledged version: {wanted}", str(versions))
@@ -116,14 +115,6 @@ def everything_lost(context: Context) -> StepResult:
         f"acknowledged values present, demo/text continues at version {version} and is in the file"
     )
     return StepResult(line, {"ready_ms": ms(ready), "secrets": len(wanted)})
-
-
-def _versions(context: Context) -> dict[str, int]:
-    """Return each secret's version, according to `safe list`."""
-    done = context.safe("list", "--json")
-    if done.code != 0:
-        raise StepError("`safe list` to succeed", f"exit code {done.code}: {done.err.strip()}")
-    return {record["name"]: record["version"] for record in json.loads(done.out)["secrets"]}
 
 
 def _verify_all_values(context: Context) -> None:

@@ -27,7 +27,7 @@ def exact(context: Context) -> StepResult:
         for name, value in values.items():
             context.put(name, value)
             context.wait_for_file(watcher, name, "put on standard input")
-    listed = _listed(context)
+    listed = context.listed_versions("--namespace", "demo")
     if listed != {f"demo/{name}": 1 for name in values}:
         raise StepError("`safe list` to show the four secrets at version 1", str(listed))
     if not context.until(lambda: set(_reported(context)) == set(listed)):
@@ -35,14 +35,6 @@ def exact(context: Context) -> StepResult:
     sizes = {name: len(value) for name, value in values.items()}
     shown = ", ".join(f"{name} {size} B" for name, size in sizes.items())
     return StepResult(f"values from standard input are in tmpfs byte for byte: {shown}", {"bytes": sizes})
-
-
-def _listed(context: Context) -> dict[str, int]:
-    """Return each secret's version, according to `safe list`."""
-    done = context.safe("list", "--namespace", "demo", "--json")
-    if done.code != 0:
-        raise StepError("`safe list` to succeed", f"exit code {done.code}: {done.err.strip()}")
-    return {record["name"]: record["version"] for record in json.loads(done.out)["secrets"]}
 
 
 def _reported(context: Context) -> dict[str, int]:
