@@ -15,7 +15,7 @@ from node.model import kube_paths
 from statefulset.chaos import resources
 from statefulset.chaos.logs import json_lines
 from statefulset.chaos.resources import LABEL, NAMESPACES, Document, Workspace
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
+from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, conflict
 from statefulset.kube import pod_status
 from statefulset.kube.api import Api
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -97,9 +97,7 @@ class RunNamespace:
             # The object is not ours. If an earlier attempt had created it and lost the response, it would have our
             # mark.
             hint = "run it again: the next run uses another name"
-            raise ClientError(
-                f"{document['kind']} {name} already exists", code="conflict", exit_code=REFUSED, hint=hint
-            )
+            raise conflict(f"{document['kind']} {name} already exists", hint)
         return stored
 
     # -- inspecting --------------------------------------------------------------------------------------------------

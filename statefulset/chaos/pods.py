@@ -30,7 +30,7 @@ from statefulset.chaos.verdict import RunRecord
 from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, versions
 from statefulset.client import tunnel
 from statefulset.client.connection import ClusterOptions
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
+from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, Tolerating
 from statefulset.client.http import Client
 from statefulset.installation import IDENTITY, NODE_SELECTOR, STATEFULSET, WEBHOOK
 from statefulset.kube import pod_status
@@ -376,11 +376,8 @@ class ClusterRun:
         try:
             with self._client() as client:
                 while left:
-                    try:
+                    with Tolerating("not_found"):
                         client.send(routes.PURGE, left[0])
-                    except ClientError as error:
-                        if error.code != "not_found":
-                            raise
                     left.pop(0)
         except ClientError as error:
             return [f"secret {name}: safe purge {name} ({error.message})" for name in left]

@@ -31,7 +31,7 @@ from statefulset.chaos import payload
 from statefulset.chaos.assignments import Assignment
 from statefulset.chaos.history import Ack, Secret
 from statefulset.client.connection import Connection
-from statefulset.client.errors import ClientError
+from statefulset.client.errors import ClientError, Tolerating
 from statefulset.client.http import Client
 
 WRITE_TIMEOUT_SECONDS: Final = 30.0
@@ -120,11 +120,8 @@ class Writer(threading.Thread):
 def versions(client: Client, secrets: Iterable[str]) -> Iterator[tuple[str, int]]:
     """Yield the name and current version of each secret that exists. Raise ClientError."""
     for secret in secrets:
-        try:
+        with Tolerating("not_found"):
             yield secret, client.get(routes.GET_SECRET, secret, patient=True).data.version
-        except ClientError as error:
-            if error.code != "not_found":
-                raise
 
 
 class Reporter:

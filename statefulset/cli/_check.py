@@ -23,7 +23,7 @@ from statefulset import output, signals
 from statefulset.cli import effects
 from statefulset.cli._canary_story import describe_pause, describe_undo
 from statefulset.client import canaries
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, conflict, usage
 from statefulset.client.http import Client
 from statefulset.client.merge import Rollout, full_name
 
@@ -72,14 +72,14 @@ def why_not_needed(secret: Secret, if_version: int | None) -> str:
     if secret.deleted:
         raise ClientError(f"{name} is deleted", code="deleted", exit_code=REFUSED, hint="undelete it, or put a value")
     if if_version not in (None, version):
-        raise _conflict(f"{name} has version {version}, not {if_version}", "nothing was checked")
+        raise conflict(f"{name} has version {version}, not {if_version}", "nothing was checked")
     if canary is None:
         return f"version {version} of {name} has no canary, as for a first version or an unchanged value"
     if canary.is_rotation:
         return f"version {version} of {name} is a step of a rotation, which does not pause"
     if not canary.pause:
         hint = f"write the value with --pause, or with `pause: true`; to stop this canary: safe rollout undo {name}"
-        raise _conflict(f"the canary of {name} has no pause, and continues without a check", hint)
+        raise conflict(f"the canary of {name} has no pause, and continues without a check", hint)
     return "" if canary.is_paused else f"version {version} of {name} was already resumed"
 
 
@@ -93,7 +93,7 @@ def first_pods(progress: Rollout, version: int) -> Sequence[str]:
     name, pause = progress.name, progress.pause
     if has_moved_on(progress, version):
         _refuse_if_undone(progress.canary, progress.version)
-        raise _conflict(f"somebody has ended the pause of {name} before the check", f"see `safe history {name}`")
+        raise conflict(f"somebody has ended the pause of {name} before the check", f"see `safe history {name}`")
     pods = [pod for pod in pause.pods if not pod.startswith(f"{HIDDEN}/")] if pause and pause.complete else []
     if not pods:
         waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
@@ -150,7 +150,3 @@ def decide(client: Client, name: str, version: int, failure: str) -> Written:
 def _refuse_if_undone(canary: Canary | None, version: int) -> None:
     if canary is not None and canary.state == "undone":
         raise Undone(canaries.describe_canary(canary), version, is_deleted=canary.absent)
-
-
-def _conflict(message: str, hint: str) -> ClientError:
-    return ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)

@@ -14,7 +14,7 @@ from statefulset import DOCS, output
 from statefulset.cli import answers, batches, cluster_notes
 from statefulset.cli._move_plan import Release
 from statefulset.cli.input import declaration, kubernetes
-from statefulset.client.errors import REFUSED, ClientError
+from statefulset.client.errors import Tolerating, conflict
 from statefulset.client.http import Client
 from statefulset.client.tunnel import as_client_errors
 from statefulset.installation import APPLIED
@@ -27,10 +27,6 @@ _POLICY: Final = "helm.sh/resource-policy"
 _RIGHTS: Final = "this needs permission to get, create and patch that Secret, which must not be immutable"
 
 
-def refusal(message: str, hint: str) -> ClientError:
-    return ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
-
-
 class Copies:
     """The Kubernetes Secret and the store's secret of one name, as they were when the command began."""
 
@@ -39,26 +35,24 @@ class Copies:
         with as_client_errors(f"the Secret {name} cannot be read", _RIGHTS):
             self.live = api.get(self._path) or {}
         self.stored: Secret | None = None
-        try:
+        with Tolerating("not_found"):
             self.stored = answers.read_before_change(client, name)
-        except ClientError as error:
-            if error.code != "not_found":
-                raise
         if self.stored and self.stored.deleted:
-            raise refusal(f"{name} is deleted in the store", f"run `safe undelete {name}`, or purge it")
+            raise conflict(f"{name} is deleted in the store", f"run `safe undelete {name}`, or purge it")
 
     def _declared(self) -> requests.Declared:
         """Return the Kubernetes Secret as `safe apply` would import it."""
         notes = [f"neither Kubernetes nor the store has {self.name}"]
         found = declaration.parse_secrets(json.dumps(self.live), lambda *_: b"", notes.append) if self.live else ()
         if (declared := next(iter(found), None)) is None:
-            raise refusal(notes[-1], "only a Secret with values can move")
+            raise conflict(notes[-1], "only a Secret with values can move")
         return declared
 
     def check_import(self, *, has_moved: bool) -> None:
         """Raise unless the pods will get the values that they have now."""
         if has_moved and self.stored is None:
-            raise refusal(f"{self.name} has moved, but the store lacks it", "restore a backup; the Secret may be stale")
+            hint = "restore a backup; the Secret may be stale"
+            raise conflict(f"{self.name} has moved, but the store lacks it", hint)
         if has_moved or (self.stored and not self.live):
             return
         declared = self._declared()
@@ -68,7 +62,7 @@ class Copies:
                 output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
             elif result not in ("unchanged", "changed"):
                 hint = f"make them equal, as in {DOCS}/helm.md#if-a-release-cannot-move"
-                raise refusal(f"{self.name} is not known to be the same in the store and in Kubernetes", hint)
+                raise conflict(f"{self.name} is not known to be the same in the store and in Kubernetes", hint)
 
     def import_and_grant(self, accounts: Collection[str]) -> None:
         grants = self.stored.grants if self.stored else ()
@@ -94,11 +88,11 @@ class Copies:
         """Return the store's values, unless they may change by themselves, or not all pods get them."""
         name, stored = self.name, answers.read_before_change(self._client, self.name)
         if stored.rotate_every:
-            raise refusal(f"a rotation would change {name}", f"run `safe patch {name} --rotate-every never`")
+            raise conflict(f"a rotation would change {name}", f"run `safe patch {name} --rotate-every never`")
         if stored.applier:
-            raise refusal(f"{name} has an applier", f"remove it, as in {DOCS}/databases.md#give-rotation-up")
+            raise conflict(f"{name} has an applier", f"remove it, as in {DOCS}/databases.md#give-rotation-up")
         if (stored.canary and stored.canary.state == "running") or stored.starts_after(int(time.time() * 1000)):
-            raise refusal(f"not all pods get the newest version of {name}", f"see `safe rollout status {name}`")
+            raise conflict(f"not all pods get the newest version of {name}", f"see `safe rollout status {name}`")
         return self._client.get(routes.VALUE, name).data.fields
 
     def write_back(self, values: Mapping[str, bytes], release: Release) -> None:
@@ -130,4 +124,4 @@ class Copies:
         query = {"fieldManager": manager, "force": "true"} if manager else {}
         with as_client_errors(f"the Secret {self.name} cannot be written", _RIGHTS):
             if self._api.patch(self._path, body, "apply" if manager else "merge", **query) is None:
-                raise refusal(f"the Secret {self.name} or its namespace is gone", "repeat this command")
+                raise conflict(f"the Secret {self.name} or its namespace is gone", "repeat this command")

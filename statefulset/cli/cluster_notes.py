@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from node.model import kube_paths, routes
 from statefulset import output
 from statefulset.client import _workload_notes
-from statefulset.client.errors import ClientError
+from statefulset.client.errors import ClientError, Tolerating
 from statefulset.client.together import BackgroundCall
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
@@ -222,12 +222,9 @@ def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dic
 
 
 def _read(client: Client, name: str) -> Secret | None:
-    try:
+    with Tolerating("not_found"):
         return client.get(routes.GET_SECRET, name).data
-    except ClientError as error:
-        if error.code == "not_found":
-            return None
-        raise
+    return None
 
 
 # Released names, which raftsafe itself no longer uses.

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from statefulset.cli.input import files
 from statefulset.cli.sealing import KEY_BYTES, SUITE, key_id, public_key, seal
-from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.client.errors import conflict, usage
 
 KEY_LINE_PREFIX: Final = "raftsafe-recovery-key-1:"
 HPKE_INFO: Final = b"raftsafe backup 1"
@@ -47,9 +47,7 @@ def decrypt_backup_key(header: Mapping[str, Any], key_file: Path) -> bytes:
         pass
     accepted_ids = ", ".join(map(str, encrypted_keys)) if isinstance(encrypted_keys, dict) else ""
     message = f"recovery key {identifier} does not decrypt this backup, or its header was modified"
-    raise ClientError(
-        message, code="conflict", exit_code=REFUSED, hint=f"it was encrypted for recovery key {accepted_ids or '-'}"
-    )
+    raise conflict(message, f"it was encrypted for recovery key {accepted_ids or '-'}")
 
 
 def seal_for_store(key: bytes, public: str) -> str:

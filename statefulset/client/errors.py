@@ -121,6 +121,24 @@ def usage(message: str, hint: str = "") -> ClientError:
     return ClientError(message, code="usage", exit_code=USAGE, hint=hint)
 
 
+def conflict(message: str, hint: str) -> ClientError:
+    """Build the error for a request that the present state does not allow."""
+    return ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
+
+
+class Tolerating:
+    """Like `contextlib.suppress`, for a ClientError with one of these codes."""
+
+    def __init__(self, *codes: str) -> None:
+        self._codes = codes
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
+        return isinstance(error, ClientError) and error.code in self._codes
+
+
 @contextlib.contextmanager
 def reading(hint: str) -> Iterator[None]:
     """Convert errors from statefulset/reader.py to usage errors with this hint."""

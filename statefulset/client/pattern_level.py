@@ -12,7 +12,7 @@ from node.errors import LEVEL_TOO_LOW, Retry
 from node.model import pattern_level, patterns, routes
 from node.model.levels import Level
 from node.model.requests import Declared
-from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.client.errors import UNAVAILABLE, ClientError, Tolerating
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -46,9 +46,6 @@ def check_declared(client: Client, secrets: Iterable[Declared]) -> None:
 
 
 def _stored_patterns(client: Client, name: str) -> Mapping[str, str]:
-    try:
+    with Tolerating("not_found"):
         return client.get(routes.GET_SECRET, name).data.patterns
-    except ClientError as error:
-        if error.code != "not_found":
-            raise
-        return {}
+    return {}

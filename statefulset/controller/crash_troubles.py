@@ -9,7 +9,7 @@ from node.model import queries, routes
 from node.model.answers import History
 from statefulset.client import crashes, gather_crashes
 from statefulset.client.crashes import Failure, Use
-from statefulset.client.errors import ClientError
+from statefulset.client.errors import Tolerating
 from statefulset.controller.isolation import Pass
 from statefulset.controller.pod_memory import PodMemory
 from statefulset.controller.store import Store
@@ -52,11 +52,8 @@ class CrashTroubles:
             if history.versions[0].version == newest.get(name) and history.canary is None
         }
         for name in sorted(newest.keys() - self._histories.keys())[:MAX_READS_PER_PASS]:
-            try:
+            with Tolerating("not_found"):
                 self._histories[name] = self._store.get(routes.HISTORY, name, queries.HistoryQuery(consistency="local"))
-            except ClientError as error:
-                if error.code != "not_found":
-                    raise
 
 
 def _trouble(pod: PodHealth, failures: Sequence[Failure]) -> Trouble:

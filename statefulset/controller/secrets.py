@@ -20,7 +20,7 @@ from sidecar.wire.reasons import VOLUME_FULL
 from statefulset.client import census
 from statefulset.client._write_notes import Write
 from statefulset.client.canaries import describe_untried
-from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.client.errors import UNAVAILABLE, ClientError, Tolerating
 from statefulset.client.gather_census import PodLookup
 from statefulset.controller import _ownership, _write_events, applier_condition, drift, event_schedule, reconcile
 from statefulset.controller.canary_events import untried_event
@@ -208,7 +208,7 @@ class SecretReconciler:
     def _read_secret(self, resource: Document) -> tuple[Secret | None, tuple[Version, ...]]:
         """Return the secret, with its history if the outcome of a canary depends on that."""
         name = reconcile.name_of(resource)
-        try:
+        with Tolerating("not_found"):
             secret = self._store.get(routes.GET_SECRET, name)
             # Below that level, a version without a mark has not necessarily passed its canary.
             if (
@@ -217,10 +217,7 @@ class SecretReconciler:
             ):
                 return secret, ()
             return secret, self._store.get(routes.HISTORY, name).versions
-        except ClientError as error:
-            if error.code == "not_found":
-                return None, ()
-            raise
+        return None, ()
 
     def _report_store_error(self, resource: Document, error: ClientError) -> float:
         """Report an error from the store, and return the seconds until the next attempt.

@@ -15,9 +15,9 @@ from statefulset import DOCS, output
 from statefulset.cli import _move_plan, arguments, options, parsing
 from statefulset.cli._move_plan import Plan, Release
 from statefulset.cli._move_programs import Helm, Images
-from statefulset.cli._move_secrets import Copies, refusal
+from statefulset.cli._move_secrets import Copies
 from statefulset.cli._values_file import ValuesFile, nested
-from statefulset.client.errors import UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import UNAVAILABLE, ClientError, conflict, usage
 from statefulset.client.http import Client
 from statefulset.doctor.findings import WORST_FIRST
 from statefulset.doctor.moves import _report, checks, gather
@@ -113,7 +113,7 @@ class _Move:
 
     def back(self, release: Release) -> Release:
         if unmoved := [each.name for each in self.copies if not self._has_moved(each.name, release)]:
-            raise refusal(f"the release does not get {unmoved[0]} from the store", "there is nothing to move back")
+            raise conflict(f"the release does not get {unmoved[0]} from the store", "there is nothing to move back")
         values = {each.name: each.settled_values() for each in self.copies}
         _require_complete(plan := _move_plan.back(release, self.helm.render, values), {})
         for each in self.copies:
@@ -123,7 +123,7 @@ class _Move:
             rendered = secret.rendering.values if (secret := result.secret(name)) and secret.rendering else {}
             if keys := sorted(key for key in rendered.keys() & fields.keys() if rendered[key] != fields[key]):
                 hint = "set the chart's `existingSecret`, or give it the current values, and repeat this command"
-                raise refusal(f"the chart would overwrite {output.few(keys, 5)} in the Secret {name}", hint)
+                raise conflict(f"the chart would overwrite {output.few(keys, 5)} in the Secret {name}", hint)
         self._write(plan)
         _note_leftovers(result, set(values))
         return result
@@ -132,7 +132,7 @@ class _Move:
         """The live workloads decide, because the file may not be deployed yet. If there are none, the file does."""
         scene = gather.for_references(self.target, name.partition("/")[0])
         if scene.unread:
-            raise refusal(f"it is unknown whether {name} has moved: {min(scene.unread.values())}", "run `safe doctor`")
+            raise conflict(f"it is unknown whether {name} has moved: {min(scene.unread.values())}", "run `safe doctor`")
         users = {each.source.key: each for each in release.workloads if name in each.referenced}
         live = [each for each in map(Workload, scene.live) if name in each.referenced]
         deciding = [each for each in live if each.source.key in users] or [*users.values()]
@@ -151,7 +151,7 @@ class _Move:
             output.say(_report.report(shown, self.target.describe(), is_complete=True))
         if failures:
             outcome = "do not upgrade yet" if is_imported else "nothing was written"
-            raise refusal(f"the check has failed; {outcome}", "resolve each FAIL, and repeat this command")
+            raise conflict(f"the check has failed; {outcome}", "resolve each FAIL, and repeat this command")
 
     def _write(self, plan: Plan) -> None:
         for each in self.copies:
@@ -171,7 +171,7 @@ def _note_leftovers(release: Release, names: set[str]) -> None:
 
 def _require_complete(plan: Plan, failures: Mapping[str, Sequence[str]]) -> None:
     if plan.problems:
-        raise refusal("; ".join(plan.problems), f"nothing was written; see {DOCS}/helm.md#if-a-release-cannot-move")
+        raise conflict("; ".join(plan.problems), f"nothing was written; see {DOCS}/helm.md#if-a-release-cannot-move")
     if images := sorted(plan.unknown_images):
         why = "; ".join(failures[images[0]]) or "crane, skopeo or docker is needed to read it"
         to_fill_in = " ".join(f"--entrypoint {shell.names(image + '=COMMAND')}" for image in images)

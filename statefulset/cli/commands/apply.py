@@ -39,7 +39,7 @@ from statefulset.cli import (
 from statefulset.cli._write_report import Report, writes_of
 from statefulset.client import attributes, pattern_level
 from statefulset.client.decoding import to_json
-from statefulset.client.errors import ClientError
+from statefulset.client.errors import ClientError, Tolerating
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -462,9 +462,6 @@ def _describe_preview(entry: SecretPreview) -> str:
 def _read_optional(
     client: Client, route: routes.Route[Nothing, Any, Data], name: str, tolerated_code: str
 ) -> Data | None:
-    try:
+    with Tolerating(tolerated_code):
         return client.get(route, name).data
-    except ClientError as error:
-        if error.code != tolerated_code:
-            raise
-        return None
+    return None

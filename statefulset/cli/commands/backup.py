@@ -27,7 +27,7 @@ from statefulset.cli import arguments, backup_file, options, parsing, spellings
 from statefulset.cli.backup_file import Backup, disk_errors, new_file, with_progress
 from statefulset.cli.commands.restore import restore, show_notes
 from statefulset.client.decoding import decode, to_json
-from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, Tolerating, conflict, usage
 from statefulset.installation import RECOVERY_KEY
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def keygen(file: Path, replace: bool, timeout: float) -> None:
 
 def _key_exists_error() -> ClientError:
     hint = "--replace creates a new one; keep the old file as long as you keep the backups that it decrypts"
-    return ClientError("this store already has a recovery key", code="conflict", exit_code=REFUSED, hint=hint)
+    return conflict("this store already has a recovery key", hint)
 
 
 def _write_key_to_pipe(client: Client, file: Path, text: str, *, replace: bool) -> None:
@@ -105,12 +105,9 @@ def _write_key_to_pipe(client: Client, file: Path, text: str, *, replace: bool) 
     with backup_file.open_pipe(file) as write:
         if backup_file.is_stdout(file) and stat.S_ISCHR(os.fstat(sys.stdout.fileno()).st_mode):
             raise usage("standard output is a device, where the key would be lost", "specify a file, or use a pipe")
-        try:
+        with Tolerating("not_found", "forbidden"):
             if not replace and not client.get(routes.GET_SECRET, RECOVERY_KEY, patient=True).data.deleted:
                 raise _key_exists_error()
-        except ClientError as error:
-            if error.code not in ("not_found", "forbidden"):
-                raise
         write(text.encode())
 
 

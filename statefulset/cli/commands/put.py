@@ -38,7 +38,7 @@ from statefulset.cli.input.fields import (
 )
 from statefulset.client import attributes, pattern_level
 from statefulset.client._write_notes import Write
-from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.client.errors import REFUSED, ClientError, Tolerating, usage
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -51,11 +51,8 @@ def _read_if_visible(client: Client, name: str) -> Secret | None:
     """Return the stored secret; None if it does not exist, or if the user may write but not read. Raises
     ClientError.
     """
-    try:
+    with Tolerating("forbidden", "not_found"):
         return answers.read_before_change(client, name)
-    except ClientError as error:
-        if error.code not in ("forbidden", "not_found"):
-            raise
     return None
 
 
@@ -77,19 +74,16 @@ def _require_canary_for_pause(*, canary: bool, pause: bool) -> None:
         raise usage("only a canary can be paused", "add --canary; nothing was sent")
 
 
-def _require_plain_field(name: str, fields: Sequence[str]) -> None:
-    """Raise ClientError unless the stored `fields` include `value`, which a patch without a field name writes.
+def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
+    """Raise ClientError if a patch names no field, although the secret has no field `value`.
 
     Otherwise the new value would be added beside the one that it was meant to replace.
     """
+    if stored is None or any(sources[option] for option in NAMING_OPTIONS):
+        return
+    fields = [field.name for field in stored.fields]
     if names.PLAIN_FIELD not in fields:
-        raise usage(f"{name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
-
-
-def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
-    """Raise ClientError if a patch names no field, although the secret has no field `value`."""
-    if stored is not None and not any(sources[option] for option in NAMING_OPTIONS):
-        _require_plain_field(stored.name, [field.name for field in stored.fields])
+        raise usage(f"{stored.name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
 
 
 def _note_canary(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:

@@ -18,7 +18,7 @@ from statefulset import DOCS, output
 from statefulset.cli import options, parsing
 from statefulset.cli.commands.backup import first_few
 from statefulset.client.decoding import to_json
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
+from statefulset.client.errors import UNAVAILABLE, ClientError, conflict
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -119,13 +119,13 @@ def _choose_survivor(client: Client) -> tuple[Survivor, list[Survivor]]:
     """
     survivors = _query_nodes(client)
     if any(survivor.quorum for survivor in survivors):
-        raise _conflict_error(
+        raise conflict(
             "the store has a quorum, so there is nothing to recover", "run `safe doctor` to find other problems"
         )
     survivors = [survivor for survivor in survivors if survivor.voters]  # a node with an empty disk knows no voters
     if not survivors:
         hint = f"create a new store and restore a backup: {DOCS}/recovery.md#all"
-        raise _conflict_error("no responding node has any of the store's data", hint)
+        raise conflict("no responding node has any of the store's data", hint)
     best, *others = sorted(survivors, key=lambda survivor: (survivor.last_term, survivor.index), reverse=True)
     return best, others
 
@@ -138,10 +138,6 @@ def _wait_for_new_disks(client: Client, seconds: float) -> tuple[Survivor, list[
         if best.lost or time.monotonic() > deadline:
             return best, others
         time.sleep(POLL_INTERVAL_SECONDS)
-
-
-def _conflict_error(message: str, hint: str) -> ClientError:
-    return ClientError(message, code="conflict", exit_code=REFUSED, hint=hint)
 
 
 def _describe_survivor(best: Survivor, others: list[Survivor]) -> str:

@@ -14,7 +14,7 @@ import click
 
 from statefulset import DOCS, output
 from statefulset.cli import options, parsing
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, conflict, usage
 from statefulset.client.tunnel import as_client_errors
 from statefulset.controller.replacement import rules, zones
 from statefulset.controller.replacement.act import Replacer
@@ -168,7 +168,7 @@ class _ManualReplacement:
 
     def _refusal_error(self, why: str) -> ClientError:
         hint = f"{DOCTOR_HINT}; for a lost majority see {DOCS}/recovery.md#the-majority"
-        return ClientError(f"{self._name} is not replaced: {why}", code="conflict", exit_code=REFUSED, hint=hint)
+        return conflict(f"{self._name} is not replaced: {why}", hint)
 
     def _describe_result(self, facts: Facts) -> tuple[dict[str, object], str]:
         """Describe where the new pod runs. Raises ClientError if it is not ready."""

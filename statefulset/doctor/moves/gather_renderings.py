@@ -8,7 +8,7 @@ from typing import Any
 
 from node.model import kube_paths, routes
 from node.model.answers import Secret
-from statefulset.client.errors import ClientError
+from statefulset.client.errors import ClientError, Tolerating
 from statefulset.client.http import Client
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.moves import leftovers, renderings
@@ -92,9 +92,6 @@ def _reveal(target: Target, name: str, timeout: float) -> Mapping[str, bytes] | 
     if isinstance(target.store, ClientError):
         raise target.store
     with Client(target.store, timeout) as client:
-        try:
+        with Tolerating("forbidden"):
             return client.get(routes.VALUE, name).data.fields
-        except ClientError as error:
-            if error.code != "forbidden":
-                raise
-            return None
+        return None
