@@ -21,9 +21,8 @@ def mark_defects(command: _Command, findings: Sequence[Finding], changed: Collec
     """Return the command with a defect noted on each put that starts or joins a canary, if the `changed` fields have
     one.
 
-    A *defect* is a finding that makes the fields unusable, such as a key that does not match its certificate. The store
-    undoes such a canary at once. A put with the purpose "continue" carries an edit over to a running canary, and is not
-    marked.
+    The store undoes such a canary at once. A put with the purpose "continue" carries an edit over to a running canary,
+    and is not marked.
     """
     if not findings:
         return command

@@ -1,9 +1,6 @@
 """The operation that decrypts secret values.
 
 An import contract in pyproject.toml lists the modules that may use it, and docs/internals/auditing.md says why.
-
-A value is encrypted with a data key. `generation` is the number of that key, and `write_id` is the random ID of the
-write that stored the value.
 """
 
 from __future__ import annotations

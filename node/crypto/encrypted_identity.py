@@ -3,8 +3,6 @@
 The identity's files are encrypted together with a random key that only the KMS can unwrap. Every write uses a new key.
 If the key were derived from the identity or reused, a copy of an old identity could decrypt every later one, and
 rotating keys would protect nothing.
-
-`Rings` is the identity in plaintext.
 """
 
 from __future__ import annotations

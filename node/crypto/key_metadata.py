@@ -19,7 +19,6 @@ class KeyMetadata:
 
     @property
     def generation(self) -> int:
-        """The generation of the newest data key, or 0 if there is none yet."""
         return self._keyring.generation
 
     @property
@@ -32,11 +31,9 @@ class KeyMetadata:
         return self._keyring.retired
 
     def inherits(self, store: str) -> bool:
-        """Return whether `store` is the ID of this store, or of one that it was restored from."""
         return self._keyring.inherits(store)
 
     def live(self) -> dict[int, int]:
-        """Return the creation time in ms (0 if unknown) of each data key that is not retired, by generation."""
         return self._keyring.live()
 
     def outdated(self) -> list[int]:

@@ -1,7 +1,4 @@
-"""Explains in words why a workload gets a secret or does not. policy.py makes the decision. Pure.
-
-A foreign secret is "left out" of a pod whose volume has no room for it.
-"""
+"""Explains in words why a workload gets a secret or does not. policy.py makes the decision. Pure."""
 
 from __future__ import annotations
 

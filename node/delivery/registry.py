@@ -59,7 +59,6 @@ class SubscriberRegistry:
         return self._departed.all()
 
     def init_receipts(self) -> list[Receipt]:
-        """Return the last day's receipts of pods that have only an init container."""
         return self._departed.init_receipts()
 
     def affected_subscribers(self, record: Record) -> set[int]:

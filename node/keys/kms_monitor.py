@@ -127,7 +127,6 @@ class KmsMonitor:
         }
 
     def objections(self) -> list[Objection]:
-        """Return the reasons why some member might be unable to decrypt what this node's plugin encrypts."""
         return kms_plan.objections(self._name, self.report, self.member_reports())
 
     def require_working(self) -> None:
@@ -137,7 +136,6 @@ class KmsMonitor:
             raise Rejected(message, code="conflict", hint="try again when `safe doctor` shows that the KMS works")
 
     def may_repair(self) -> bool:
-        """Return whether this node may replace an unusable Secret with one that its plugin encrypts."""
         return kms_plan.may_repair(self.report, self.member_reports())
 
     def should_rewrap(self, stored: EncryptedIdentity) -> bool:

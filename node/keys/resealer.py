@@ -2,8 +2,6 @@
 
 No progress is stored: the remaining work is whatever is still encrypted with an older key. Clients notice nothing,
 because versions and indexes do not change.
-
-Each encryption of a value has its own random write ID.
 """
 
 from __future__ import annotations

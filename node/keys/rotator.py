@@ -8,8 +8,6 @@ leader continues where the rotation stopped.
 3. Everything that the old key protects is rewrapped or re-encrypted.
 4. When nothing needs the old key, `safe keys retire` may remove it.
 5. Every node erases it from its files, and announces that (key_status.py).
-
-To reseal is to re-encrypt values with the newest data key.
 """
 
 from __future__ import annotations

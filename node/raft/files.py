@@ -2,8 +2,6 @@
 
 A crash loses data that was not synced, and a file name is durable only once its directory is synced. The simulator runs
 the same WAL on a fake disk with these properties. An OSError is always passed on to the caller.
-
-DiskTrouble has a remedy for the operator.
 """
 
 from __future__ import annotations

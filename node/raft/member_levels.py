@@ -3,8 +3,6 @@
 A member stops if it receives data of a level that it does not support. The level therefore rises only after every
 member has supported the next one for some hours; until then, any member can be rolled back. A store without data has
 nothing to roll back to, and starts at the highest level that all members support. This module does no I/O.
-
-The field "reads" of a greeting has the highest level that the sender supports.
 """
 
 from __future__ import annotations

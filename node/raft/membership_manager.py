@@ -4,8 +4,6 @@ A wiped or replaced volume is a new member with an old pod name (membership.py),
 starts as a learner, and becomes a voter once it has caught up. A voter is removed only if the remaining voters can
 commit the removal. A scale-down removes the highest ordinals first. The leader goes last: it hands over, and its
 successor removes it.
-
-A disk is new if it has never been a member.
 """
 
 from __future__ import annotations

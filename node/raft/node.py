@@ -288,7 +288,6 @@ class RaftNode:
         return self._peers.next_level(unwritten=unwritten)
 
     def lowest_level(self) -> int:
-        """Return the highest storage level that all connected members support."""
         return self._peers.lowest_level()
 
     def inherited(self, first: int, last: int) -> list[tuple[int, bytes]]:

@@ -4,8 +4,6 @@ The node connects with its old member ID but acknowledges nothing, so it counts 
 has this member sends it heartbeats, and the node requests a read index from it. The leader answers only after a
 majority has confirmed its leadership, and a leader has every acknowledged write. This works with leaders of all
 releases.
-
-A read index is the leader's answer to a request for a linearizable read.
 """
 
 from __future__ import annotations

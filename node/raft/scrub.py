@@ -1,7 +1,4 @@
-"""Re-read a running node's files a little at a time, to find damage while the data is still in memory.
-
-A segment has a header, then records, then preallocated zeros.
-"""
+"""Re-read a running node's files a little at a time, to find damage while the data is still in memory."""
 
 from __future__ import annotations
 

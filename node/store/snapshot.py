@@ -10,8 +10,6 @@ level, the release and the columns. A missing column takes the default of Record
 
 A snapshot comes from a disk or from a peer of another release. Anything incomplete or malformed in it is Fatal, because
 a state that is wrong on one node would stay wrong.
-
-columns.py defines the columns.
 """
 
 from __future__ import annotations

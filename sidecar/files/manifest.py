@@ -2,8 +2,6 @@
 
 A restarted sidecar reads it to report what it has, and to refuse older versions. Names become paths, so each is
 validated again on reading. A manifest with any invalid entry is ignored, and all secrets are then fetched again.
-
-A rendered file *omits* foreign secrets that it cannot hold.
 """
 
 import json

@@ -51,7 +51,6 @@ class LogReader:
 
     @property
     def unfinished(self) -> int:
-        """The number of split lines whose last piece has not been read."""
         return self._extractor.unfinished
 
     def read(self, log: Path, description: str) -> Iterator[LogEntry]:

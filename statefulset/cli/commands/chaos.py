@@ -1,8 +1,4 @@
-"""`safe chaos`: kill nodes while secrets are rotated and read, and check what the applications saw.
-
-The *plan* of a run is which nodes are killed and when. It follows from the options and a random seed, so it can be
-repeated.
-"""
+"""`safe chaos`: kill nodes while secrets are rotated and read, and check what the applications saw."""
 
 from __future__ import annotations
 
