@@ -56,12 +56,22 @@ class CanaryStory:
     def __init__(self) -> None:
         self._version = 0
         """The version whose canary was last seen running, or 0."""
+        self._own_version = 0
+        """The version that the outcome is about: the first that was seen in a canary, or 0."""
         self._told: set[Hashable] = set()
         self._stages: dict[Hashable, _Stage] = {}
         self._earlier: set[str] = set()
         """The pods of the waves that have ended."""
         self._has_slow_probes = False
         self._quiet_until = 0.0
+
+    def follow(self, rollout: Rollout) -> None:
+        """Take in a poll. A later canary is somebody else's, unless it is the next step of a rotation."""
+        if rollout.canary is not None and rollout.tried and (not self._own_version or rollout.canary.is_rotation):
+            self._own_version = rollout.version
+
+    def has_passed(self, rollout: Rollout) -> bool:
+        return not rollout.canary and rollout.passed_version == (self._own_version or rollout.version)
 
     def tell(self, rollout: Rollout, summary: str, now: float) -> list[str]:
         """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
@@ -77,6 +87,7 @@ class CanaryStory:
             self._stages = stages
         elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
             lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
+        lines += (_Line(text, text) for text in _describe_holdups(rollout))
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
             news = [_Line(summary, summary)]
@@ -87,21 +98,22 @@ class CanaryStory:
 
     def outcome(self, rollout: Rollout) -> str:
         """Return the last line, or "" if no canary is known to have run."""
-        version, canary = self._version or rollout.version, rollout.canary
+        version, canary = self._own_version or rollout.version, rollout.canary
         if canary is not None and rollout.undone:
             return f"undone: {describe_undo(rollout.version, is_deleted=canary.absent)}"
         if rollout.is_paused:
             return f"paused: {describe_pause(rollout)}; {canaries.describe_decision(rollout.name)}"
         if rollout.tried:
             return f"not finished: the canary of version {rollout.version} is still running"
-        if rollout.untried:
-            return f"untried: no pod has shown that version {rollout.version} works"
-        if rollout.passed_version == version:
+        if self.has_passed(rollout) and not rollout.untried:
             return _describe_pass(version, rollout)
-        if not self._version:
+        if version != rollout.version:
+            return f"ended: version {version} was replaced by version {rollout.version}"
+        if rollout.untried:
+            return f"untried: no pod has shown that version {version} works"
+        if not self._own_version:
             return ""
-        cause = "as after `safe rollout promote`" if version == rollout.version else "and a newer version exists"
-        return f"ended: the canary of version {version} is not known to have passed, {cause}"
+        return f"ended: the canary of version {version} is not known to have passed, as after `safe rollout promote`"
 
     def _conclude(self, rollout: Rollout, ended: Iterable[_Stage]) -> Iterator[_Line]:
         """Yield a line for each stage that has ended well. It may also have ended because its pods are gone."""
@@ -140,6 +152,13 @@ def describe_pause(rollout: Rollout) -> str:
     if not rollout.pause.complete:
         return f"the first pods are not all Ready with version {rollout.version}" + (f", only {pods}" if pods else "")
     return f"version {rollout.version} is only in {pods}" if pods else f"no pod has version {rollout.version}"
+
+
+def _describe_holdups(rollout: Rollout) -> list[str]:
+    """Name the pods that a user may have to delete, and the workloads that the canary goes on without."""
+    awaited = {each.workload for each in rollout.waiting}
+    skipped = canaries.describe_workloads(each for each in rollout.skipped if awaited and each.workload not in awaited)
+    return canaries.describe_blocking(rollout.blocking_pods) + ([f"skipped for now: {skipped}"] if skipped else [])
 
 
 def _is_choosing_first_pod(rollout: Rollout, canary: Canary) -> bool:
@@ -227,10 +246,10 @@ def _pods_of(workload: str, rollout: Rollout) -> list[Standing]:
 
 
 def _describe_pass(version: int, rollout: Rollout) -> str:
-    rest = "" if rollout.complete else ", but its rollout is not complete"
-    if rollout.skipped:
-        return f"passed in part: version {version} has passed its canary with the exceptions above{rest}"
-    return f"passed: version {version} has passed its canary{rest}"
+    rest = "" if rollout.complete else "; its rollout is not complete"
+    if rollout.skipped or rollout.unproved:
+        return f"passed in part: pods stayed healthy with version {version}, with the exceptions above{rest}"
+    return f"passed: the pods stayed healthy with version {version}, which is all that a canary can see{rest}"
 
 
 def _name_pods(names: Sequence[str], singular: str, plural: str) -> str:

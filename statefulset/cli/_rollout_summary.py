@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from node.model.answers import APPLIER_CAUSES, Canary, Standing
+from node.model.answers import APPLIER_CAUSES, WORKLOAD_STATES, Canary, Standing
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.client import canaries
@@ -25,10 +25,20 @@ def summarize(progress: Rollout) -> str:
     if progress.locked_out:
         waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
     elif progress.restarting and not on_undone_version(progress):
-        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
+        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}{_whose(progress)}"
     if progress.unstarted and not progress.tried:
         waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
     return _summarize_pods(progress) + waiting
+
+
+def _whose(progress: Rollout) -> str:
+    """Name the workloads whose restart is awaited, and which of them were unhealthy before the canary."""
+    unhealthy = {each.workload for each in progress.skipped if each.reason == "unhealthy"}
+    names = [
+        canaries.name_workload(name) + (f", which {WORKLOAD_STATES['unhealthy']}" if name in unhealthy else "")
+        for name in sorted(progress.restarting_workloads, key=lambda name: name not in unhealthy)
+    ]
+    return f" of {output.few(list(dict.fromkeys(names)), MAX_NAMES_SHOWN)}" if names else ""
 
 
 def applier_cause(progress: Rollout) -> str:

@@ -6,7 +6,7 @@ commands/rollout.py explains the terms.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from node.model.answers import HIDDEN, Standing
 from sidecar.wire import reasons
@@ -16,6 +16,9 @@ from statefulset.client import canaries
 if TYPE_CHECKING:
     from statefulset.client.merge import Rollout
 
+_UNTIL_REPLACED: Final = "until it is replaced"
+"""A container that restarts reads the files again, but its sidecar cannot tell."""
+
 
 def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     """Return a pod's table row: its name, service account, store node, version, and why it is listed.
@@ -23,12 +26,13 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     A disconnected pod shows when it left, instead of its store node.
     """
     why = reasons.ROLLOUT.get(pod.reason, pod.reason) or _describe_canary_health(pod)
-    why = "; ".join(filter(None, (why, _describe_startup_version(pod, progress.tried), _describe_failed_check(pod))))
+    started = _describe_startup_version(pod, progress.tried)
+    why = "; ".join(filter(None, (why, started, _describe_failed_check(pod))))
     if obstacle := progress.not_restarted.get(f"{pod.namespace}/{pod.pod}"):
         why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
-    detail = "" if "until it restarts" in why and pod.is_restart_due else pod.detail
+    detail = "" if started.endswith(_UNTIL_REPLACED) and pod.is_restart_due else pod.detail
     return (
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,
@@ -51,10 +55,12 @@ def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
             return "keeps its version during the canary; only a new pod can try the next"
         return "cannot join the canary: it reads the secret only at startup"
     if pod.login_ended:
-        return f"uses version {pod.in_use}, whose login has ended, until it restarts"
+        return f"started with version {pod.in_use}, whose login has ended, and may use it {_UNTIL_REPLACED}"
     if pod.in_use is None:
-        return "may use an older version until it restarts"
-    return f"uses version {pod.in_use} until it restarts" if pod.in_use else "started without it"
+        return f"may use an older version {_UNTIL_REPLACED}"
+    if not pod.in_use:
+        return "started without it"
+    return f"started with version {pod.in_use}, and may use it {_UNTIL_REPLACED}"
 
 
 def _describe_canary_health(pod: Standing) -> str:

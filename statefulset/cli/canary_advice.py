@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from node.model import rolling_update
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import Gap
+from node.model.evidence import JOB_KINDS, Gap
 from node.model.pods import has_probe, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
@@ -93,6 +93,7 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     witnesses = evidence.witnesses(rollout, consumers)
     restarted = {witness.workload for witness in witnesses if witness.facts.pinned and witness.proof.tries}
     warnings = [
+        *_describe_outage(rollout, consumers),
         *_describe_untried(rollout, witnesses),
         *evidence.describe_gaps(rollout, consumers),
         *evidence.grouped(_find_risks(rollout, cluster, restarted - whole_restarts.with_first_pod(consumers))),
@@ -101,6 +102,18 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
     notes = [canaries.describe_later_start(rollout.canary), *(f"warning: {warning}" for warning in warnings)]
     return Advice(list(filter(None, notes)), wave_pods, len(restarted))
+
+
+def _describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:
+    """Say so if all pods fail with the previous value, as after its provider has revoked it."""
+    failing = {full_name(pod) for pod in rollout.pods if pod.well is False and not pod.in_canary}
+    pods = {name: pod for name, pod in evidence.by_pod(consumers).items() if not (pod.leaving or pod.kind in JOB_KINDS)}
+    if consumers.error or not pods or any(pod.ready is not False and name not in failing for name, pod in pods.items()):
+        return []
+    return [
+        f"no pod that uses {rollout.name} is Ready and healthy, so a canary protects nothing, and an undo would bring "
+        f"the previous value back; to give the new one to all pods now: safe rollout promote {rollout.name}"
+    ]
 
 
 def _describe_untried(rollout: Rollout, witnesses: Sequence[Witness]) -> list[str]:

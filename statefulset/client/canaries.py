@@ -15,6 +15,7 @@ from node.model import queries, routes, shell
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
 from node.model.evidence import SLOW_PROBES
 from node.model.field_changes import UNREAD
+from node.model.workloads import delete_command
 from sidecar.wire import _sentences
 from statefulset import output
 
@@ -127,6 +128,18 @@ def pending_hint(secret: str, canary: Canary) -> str:
         "until a pod has tried the value, the canary has no time limit while its new pods are Pending, terminating or "
         f"on a NotReady Kubernetes node{check}; to end it: `safe rollout undo {secret}`"
     )
+
+
+def describe_blocking(pods: Sequence[str]) -> list[str]:
+    """Say how to replace the pods (namespace/name) that a StatefulSet waits for, in one line for each namespace."""
+    by_namespace: dict[str, list[str]] = {}
+    for namespace, _, name in (pod.partition("/") for pod in pods):
+        by_namespace.setdefault(namespace, []).append(name)
+    return [
+        "hint: a StatefulSet replaces no pod while one is not Ready; delete those that need the new value to recover: "
+        + delete_command(namespace, *names)
+        for namespace, names in by_namespace.items()
+    ]
 
 
 def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "") -> str:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from node.model import routes
 from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer, Consumers
-from node.model.evidence import NOTIFY_KINDS, Gap, PodFacts, Proof, proof_of, reported_facts
+from node.model.evidence import NOTIFY_KINDS, SLOW_PROBES, Gap, PodFacts, Proof, proof_of, reported_facts
 from statefulset import output
-from statefulset.client import _slow_probes, merge
+from statefulset.client import _slow_probes, canaries, merge
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
 
@@ -40,7 +40,7 @@ EXPLANATIONS: Final = {
     Gap.UNCHECKED_SIGNAL: f"a reload that fails after a signal leaves it Ready; add {_VERIFY} with a path that needs "
     f"the new value, or use {_RESTART}",
     Gap.UNCHECKED_RELOAD: f"nothing checks it after its reload; add {_VERIFY} with a path that needs the new value",
-    Gap.NO_PROBE: "it has no readiness probe, so only a crash shows one; add a `readinessProbe` that needs the secret",
+    Gap.NO_PROBE: "it has no readiness probe, so only a crash counts; add a `readinessProbe` that needs the secret",
     Gap.PORT_PROBE: "its probe only opens a port; use an `httpGet` or `exec` readiness probe that needs the secret",
 }
 """The cause and the remedy of each gap. Those of NOT_REPLACED come with the workload."""
@@ -114,8 +114,16 @@ def _listed_facts(consumer: Consumer) -> PodFacts:
     )
 
 
-def witnesses(rollout: Rollout, consumers: Consumers) -> list[Witness]:
-    """Return the pods and CronJobs that use the secret, without its applier."""
+def witnesses(rollout: Rollout, consumers: Consumers, *, counts_starts: bool = False) -> list[Witness]:
+    """Return the pods and CronJobs that use the secret, without its applier.
+
+    With `counts_starts`, a pod that has started with the newest version has tried it, whatever has restarted it.
+    """
+
+    def started(witness: Witness, has_started: bool) -> Witness:
+        facts = witness.facts._replace(started_with_value=True)
+        return witness._replace(facts=facts) if counts_starts and has_started else witness
+
     listed = by_pod(consumers)
     # Only Kubernetes knows whether a pod in mode init still exists.
     reporting = [pod for pod in rollout.pods if pod.connected] + (list(rollout.init_pods) if consumers.error else [])
@@ -123,9 +131,10 @@ def witnesses(rollout: Rollout, consumers: Consumers) -> list[Witness]:
     for pod in reporting:
         consumer = listed.pop(full_name(pod), None)
         if _is_witness(pod, consumer):
-            found.append(_reporting_witness(pod, consumer))
+            is_new = pod.in_use == rollout.version if pod.pinned else bool(consumer and consumer.started_with_value)
+            found.append(started(_reporting_witness(pod, consumer), is_new and not pod.outside_canary))
     others = [*listed.values(), *(consumer for consumer in consumers.consumers if _is_cron_job(consumer))]
-    return found + [_listed_witness(consumer) for consumer in others if not consumer.leaving]
+    return found + [started(_listed_witness(each), each.started_with_value) for each in others if not each.leaving]
 
 
 def _is_cron_job(consumer: Consumer) -> bool:
@@ -178,6 +187,28 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
             gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]
     return grouped(gaps) + (unchecked if consumers.error else [])
+
+
+def describe_unproved(rollout: Rollout, consumers: Consumers) -> list[str]:
+    """Return a line for each gap that remains once the pods have the newest version, without the remedy.
+
+    These are the gaps of `describe_gaps` that a canary does not list among the workloads that it has skipped.
+    """
+    found = witnesses(rollout, consumers, counts_starts=True)
+    trying = {each.workload for each in found if each.proof.tries}
+    causes = [
+        (name, "it has no running pod") for name, _ in _idle_gaps(rollout, consumers, "", with_accounts=bool(found))
+    ]
+    for witness in found:
+        gap, subject = witness.proof.gap, _FOREIGN if _is_foreign(witness, "") else witness.workload
+        if gap is Gap.NOT_REPLACED and witness.workload not in trying:  # a partition keeps only some pods
+            causes.append((subject, HIDDEN_NOT_REPLACED))
+        elif gap in EXPLANATIONS:
+            causes.append((subject, EXPLANATIONS[gap].partition("; ")[0]))
+    skipped = {canaries.name_workload(each.workload) for each in rollout.skipped if each.reason != SLOW_PROBES}
+    lines = grouped((subject, f"({cause})") for subject, cause in causes if subject not in skipped)
+    unchecked = [f"workloads that could not be checked ({consumers.error})"] if consumers.error else []
+    return [f"not proved: {line}" for line in (*lines, *unchecked)]
 
 
 def _is_foreign(witness: Witness, namespace: str) -> bool:

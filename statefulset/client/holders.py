@@ -17,9 +17,9 @@ from typing import Any, Final
 from node.model.answers import Sidecar, Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.cut_off import CAUSES
-from node.model.evidence import Gap, PodFacts, proof_of
+from node.model.evidence import SLOW_PROBES, Gap, PodFacts, proof_of
 from statefulset import output
-from statefulset.client import _slow_probes, evidence, merge
+from statefulset.client import _slow_probes, canaries, evidence, merge
 from statefulset.client.kept_values import KeptValues
 from statefulset.client.merge import Rollout, full_name
 
@@ -55,6 +55,8 @@ class Holders:
     """The values that the newest version has left in use, if it has changed only other fields."""
     slowly_probed: list[str] = field(default_factory=list)
     """The pods whose probes can act later than a canary waits, so that being healthy now proves little."""
+    unproved: list[str] = field(default_factory=list)
+    """A line for each way in which pods can look healthy although the newest version does not work."""
 
     def keep(self, kept: KeptValues | None) -> None:
         """Record the values that are still in use. After a change that missed its field, no older value may go."""
@@ -79,6 +81,8 @@ class Holders:
         answer: dict[str, Any] = {"may_go": self.may_go, "since_ms": self.since_ms}
         if self.kept is not None:
             answer["kept_fields"] = self.kept.kept
+        if self.unproved:
+            answer["unproved"] = self.unproved
         unknown = [*self.unknown, *self.stranded_in_words(5)]
         return {**answer, "needed": self.needed, "unknown": unknown} | (
             {"stranded": self.stranded} if self.stranded else {}
@@ -105,6 +109,7 @@ def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Con
     listed = evidence.by_pod(consumers or Consumers())
     _record_applications(result, updated, by_pod, listed)
     result.slowly_probed = _slow_probes.unproved_pods(rollout, list(map(full_name, updated)), listed)
+    result.unproved = _describe_unproved(result, rollout, consumers or Consumers())
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))
@@ -116,6 +121,13 @@ def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Con
     silence = "did not respond" if len(rollout.failures) >= len(rollout.absent) else "was not queried"
     result.unknown += [f"{node} {silence}, and may serve pods with an older value" for node in rollout.unasked]
     return result
+
+
+def _describe_unproved(result: Holders, rollout: Rollout, consumers: Consumers) -> list[str]:
+    lines = canaries.describe_skipped([each for each in rollout.skipped if each.reason != SLOW_PROBES])
+    if pods := merge.few_pods(result.slowly_probed, evidence.MAX_NAMES_SHOWN):
+        lines.append(f"not proved: that no probe fails in {pods}, whose probes can act later than a canary waits")
+    return lines + evidence.describe_unproved(rollout, consumers)
 
 
 def _record_applications(
@@ -181,7 +193,7 @@ def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mappi
     for later in range(max(used + 1, delivered - MAX_HISTORY_VERSIONS), delivered + 1):
         result.perhaps.setdefault(later, []).append(name)
     if used < result.newest:
-        use = f"uses version {used} until it restarts" if pod.pinned else f"has version {used}"
+        use = f"started with version {used}" if pod.pinned else f"has version {used}"
         result.needed.append(f"{name} {use}")
         return False
     result.since_ms = max(result.since_ms or 0, pod.at_ms)

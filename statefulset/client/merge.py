@@ -183,6 +183,12 @@ class Rollout:
     """False if the secret is known to be granted to nobody."""
     pause: Pause | None = None
     """The pods at which a paused canary has stopped; None unless the leader has reported them."""
+    unproved: Sequence[str] = ()
+    """After a canary has passed: a line for each way in which a wrong value could have passed it too."""
+    restarting_workloads: Sequence[str] = ()
+    """The workloads of `restarting` that are known, as namespace/Kind/name."""
+    blocking: Sequence[str] = ()
+    """The pods of `restarting` that are not Ready, and so keep their StatefulSet from replacing any."""
 
     @property
     def is_held(self) -> bool:
@@ -254,6 +260,11 @@ class Rollout:
         return [pod for pod in self.counted if pod.login_ended and pod.tries_at_startup]
 
     @property
+    def blocking_pods(self) -> list[str]:
+        """The pods that a StatefulSet waits for, in a canary or a restart, as namespace/name."""
+        return [*self.blocking, *(f"{each.namespace}/{pod}" for each in self.waiting for pod in each.blocking_pods)]
+
+    @property
     def tried(self) -> bool:
         """Whether a canary is running: a few pods try the newest version, and the others keep the previous one."""
         return self.canary is not None and self.canary.state == "running"
@@ -299,7 +310,9 @@ class Rollout:
             "untried": self.untried,
             "waiting": [to_json(workload) for workload in self.waiting],
             "skipped": [to_json(workload) for workload in self.skipped],
+            "unproved": self.unproved,
             "restarting": self.restarting,
+            "blocking_pods": self.blocking_pods,
             "not_restarted": self.not_restarted,
             "absent": self.absent,
             "unaccounted": self.unasked,

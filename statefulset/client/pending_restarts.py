@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Final
 
-from node.model.answers import Standing
+from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS, Gap
 from statefulset.client import evidence
@@ -47,8 +47,14 @@ class PendingRestarts:
             restarting.add(name)
             if consumer is not None:
                 self._workloads.add(_workload_of(consumer))
+        blocking = [name for name in sorted(restarting & listed.keys()) if listed[name].blocks_update]
+        restarting |= self._unfinished(consumers)
         return dataclasses.replace(
-            rollout, restarting=sorted(restarting | self._unfinished(consumers)), not_restarted=not_restarted
+            rollout,
+            restarting=sorted(restarting),
+            not_restarted=not_restarted,
+            restarting_workloads=sorted({"/".join(_workload_of(listed[name])) for name in restarting & listed.keys()}),
+            blocking=[name for name in blocking if listed[name].namespace != HIDDEN],
         )
 
     def _unfinished(self, consumers: Consumers) -> set[str]:

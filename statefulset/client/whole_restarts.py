@@ -45,6 +45,8 @@ def describe(consumers: Consumers, namespace: str = "") -> list[str]:
         if pod.no_first_pod:
             is_foreign = pod.namespace == HIDDEN or namespace not in ("", pod.namespace)
             why = _EXPLANATIONS.get(pod.no_first_pod, pod.no_first_pod)
+            if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
+                why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"cannot try the value in one pod first, and will be restarted with it: {why}"))
     return grouped(sentences)

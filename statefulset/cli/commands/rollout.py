@@ -14,6 +14,7 @@ respond, and has not reconnected.
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import math
 import time
 from collections.abc import Callable, Iterator
@@ -70,6 +71,8 @@ def watch(
     last_printed, patience, undo_due, restarts = "", Patience(deadline), math.inf, PendingRestarts()
     while True:
         progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
+        if story is not None:
+            story.follow(progress)
         undo_due = min(undo_due, deadline, time.monotonic() + UNDO_DELIVERY_SECONDS) if progress.undone else math.inf
         if _is_undo_on_its_way(progress) and time.monotonic() < undo_due:
             time.sleep(pause)
@@ -93,15 +96,21 @@ def watch(
         time.sleep(min(pause, seconds_left))
 
 
-def _print_progress(progress: Rollout, story: CanaryStory | None, last_summary: str) -> str:
-    """Print what has changed since the last poll, and return the present summary."""
+def _print_progress(progress: Rollout, story: CanaryStory | None, last_state: str) -> str:
+    """Print what has changed since the last poll, and return the present state in words."""
     summary = summarize(progress)
+    state = "\n".join([summary, *_describe_blocking(progress)])
     if story is not None and progress.tried and not progress.is_held:
         for line in story.tell(progress, summary, time.monotonic()):
             output.note(line)
-    elif summary != last_summary:
-        output.note(summary)
-    return summary
+    elif state != last_state:
+        output.note(state)
+    return state
+
+
+def _describe_blocking(progress: Rollout) -> list[str]:
+    """safe-control itself deletes an unready pod that has an undone version."""
+    return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking_pods)
 
 
 def _is_behind(progress: Rollout) -> bool:
@@ -130,7 +139,7 @@ def _print_untried(progress: Rollout) -> None:
     if progress.untried:
         skipped = "its canary was skipped, so pods will get this version untested"
         output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
-    for line in canaries.describe_skipped(progress.skipped):
+    for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
         output.say(line)
 
 
@@ -165,6 +174,8 @@ def _note_what_is_awaited(progress: Rollout) -> None:
         output.note("hint: if that does not happen, their Events and `safe doctor` show why")
     if progress.unstarted and not progress.tried:
         output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
+    for line in _describe_blocking(progress):
+        output.note(line)
 
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
@@ -262,6 +273,8 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         deadline = time.monotonic() + timeout if wait else 0.0
         with _explaining_interrupt("Stopped watching. The rollout continues."):
             progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
+        if not story.has_passed(progress):
+            progress = dataclasses.replace(progress, unproved=())
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())

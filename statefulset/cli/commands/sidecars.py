@@ -50,7 +50,7 @@ def _describe_state(receipt: Sidecar, not_ready_node: str) -> str:
         parts.append(f"unhealthy: {health_problem}")
     if started := receipt.started:
         used = [f"{name}@{version}" if version else f"no {name}" for name, version in sorted(started.items())]
-        parts.append(f"in use until it restarts: {output.few(used, MAX_SECRETS_SHOWN)}")
+        parts.append(f"started with: {output.few(used, MAX_SECRETS_SHOWN)}")
     if receipt.stale or receipt.staleness_ms:
         parts.append(f"stale for {(receipt.staleness_ms or 0) / 1000:.0f} s")
     return "; ".join(part for part in parts if part) or "ok"

@@ -162,8 +162,8 @@ def _describe_older_versions(usage: Holders) -> str:
         return "no pod has it"
     grounds = f", and their applications {' or '.join(sorted(usage.grounds))}" if usage.grounds else ""
     if usage.may_go:
-        since = f"since {output.when(usage.since_ms)} at the latest"
-        return f"all pods have version {usage.newest}, {since}{grounds}: {_advise_on_revoking(usage)}"
+        evidence = f"all pods have version {usage.newest}, since {output.when(usage.since_ms)} at the latest{grounds}"
+        return "\n".join([evidence, *_advise_on_revoking(usage)])
     lines = [f"an older value is still needed: {output.few(usage.needed, MAX_NAMES_SHOWN)}"] if usage.needed else []
     lines += [f"not known: {output.few(usage.unknown, MAX_NAMES_SHOWN)}"] if usage.unknown else []
     if not lines and usage.since_ms is not None:
@@ -175,26 +175,21 @@ def _describe_older_versions(usage: Holders) -> str:
     return "\n".join(lines)
 
 
-def _advise_on_revoking(usage: Holders) -> str:
-    """Say what to do about other values, once all pods have the newest version."""
-    from statefulset.client.merge import few_pods
-
+def _advise_on_revoking(usage: Holders) -> list[str]:
+    """Return the exceptions and then the verdict on other values, once all pods have the newest version."""
     revocable, kept = "any other value", ""
     if usage.kept is not None:
         revocable, kept = usage.kept.describe_revocable(), f"; {usage.kept.describe_use()}"
     if not revocable:
-        return f"it has replaced no value{kept}"
-    checks = []
-    if usage.only_signalled:
-        checks.append(f"that the reload worked in {few_pods(usage.only_signalled, MAX_NAMES_SHOWN)}")
-    if usage.slowly_probed:
-        pods = few_pods(usage.slowly_probed, MAX_NAMES_SHOWN)
-        checks.append(f"that no probe fails in {pods}, whose probes can act later than a canary waits")
-    if checks:
-        return f"once you have checked {' and '.join(checks)}, you can revoke {revocable}{kept}"
+        return [f"it has replaced no value{kept}"]
     if not usage.grounds and usage.pods:
-        return "the store has no older value"
-    return f"you can revoke {revocable}, unless an application keeps one in memory or its pod is in mode init{kept}"
+        return ["the store has no older value"]
+    checked = "you have checked what is not proved, and " if usage.unproved else ""
+    return [
+        *usage.unproved,
+        "not visible here: an old value in an application's memory, or in a pod in mode init",
+        f"once {checked}a request that uses version {usage.newest} has succeeded, you can revoke {revocable}{kept}",
+    ]
 
 
 def _describe_state(position: int, version: Version, secret_history: History) -> str:

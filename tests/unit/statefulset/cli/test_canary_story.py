@@ -7,8 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from msgspec.structs import replace
 
-from node.model.answers import Canary, CanaryWorkload, Standing
+from node.model.answers import Applying, Canary, CanaryWorkload, Standing
 from node.model.answers_consumers import Consumers
 from statefulset.cli import options
 from statefulset.cli.commands import rollout
@@ -122,7 +123,7 @@ def test_restarted_pods_get_one_line_for_each_stage(wait):
             "all pods: restarting Deployment shop/web",
             "all pods: the new pods of Deployment shop/web must stay healthy for about 90 s",
             "shop/db version 2: 3 of 3 pods have it",
-            "passed: version 2 has passed its canary",
+            "passed: the pods stayed healthy with version 2, which is all that a canary can see",
         ],
     )
 
@@ -153,7 +154,7 @@ def test_pod_that_still_runs_with_an_undone_version_does_not_count(wait):
     ("polls", "outcome"),
     [
         ([*WAVES[:1], EVERYWHERE], "ended: the canary of version 2 is not known to have passed, as after `safe rollout"),
-        ([*WAVES[:1], Rollout(NAME, 3, [], [], passed_version=1)], "ended: the canary of version 2 is not known"),
+        ([*WAVES[:1], Rollout(NAME, 3, [], [], passed_version=1)], "ended: version 2 was replaced by version 3"),
         ([wave(1, 1, verifies=False), wave(2, 2, verifies=False), dataclasses.replace(EVERYWHERE, untried=True)], "untried: "),
         ([*FIRST_POD, running(KEPT, "updating", restarting="shop/web"), *FIRST_POD[:1]], "not finished: "),
     ],
@@ -162,6 +163,45 @@ def test_pod_that_still_runs_with_an_undone_version_does_not_count(wait):
 def test_nothing_is_said_to_pass_without_proof(wait, polls, outcome):
     *lines, last = wait(polls, "--wait", "--timeout", "10")[1]
     assert last.startswith(outcome) and not [line for line in lines if "passed" in line]
+
+
+def of_version(version, poll, **canary):
+    return dataclasses.replace(poll, version=version, canary=replace(poll.canary, version=version, **canary))
+
+
+@pytest.mark.parametrize("end", [{"passed_version": 4}, {"untried": True}, {}])
+@pytest.mark.parametrize("is_held", [False, True])
+def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, is_held):
+    own = dataclasses.replace(WAVES[0], applying=made(Applying, released=1) if is_held else None)
+    code, lines = wait([own, of_version(4, WAVES[0]), Rollout(NAME, 4, [], [], **end)])
+    assert (code, lines[-1]) == (0, "ended: version 2 was replaced by version 4")
+
+
+def test_steps_of_a_rotation_are_one_change(wait):
+    polls = [WAVES[0], of_version(3, WAVES[0], is_rotation=True), Rollout(NAME, 3, [], [], passed_version=3)]
+    assert wait(polls)[1][-1].startswith("passed: the pods stayed healthy with version 3")
+
+
+def test_skipped_workload_is_named_at_once(wait):
+    legacy = "shop/Deployment/legacy"
+    skipped = [made(CanaryWorkload, workload=legacy, reason="unhealthy")]
+    after = {"restarting": ["shop/legacy-a"], "restarting_workloads": [legacy], "passed_version": 2}
+    polls = [FIRST_POD[1], dataclasses.replace(EVERYWHERE, **after)]
+    code, lines = wait([dataclasses.replace(poll, skipped=skipped) for poll in polls])
+    assert code == 3 and lines[2] == "skipped for now: Deployment shop/legacy was already unhealthy"
+    assert lines[3].endswith("waiting for the restart of 1 pod of Deployment shop/legacy, which was already unhealthy")
+
+
+def test_pods_that_hold_a_statefulset_up_get_their_command_at_once(wait):
+    waiting = made(CanaryWorkload, workload="shop/StatefulSet/web", reason="stalled", blocking_pods=["web-0", "web-1"])
+    code, lines = wait([dataclasses.replace(running(KEPT, restarting="shop/web"), waiting=[waiting])])
+    assert code == 3 and lines[1].endswith(": kubectl -n shop delete pod web-0 web-1")
+    assert lines[-2] == lines[1] and lines[-1].startswith("not finished: ")
+
+
+def test_workload_without_new_pods_is_not_said_to_replace_any(wait):
+    summary = wait([running(KEPT, "updating", restarting="shop/web")], "--timeout", "1")[1][0]
+    assert summary.endswith("waiting: Deployment shop/web has yet to create its new pods")
 
 
 def test_earlier_first_pod_is_not_taken_for_the_one_that_starts(wait):

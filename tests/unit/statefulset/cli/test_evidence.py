@@ -210,21 +210,22 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
     ("pod", "expected"),
     [
         ({}, "not known: whether payments/web-0 read version 2"),
-        ({"year": 2999}, "started with it: you can revoke"),
-        ({"notify": "restart"}, "started with it: you can revoke"),
+        ({"year": 2999}, "started with it\nnot visible here"),
+        ({"notify": "restart"}, "started with it\nnot visible here"),
         ({"notify": "restart", "want": frozenset({"payments/other"})}, "do not name it as a secret that they read"),
         ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 works with version 2"),
         (
             {"notify": "signal"},
-            "were notified: once you have checked that the reload worked in payments/web-0, you can",
+            "were notified\nnot proved: StatefulSet payments/web (a reload that fails",
         ),
-        ({"verify": True, "old": True}, "passed their health check: you can revoke"),
+        ({"verify": True, "old": True}, "passed their health check\nnot visible here"),
     ],
 )
 def test_history_claims_only_what_the_pods_prove(safe, kubernetes, pod, expected):
     assert safe("put", NAME, stdin=b"two").code == 0
     kubernetes.add(version=2, **pod)
-    assert expected in safe("history", NAME, "--pods").text.splitlines()[-1]
+    said = safe("history", NAME, "--pods").text
+    assert expected in said and ("you can revoke" in said.splitlines()[-1]) != expected.startswith("not known")
 
 
 def test_old_value_is_needed_while_the_canary_can_be_undone(safe, kubernetes):

@@ -51,5 +51,5 @@ def test_probes_within_the_limit_get_no_warning(safe, add):
 def test_advice_to_revoke_has_the_caveat(safe, add):
     assert safe("put", NAME, stdin=b"two").code == 0
     add(version=2)
-    assert "once you have checked that no probe fails in payments/web-0" in safe("history", NAME, "--pods").text
+    assert "not proved: that no probe fails in payments/web-0" in safe("history", NAME, "--pods").text
     assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["unchecked"] == ["payments/web-0"]

@@ -113,9 +113,9 @@ def test_dry_run_warns_like_the_real_one(safe, keyed, tmp_path):
         ("APIKEY=new", False, "pods still use the value that API_KEY, NOTE, USER had before version 3: APIKEY is"),
         ("APIKEY=new USER=new", False, "did you mean API_KEY?"),
         ("REGION=eu", False, "no pod is known to read REGION, so that change is untried"),
-        ("USER=new", True, "you can revoke any other value of USER, unless"),
+        ("USER=new", True, "you can revoke any other value of USER; pods"),
         ("USER=new API_KEY=old", True, "pods still use the value that API_KEY, NOTE had before version 3"),
-        ("USER=new API_KEY=new NOTE=next", True, "you can revoke any other value, unless"),
+        ("USER=new API_KEY=new NOTE=next", True, "you can revoke any other value"),
     ],
 )
 def test_history_keeps_the_values_that_a_change_left_in_use(safe, keyed, fields, may_go, expected):

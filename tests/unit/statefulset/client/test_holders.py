@@ -54,7 +54,7 @@ def test_unknown_pod_states_are_reported(pods, receipts, nodes, why):
 @pytest.mark.parametrize("version", [2, None])
 def test_a_process_holds_the_version_that_it_started_with(version, receipts):
     out = holders(found(pod(version=version, pinned=True, in_use=1)), receipts)
-    assert (out.pods, out.needed, out.unknown) == ({1: ["a/p"]}, ["a/p uses version 1 until it restarts"], [])
+    assert (out.pods, out.needed, out.unknown) == ({1: ["a/p"]}, ["a/p started with version 1"], [])
     assert out.perhaps == ({2: ["a/p"]} if version else {}), "its container may have restarted"
     assert holders(found(pod(pinned=True, in_use=2)), receipts).may_go
 

@@ -222,6 +222,7 @@ def test_history_names_pods_with_an_older_version(safe, server):
     assert lines[2].endswith("kept     0") and "all pods have version 2, since 2023-11-14T22:13:20Z at" in lines[3]
     data = json.loads(safe("history", "a/b", "--pods", "--json").text)
     assert [one["pods"] for one in data["versions"]] == [["payments/api-0"], []]
+    assert data["older"].pop("unproved") == ["not proved: Pod payments/api-0 (nothing checks it after its reload)"]
     assert data["older"] == {"may_go": True, "since_ms": 1_700_000_000_000, "needed": [], "unknown": []}
 
 
