@@ -5,6 +5,8 @@ These are the rules, from pkg/kubelet/prober and pkg/kubelet/kuberuntime. Native
 - No probe runs until its `initialDelaySeconds` have passed since the start of its container. Readiness and liveness
   probes also wait for the startup probe, but that has succeeded in a pod that is Ready.
 - A probe runs once in each period, or back to back if its timeout is longer. It acts after `failureThreshold` failures.
+- That assumes that a probe ends at its timeout. containerd then kills only the process that it started, and waits for
+  any child that keeps its output open, as in a shell's pipeline. Nothing in the pod's status shows such a wait.
 - A failed readiness probe shows in the pod's status at once.
 - A failed liveness probe does not. The kubelet first stops the container, within the probe's grace period or else the
   pod's. A preStop hook uses up that time, but the container always gets MIN_GRACE_SECONDS afterwards.
