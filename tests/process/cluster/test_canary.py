@@ -35,10 +35,11 @@ $ printf second | safe put demo/db --canary
 demo/db is at version 4 (6 bytes)
 $ safe rollout status demo/db --wait
 demo/db version 4: 5 of 5 pods have it
-passed: version 4 has passed its canary
+passed: the pods stayed healthy with version 4, which is all that a canary can see
 $ safe history demo/db --pods
-all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check:
-you can revoke any other value, unless an application keeps one in memory or its pod is in mode init
+all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check
+not visible here: an old value in an application's memory, or in a pod in mode init
+once a request that uses version 4 has succeeded, you can revoke any other value
 """
 
 
