@@ -253,6 +253,9 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     The pods of a lost member are waited for until they reconnect. Pods on a NotReady Kubernetes node are shown and not
     waited for: they may still run with an older version.
 
+    If a SafeSecret declares the secret, --wait first waits until its spec is stored, and fails if that is refused,
+    unless the secret was written with `safe` since.
+
     \b
     Exit codes:
       0  Every pod that is waited for has the version. This includes a
@@ -264,6 +267,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          it waits for its applier or for a restart, its canary is paused, or
          the pods could not all be listed.
     """
+    from statefulset.cli import _declared
     from statefulset.cli._canary_story import CanaryStory
     from statefulset.client import gather_crashes
 
@@ -272,6 +276,10 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
         deadline = time.monotonic() + timeout if wait else 0.0
         with _explaining_interrupt("Stopped watching. The rollout continues."):
+            if wait:
+                _declared.wait_until_stored(client, name, deadline)
+            elif obstacle := _declared.find_obstacle(client, name):
+                output.note(f"warning: {obstacle.message}")
             progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
         if not story.has_passed(progress):
             progress = dataclasses.replace(progress, unproved=())
@@ -320,7 +328,7 @@ def resume(
 
     --check first waits until the first pods are Ready with the new value. It then runs COMMAND on this machine for each
     of them, with POD_NAMESPACE and POD_NAME in its environment. If every run succeeds, the canary continues. If one
-    fails, the value is undone.
+    fails, the value is undone. For a SafeSecret, --check waits until its spec is stored, and fails if that is refused.
 
     \b
       safe rollout resume shop/payments --check ./smoke-test
@@ -334,7 +342,7 @@ def resume(
       3  The first pods are not Ready with the value, or COMMAND was
          interrupted. The canary stays paused.
     """
-    from statefulset.cli import _check
+    from statefulset.cli import _check, _declared
 
     if check is not None:
         _check.require_command(check)
@@ -342,25 +350,28 @@ def resume(
         if check is None:
             answer = client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=if_version))
         else:
+            deadline = time.monotonic() + timeout
+            with _explaining_interrupt("Stopped. Nothing was checked."):
+                _declared.wait_until_stored(client, name, deadline)
             secret = answers.read_before_change(client, name)
             if why := _check.why_not_needed(secret, if_version):
                 result = {"name": name, "version": secret.version, "nothing_to_check": True}
                 return output.say_json(result) if as_json else output.say(f"nothing to check: {why}")
             with _explaining_interrupt("Stopped. The canary stays paused."):
-                pods = _check.first_pods(_watch_until_paused(ctx, client, secret, timeout), secret.version)
+                pods = _check.first_pods(_watch_until_paused(ctx, client, secret, deadline), secret.version)
                 failure = _check.run(check, pods)
             answer = _check.decide(client, name, secret.version, failure)
     text = f"{name} version {answer.version} is resumed; follow it: safe rollout status {name} --wait"
     return answers.show(answer, as_json, text)
 
 
-def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, timeout: float) -> Rollout:
+def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, deadline: float) -> Rollout:
     from statefulset.cli import _canary_story, _check
 
     return watch(
         client,
         secret.name,
-        time.monotonic() + timeout,
+        deadline,
         follows_canary=ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT,
         story=_canary_story.CanaryStory(),
         until=lambda progress: _check.has_moved_on(progress, secret.version),
