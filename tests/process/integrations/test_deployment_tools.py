@@ -1,0 +1,201 @@
+"""What Helm, kubectl and Argo CD's health check make of a SafeSecret, judged by a sidecar's files."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+
+import pytest
+import yaml
+
+from statefulset.controller import _ownership
+
+from .deployments import HOOK, Team, running_site
+from .programs import ROOT, blocks, need, shell, until
+
+pytestmark = pytest.mark.slow
+
+APPLY = "kubectl apply -f one.yaml"
+PRUNE = """kubectl create configmap other -n $NS --dry-run=client -o yaml | kubectl label --local -f - app=web -o yaml |
+    kubectl apply -n $NS -f - --prune -l app=web --prune-allowlist raftsafe.io/v1alpha1/SafeSecret"""
+RECREATE_NAMESPACE = "kubectl delete namespace $NS; kubectl create namespace $NS; kubectl apply -f two.yaml"
+# Each action's row in git.md, its annotations, the commands before it, itself, and the value that it deploys.
+ACTIONS = {
+    "replace": ("`kubectl replace --force`", {}, APPLY, "kubectl replace --force -f two.yaml", "two"),
+    "prune-and-revert": ("pruning", {}, APPLY, f"{PRUNE}; {APPLY}", "one"),
+    "orphan": ("`kubectl delete --cascade=orphan`", {}, APPLY, "kubectl delete --cascade=orphan -f one.yaml", "one"),
+    "namespace": ("deleting its namespace", {}, APPLY, RECREATE_NAMESPACE, "two"),
+}
+for major in (3, 4):
+    install, upgrade = f"$HELM{major} install web ./one", f"$HELM{major} upgrade web ./two --timeout 20s"
+    for form, marks in (("resource", {}), ("hook", HOOK)):
+        for verb, before, command, value in (
+            ("upgrade", install, upgrade, "two"),
+            ("rollback", f"{install}; {upgrade}", f"$HELM{major} rollback web 1 --timeout 20s", "one"),
+            ("uninstall", install, f"$HELM{major} uninstall web", "one"),
+        ):
+            row = f"{'uninstall' if verb == 'uninstall' else 'upgrade or rollback'} of a {form}"
+            ACTIONS[f"helm{major}-{form}-{verb}"] = (row, marks, before, command, value)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    with running_site(tmp_path_factory.mktemp("site")) as running:
+        yield running
+
+
+@pytest.fixture
+def team(site, tmp_path):
+    with contextlib.ExitStack() as cleanup:
+        yield Team(site, tmp_path, cleanup)
+
+
+def is_kept_in_the_manual(row, policy):
+    rows = re.findall(r"^\| (.*) \| (kept|lost) \| (kept|lost) \|$", (ROOT / "docs/git.md").read_text("utf-8"), re.M)
+    ((with_delete, with_retain),) = (results for text, *results in rows if row.lower() in text.lower())
+    return (with_retain if policy == "Retain" else with_delete) == "kept"
+
+
+@pytest.mark.parametrize("control", ["stopped", pytest.param("running", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("policy", ["Delete", "Retain"])
+@pytest.mark.parametrize("action", ACTIONS)
+def test_pods_keep_or_lose_their_files_as_the_manual_says(team, action, policy, control):
+    row, annotations, before, command, value = ACTIONS[action]
+    is_kept = is_kept_in_the_manual(row, policy)
+    # An upgrade of a hook with Delete can lose the object, so a rollback starts from a fresh one.
+    team.declare(annotations, deletionPolicy=policy)
+    team.run(before, check=is_kept)
+    team.catch_up()
+    if team.resource() is None:
+        team.run("kubectl create -f two.yaml")
+    pod = team.start_pod()
+    _, key = pod.files()
+
+    done = team.run_without_control(command) if control == "stopped" else team.run(command, check=False)
+    team.catch_up()
+
+    if is_kept:
+        assert done.returncode == 0, done.stderr
+        assert None not in pod.seen and {each for _, each in pod.seen} == {key} and pod.files() == (value, key)
+    else:
+        assert pod.files() is None or pod.files()[1] != key
+
+
+@pytest.mark.parametrize("major", [pytest.param(3, marks=pytest.mark.nightly), 4])
+def test_retained_hook_that_an_earlier_release_has_reconciled_is_updated(team, major):
+    team.declare(HOOK, deletionPolicy="Retain")
+    team.run(f"$HELM{major} install web ./one")
+    pod = team.start_pod()
+    _, key = pod.files()
+    team.run("""kubectl patch -f one.yaml --type merge -p '{"metadata": {"finalizers": ["raftsafe.io/store"]}}'""")
+    team.catch_up()
+    assert team.run_without_control(f"$HELM{major} upgrade web ./two").returncode == 0
+    team.catch_up()
+    assert pod.seen == [("one", key), ("two", key)]
+
+
+# -- warnings --
+@pytest.mark.parametrize(
+    ("annotations", "warns"),
+    [
+        ({}, False),
+        (HOOK, True),
+        ({"helm.sh/hook": "test, pre-install"}, True),
+        ({"helm.sh/hook": "test,test-success"}, False),
+        ({"helm.sh/hook": ""}, False),
+        ({"argocd.argoproj.io/hook": "PreSync"}, True),
+        ({"argocd.argoproj.io/hook": "Skip"}, False),
+        ({"argocd.argoproj.io/sync-options": "Force=true,Replace=true"}, True),
+        ({"argocd.argoproj.io/sync-options": "Prune=false"}, False),
+    ],
+)
+def test_api_server_warns_of_the_objects_that_doctor_names(site, annotations, warns):
+    def is_warned(policy, annotations=annotations):
+        metadata, spec = {"name": "db", "annotations": annotations}, {"generate": {"key": "bytes:32"}, **policy}
+        body = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": metadata, "spec": spec}
+        response = site.plane.http.post(
+            "/apis/raftsafe.io/v1alpha1/namespaces/default/safesecrets?dryRun=All", json=body
+        )
+        assert response.is_success, response.text
+        return "deletionPolicy: Retain" in response.headers.get("Warning", "")
+
+    until(lambda: is_warned({}, HOOK), "the policy is in effect")
+    assert is_warned({}) == bool(_ownership.recreated_as(annotations)) == warns
+    assert not is_warned({"deletionPolicy": "Retain"})
+
+
+def test_doctor_names_a_hook_until_its_remedy_has_made_the_upgrade_safe(team):
+    check = "$HELM4 upgrade web ./two --dry-run=server -o json | safe doctor -f -"
+    team.declare(HOOK)
+    assert "needs `deletionPolicy: Retain`" in team.run("$HELM4 install web ./one").stderr
+    pod = team.start_pod()
+    _, key = pod.files()
+    for command in (check, "safe doctor -n $NS"):
+        assert "it is a Helm hook" in " ".join(team.run(command, check=False).stdout.split())
+    team.declare(HOOK, deletionPolicy="Retain")
+    team.run(re.search(r"`(kubectl patch .*?)`", " ".join(team.run(check, check=False).stdout.split()))[1])
+    assert "SafeSecret" not in team.run(check, check=False).stdout
+    team.run("$HELM4 upgrade web ./two")
+    team.catch_up()
+    assert pod.seen == [("one", key), ("two", key)]
+
+
+# -- pipelines --
+def lua(value):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"[{lua(key)}] = {lua(each)}" for key, each in value.items()) + "}"
+    return "{" + ", ".join(map(lua, value)) + "}" if isinstance(value, list) else json.dumps(value)
+
+
+def health(resource, folder):
+    """Run the manual's check as Argo CD does: in Lua 5.1, without the libraries."""
+    need("lua5.1")
+    (block,) = blocks("git.md", "Argo CD")
+    (folder / "health.lua").write_text(yaml.safe_load(block)["resource.customizations.health.raftsafe.io_SafeSecret"])
+    scope = f"{{obj = {lua(resource)}, ipairs = ipairs}}"
+    (folder / "run.lua").write_text(f"io.write(setfenv(assert(loadfile('health.lua')), {scope})().status)")
+    return shell("lua5.1 run.lua", folder).stdout
+
+
+@pytest.mark.parametrize("deploy", ["apply", "replace --force"])
+def test_pipeline_never_sees_success_for_the_previous_version(team, deploy):
+    def outcome():
+        commands = ("status $NS/db --wait", "resume $NS/db --check false")
+        codes = [team.run(f"safe rollout {each} --timeout 1", check=False).returncode for each in commands]
+        return health(team.resource(), team.folder), *codes
+
+    team.declare(deletionPolicy="Retain", canary=True, pause=True)
+    team.run(APPLY)
+    pods = [team.start_pod(), team.start_pod()]
+    assert outcome() == ("Healthy", 0, 0)
+
+    with team.site.control_stopped:
+        team.run(f"sed 's/  value:/  other:/' two.yaml | kubectl {deploy} -f -")
+        assert outcome() == ("Progressing", 3, 3)
+    team.catch_up()
+    assert outcome() == ("Degraded", 1, 1)
+
+    team.run(f"kubectl {deploy} -f two.yaml")
+    until(lambda: health(team.resource(), team.folder) == "Suspended", team.resource)
+    team.run("safe rollout undo $NS/db")
+    team.catch_up()
+    assert outcome() == ("Degraded", 1, 1)
+    assert all(pod.files() == pod.seen[0] and None not in pod.seen for pod in pods)
+    assert any(len(pod.seen) == 1 for pod in pods), "the canary has kept the value from one pod"
+
+    team.run(f"kubectl {deploy} -f one.yaml; safe rollout status $NS/db --wait")
+    assert health(team.resource(), team.folder) == "Healthy"
+
+
+def test_argo_cd_waits_for_an_applier_unless_it_has_yet_to_deploy_it(team):
+    team.declare(applier="pods/applier", grants=["pods/applier"])
+    team.run(APPLY)
+    team.catch_up()
+    resource = team.resource()
+    waiting = resource["status"]["conditions"][1]
+    assert waiting["status"] == "True" and health(resource, team.folder) == "Progressing"
+    waiting["reason"] = "Absent"  # as after 30 seconds
+    assert health(resource, team.folder) == "Healthy"
+    resource["status"]["releasedGeneration"] = 0  # an earlier spec has reached the applications
+    assert health(resource, team.folder) == "Progressing"
