@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import yaml
 
+from statefulset import structure
 from statefulset.cli.input import files
 from statefulset.client.errors import usage
 
@@ -29,7 +30,7 @@ class ValuesFile:
         )
         self.values = _load(self._text)
         if not isinstance(self.values, dict):
-            raise usage(f"{path} is not one YAML mapping", "correct it, or name another file with -f")
+            raise usage(f"{path} is not one YAML mapping of ordinary size", "correct it, or name another file with -f")
 
     def text_with(self, additions: Values) -> str:
         return self._edited(additions) or _block(_merged(self.values, additions), 0)
@@ -82,7 +83,8 @@ def _merged(old: Any, new: Any) -> Any:
 
 
 def _load(text: str) -> Any:
-    with contextlib.suppress(yaml.YAMLError, ValueError, RecursionError):
+    with contextlib.suppress(yaml.YAMLError, ValueError, structure.TooComplexError):
+        list(structure.yaml_events(text, structure.MAX_ENTRIES))  # a few aliases can stand for any number of values
         return yaml.safe_load(text) or {}
     return None
 

@@ -83,3 +83,9 @@ def test_a_file_that_cannot_be_edited_is_neither_changed_nor_quoted(tmp_path, te
     with pytest.raises(ClientError) as raised:
         file_with(tmp_path, text).write(ADDITIONS)
     assert "hunter2" not in raised.value.message and (tmp_path / "raftsafe.yaml").read_text() == text
+
+
+def test_aliases_that_stand_for_billions_of_values_are_refused_at_once(tmp_path):
+    levels = [f"a{level + 1}: &a{level + 1} [{', '.join([f'*a{level}'] * 10)}]" for level in range(10)]
+    with pytest.raises(ClientError, match="of ordinary size"):
+        file_with(tmp_path, "\n".join(["a0: &a0 [x]", *levels]))
