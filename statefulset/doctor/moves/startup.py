@@ -27,7 +27,7 @@ ENTRYPOINT: Final = PREFIX + "entrypoint"
 _LAUNCH_FAILURES: Final = {126: "cannot be run", 127: "is not found"}
 """The exit codes of the launcher, and of shells."""
 _INSPECT: Final = "`docker inspect -f '{{json .Config.Entrypoint}} {{json .Config.Cmd}}' IMAGE`"
-_CAUSE_AND_REMEDY: Final = re.compile(r"((?:`[^`]*`|; (?=[\w-]+=)|(?!; ).)*+)(?:; )?(.*)", re.DOTALL)
+_CAUSE_AND_REMEDY: Final = re.compile(r"((?>`[^`]*`|; (?=[\w-]+=)|(?!; ).)*+)(?:; )?(.*)", re.DOTALL)
 """Splits at the first semicolon that is neither in backticks nor part of a list such as `a=X; b=Y`."""
 _RELEASE_TAG: Final = re.compile(r":v?([0-9]+\.[0-9]+\.[0-9]+)$")
 
