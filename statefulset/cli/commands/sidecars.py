@@ -46,14 +46,19 @@ def _describe_state(receipt: Sidecar, not_ready_node: str) -> str:
     if receipt.former:
         parts.append(f"holds from a former store: {output.few(receipt.former, MAX_SECRETS_SHOWN)}")
     parts += [f"{key}: {why}" for key, why in (("render", receipt.render), ("notify", receipt.notify)) if why]
-    if health_problem := merge.unhealthy_reason(receipt):
-        parts.append(f"unhealthy: {health_problem}")
+    parts.append(_describe_health(merge.unhealthy_reason(receipt)))
     if started := receipt.started:
         used = [f"{name}@{version}" if version else f"no {name}" for name, version in sorted(started.items())]
         parts.append(f"started with: {output.few(used, MAX_SECRETS_SHOWN)}")
     if receipt.stale or receipt.staleness_ms:
         parts.append(f"stale for {(receipt.staleness_ms or 0) / 1000:.0f} s")
     return "; ".join(part for part in parts if part) or "ok"
+
+
+def _describe_health(problem: str) -> str:
+    if reasons.is_wait_for_room(problem):
+        return "waits for room for a third password"
+    return problem and f"unhealthy: {problem}"
 
 
 def _describe_missing(receipt: Sidecar) -> list[str]:

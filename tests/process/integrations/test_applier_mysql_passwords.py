@@ -223,7 +223,7 @@ def test_store_makes_room_for_a_second_change_within_the_overlap(app, database, 
             start_sidecar(store, applier)  # this pod's check has never passed
             doctor = until(lambda: "holds only two" in (said := store.safe("doctor")).out and said, lambda: applier.log)
             assert doctor.code == 0 and "--force" not in doctor.out + store.safe("rotate", "demo/db").err
-            assert scraped(store)["raftsafe_appliers_failing"] == 0
+            assert scraped(store)["raftsafe_appliers_failing"] == 0 and "unhealthy" not in store.run("sidecars")
             assert database.visit(*app.original) and store.held("db")["password"] == b"second"
             store.run("patch", "demo/db", "--overlap", "1s")
             until(lambda: set(map(store.held("db").get, ("password", "password.previous"))) == {b"third"})
