@@ -130,16 +130,17 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     declared = requests.Declared(name=NAME, fields=fields, grants=(GRANT,), canary=canary, pause=pause, **settings)
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
+    has_news = canary and not answer.get("nothing_to_try")
     if is_on_trial(answer) and not wrote_values:
         intent = intent.repeated(pause=pause)
-    elif is_on_trial(answer) or (canary and wrote_values):
+    elif is_on_trial(answer) or (has_news and wrote_values):
         window = intent.trial.window if intent.trial else intent.kept_window
         intent = intent.on_trial(Expected(fields, window), answer.get("untried", False), pause=pause)
     elif answer.get("in_progress", {}).get("canary") == "continued":
         intent = intent.edited(lambda old: old._replace(written=fields))
     else:
         intent = intent.for_all_pods(Expected(fields, intent.kept_window))
-    is_tried = canary and not skips_canary(intent, answer)
+    is_tried = has_news and not skips_canary(intent, answer)
     action = (Action.APPLY_CANARY if is_tried else Action.APPLY) if wrote_values else None
     names_old_values = repeat and wrote_values and not is_tried
     return Done(
