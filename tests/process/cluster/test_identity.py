@@ -52,9 +52,12 @@ def test_the_socket_needs_no_token_and_is_written_down(cluster: DevCluster) -> N
         cluster.issuer.api.switches.away = False
     assert done.code == 0, done.err
     log = cluster.folders.logs / f"{cluster.names[0]}.log"
-    assert poll(lambda: '"pay/emergency"' in log.read_text())
-    (line,) = [json.loads(line) for line in log.read_text().splitlines() if '"pay/emergency"' in line]
-    assert re.fullmatch(r"socket:safe-0:uid:\d+", line["subject"]) and line["event"] == "admin.secret.put"
+
+    def audited() -> list[dict]:
+        return [json.loads(line) for line in log.read_text().splitlines() if '"pay/emergency"' in line]
+
+    assert poll(lambda: [line["event"] for line in audited()] == ["admin.secret.get", "admin.secret.put"]), audited()
+    assert all(re.fullmatch(r"socket:safe-0:uid:\d+", line["subject"]) for line in audited())
 
 
 def test_a_deleted_pods_stream_ends_and_its_files_stay(cluster: DevCluster) -> None:

@@ -26,6 +26,8 @@ from .programs import need, until
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/safesecrets.raftsafe.io"
 POD = {"containers": [{"name": "web", "image": "web"}]}
+ADDED = ("raftsafe-orphan", "raftsafe-retain")
+"""The policies that the old release lacks. kubectl leaves them behind, as docs/upgrading.md says."""
 NUMBERS = itertools.count()
 
 
@@ -88,9 +90,10 @@ class Installation:
     def delete(self, release):
         self.plane.shell(f"kubectl delete --ignore-not-found --wait=false -f {self.file(release)}")
 
-    def specs(self, plural):
-        found = self.plane.http.get(f"{HOOKS}/{plural}").json()["items"]
-        return [each["spec"] for each in found if each["metadata"]["name"].endswith(self.namespace)]
+    def specs(self, plural, without=()):
+        found = {each["metadata"]["name"]: each for each in self.plane.http.get(f"{HOOKS}/{plural}").json()["items"]}
+        own = [name for name in found if name.endswith(self.namespace) and not name.startswith(without)]
+        return [found[name]["spec"] for name in own]
 
     def parameters(self):
         return {each["paramKind"]["kind"] for each in self.specs("validatingadmissionpolicies") if "paramKind" in each}
@@ -140,7 +143,9 @@ def test_the_upgrade_leaves_no_parameters_and_can_be_undone(plane, old_safe, too
         store.helm(tool, "rollback safe 1")
     else:
         store.install(tool, "old")
-    assert (store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")) == before
+    left = () if tool in host.HELM else ADDED
+    after = store.specs("validatingadmissionpolicies", left), store.specs("validatingadmissionpolicybindings", left)
+    assert after == before
     store.wait_until_policies_work("old")
 
     store.install(tool, "new")
@@ -165,4 +170,4 @@ def test_the_crd_stays_until_the_last_store_is_gone(plane, old_safe):
     plane.shell(f"kubectl -n {second.namespace} delete rolebindings --all")
     until(lambda: plane.http.delete(CRD, params=DRY).is_success)
     second.delete("old")
-    assert second.specs("validatingadmissionpolicies") == []
+    assert second.specs("validatingadmissionpolicies", without=ADDED) == []

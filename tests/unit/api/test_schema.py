@@ -70,6 +70,8 @@ BEYOND = (
     "for overlap",
     "force and now",
     "promote cannot be combined",
+    "resume cannot be combined",
+    "only a canary can be paused",
     "a canary needs a field",
     "blank_fields names a field",
     "is blank or null, and would replace a stored value",

@@ -89,7 +89,7 @@ def wait(monkeypatch):
 
 
 class _NoClient:
-    connection = None
+    connection = SimpleNamespace(tunnel=None)
 
     def __enter__(self):
         return self

@@ -84,7 +84,8 @@ def test_amended_pod_keeps_its_other_json_keys(node):
     ],
 )
 def test_request_omits_default_values(node, line, target, body):
-    assert node(line, WRITTEN, stdin=b"v")[1] == [(target, body)]
+    read_for_warnings = [("/v1/secrets/a/b?consistency=local", None)] if body else []
+    assert node(line, WRITTEN, stdin=b"v")[1] == [*read_for_warnings, (target, body)]
 
 
 @pytest.mark.parametrize(

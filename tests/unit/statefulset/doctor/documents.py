@@ -54,6 +54,7 @@ NIGHTLY = manifest("CronJob", "nightly", "spec: {jobTemplate: {spec: {template: 
 DENY = manifest("NetworkPolicy", "egress", "spec: {policyTypes: [Egress]}")
 ALLOW = manifest("NetworkPolicy", "egress", "spec: {egress: [{}]}")
 DECLARED = manifest("SafeSecret", "db", "spec: {generate: {password: x}, grants: [shop/default]}")
+RETAINED = DECLARED.replace("spec: {", "spec: {deletionPolicy: Retain, ")
 ENTRYPOINT = annotated(NO_COMMAND, "entrypoint: /serve")
 
 

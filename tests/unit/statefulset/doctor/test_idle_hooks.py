@@ -8,7 +8,20 @@ import pytest
 
 from statefulset.doctor.moves.scene import LiveSecret
 
-from .documents import DECLARED, DENY, HOOK, NIGHTLY, WEB, annotated, examine, manifest, problems, quota, workload
+from .documents import (
+    DECLARED,
+    DENY,
+    HOOK,
+    NIGHTLY,
+    RETAINED,
+    WEB,
+    annotated,
+    examine,
+    manifest,
+    problems,
+    quota,
+    workload,
+)
 
 JOB = "---\n" + HOOK.replace("name: web,", "name: job,").replace("{app: web}", "{app: job}")
 MISTAKES = {
@@ -66,7 +79,7 @@ def at_install(text, name):
 @pytest.mark.parametrize(
     ("text", "more"),
     [
-        (WEB + at_install(DECLARED, "db"), {"secrets": []}),
+        (WEB + at_install(RETAINED, "db"), {"secrets": []}),
         (
             WEB
             + "          envFrom: [{secretRef: {name: other}}]\n"

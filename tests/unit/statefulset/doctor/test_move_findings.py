@@ -16,11 +16,11 @@ from statefulset.injector.entrypoint import Entrypoint
 
 from .documents import (
     ALL_KEYS,
-    DECLARED,
     HOOK,
     NIGHTLY,
     NO_COMMAND,
     OPTIONAL,
+    RETAINED,
     WEB,
     annotated,
     examine,
@@ -44,7 +44,7 @@ def scaler(trigger="{type: cron}", target="name: web"):
 
 
 def declared_hook(name, annotations):
-    return DECLARED.replace("name: db", f"name: {name}, annotations: {{{annotations}}}")
+    return RETAINED.replace("name: db", f"name: {name}, annotations: {{{annotations}}}")
 
 
 def hashed(listed, referenced):
