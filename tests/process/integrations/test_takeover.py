@@ -235,3 +235,23 @@ def test_step_3_stops_if_safe_fails_and_puts_no_password_in_a_log(kind, tmp_path
             applier.passes()
         logs = [*tmp_path.rglob("*.log"), *tmp_path.glob("data/changes.0*"), *tmp_path.glob("data/binlog.0*")]
         assert not any(password.encode() in log.read_bytes() for log in logs)
+
+
+def test_the_appliers_newest_password_survives_a_restart_of_redis(tmp_path):
+    """The applier saves the users only when it changes one, so step 3 must save its own change."""
+    database = Redis(tmp_path, "app")
+
+    def type_step(password):
+        script = f"{KUBECTL}safe() {{ printf {password}; }}\n{step_3_of(database.title)}"
+        return database.run(script, CLIENT=database.client).stdout.split()
+
+    def accepts(password):
+        return database.admin(f"AUTH applier {password}").split() == ["OK"]
+
+    with database.running():
+        type_step("leaked")
+        database.admin("ACL SAVE")  # as a rotation does
+        answers = type_step("replaced")
+    with database.running():
+        assert accepts("replaced") and not accepts("leaked")
+    assert answers == ["OK", "OK"]
