@@ -315,12 +315,22 @@ def _commands_for(
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin, api.services.store.level)
     puts = editor.puts(record, Action.APPLY_CANARY if secret.canary else Action.APPLY, edit)
-    if not secret.generate:
-        return [*puts]
-    # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
-    context.current().changes[secret.name] = {"fields_set": sorted(_supplied_values(secret))}
+    if secret.generate:
+        # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
+        context.current().changes[secret.name] = {"fields_set": sorted(_supplied_values(secret))}
+    if secret.pause and compare:
+        puts = _without_needless_pause(api, record, puts)
     # The generated values of a new secret are provisional: a restore may still replace them.
-    return [_mark_provisional(put) if record is None else put for put in puts]
+    return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
+
+
+def _without_needless_pause(api: AdminApi, record: Record | None, puts: list[commands.Put]) -> list[commands.Put]:
+    """Let a file that is reverted during a canary end it, as a put does, and not wait for a resume of the old value."""
+    put, *others = puts
+    if others or not (plain := repeats.without_needless_canary(record, put, comparer(api, put.name))):
+        return puts
+    context.current().changes.setdefault(put.name, {})["nothing_to_try"] = True
+    return [plain]
 
 
 def _mark_provisional(put: commands.Put) -> commands.Put:

@@ -353,3 +353,17 @@ async def test_declaring_the_old_value_again_ends_the_report_of_the_undo(api, pa
     assert answer.get("secrets", [answer])[0]["nothing_to_try"]
     assert (await api.call("GET", PATH)).json["canary"] is None
     assert holders(api, b"old") == PODS
+
+
+@pytest.mark.parametrize("way", ["put", "apply"])
+async def test_declaring_the_old_value_again_ends_the_pause(api, paused, way):
+    """Otherwise, a revert in Git would evict a pod to try the value that it has, and wait for a resume."""
+    answer = (await write(api, way, b"old", **PAUSE)).json
+    assert answer.get("secrets", [answer])[0]["nothing_to_try"]
+    assert (await api.call("GET", PATH)).json["canary"] is None
+    assert holders(api, b"old") == PODS
+
+
+async def test_declaring_a_third_value_of_the_same_size_is_paused_again(api, paused):
+    await write(api, "apply", b"odd", **PAUSE)
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS[1:]
