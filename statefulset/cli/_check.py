@@ -34,6 +34,7 @@ _INTERRUPTED: Final = tuple(128 + number for number in (*signals.STOPPING, signa
 """The shell's exit codes for a program that somebody has stopped."""
 _STANDARD_ERROR: Final = 2
 """The command prints there, because standard output is kept for the result, which may be JSON."""
+_CLEANUP_SECONDS: Final = 5.0
 _STAYS_PAUSED: Final = "the canary stays paused"
 
 
@@ -114,8 +115,7 @@ def run(command: str, pods: Sequence[str]) -> str:
         output.note(f"checking {pod}")
         namespace, _, name = pod.partition("/")
         environment = os.environ | {"POD_NAMESPACE": namespace, "POD_NAME": name}
-        arguments = [_SHELL, "-c", "--", command]
-        code = subprocess.call(arguments, env=environment, stdin=subprocess.DEVNULL, stdout=_STANDARD_ERROR)
+        code = _call(command, environment)
         if code in _NOT_STARTED:
             raise usage(f"the check could not start (exit code {code})", f"{_STAYS_PAUSED}; correct the command")
         if code < 0 or code in _INTERRUPTED:
@@ -124,6 +124,19 @@ def run(command: str, pods: Sequence[str]) -> str:
         if code:
             return f"{pod}: it failed the check of `safe rollout resume` (exit code {code})"
     return ""
+
+
+def _call(command: str, environment: dict[str, str]) -> int:
+    """Return the command's exit code. If `safe` is stopped, the command gets time to end what it has started."""
+    arguments = [_SHELL, "-c", "--", command]
+    with subprocess.Popen(arguments, env=environment, stdin=subprocess.DEVNULL, stdout=_STANDARD_ERROR) as check:
+        try:
+            return check.wait()
+        finally:
+            check.terminate()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                check.wait(_CLEANUP_SECONDS)
+            check.kill()
 
 
 def decide(client: Client, name: str, version: int, failure: str) -> Written:

@@ -157,6 +157,18 @@ def test_interrupt_of_safe_leaves_the_canary_paused(shop: Shop, number: int, tmp
     shop.assert_paused()
 
 
+def test_check_can_clean_up_if_only_safe_is_terminated(shop: Shop, tmp_path: Path) -> None:
+    shop.put()
+    command = "trap 'sleep 0.5; touch cleaned; exit 1' TERM; touch started; while :; do sleep 0.05; done"
+    arguments = ["env", "--default-signal", *programs.command("safe"), "rollout", "resume", NAME, "--check", command]
+    with subprocess.Popen(arguments, env=programs.clean(os.environ) | shop.cluster.client_env(), cwd=tmp_path) as safe:
+        assert poll(lambda: (tmp_path / "started").exists() or safe.poll() is not None) and safe.poll() is None
+        safe.terminate()
+        assert safe.wait(PATIENCE) == -signal.SIGTERM
+    assert (tmp_path / "cleaned").exists()
+    shop.assert_paused()
+
+
 def test_first_version_has_nothing_to_check_and_one_without_a_pod_stays_paused(shop: Shop) -> None:
     shop.put(OLD, "demo/unused")
     done = shop.check("false", name="demo/unused")
