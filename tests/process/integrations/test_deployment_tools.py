@@ -188,6 +188,20 @@ def test_pipeline_never_sees_success_for_the_previous_version(team, deploy):
     assert health(team.resource(), team.folder) == "Healthy"
 
 
+def test_revert_during_a_pause_ends_it(team):
+    team.declare(deletionPolicy="Retain", canary=True, pause=True)
+    team.run(APPLY)
+    pods = [team.start_pod(), team.start_pod()]
+    team.run("kubectl apply -f two.yaml")
+    until(lambda: any(pod.files()[0] == "two" for pod in pods), team.resource)
+
+    pipeline = team.run(f"{APPLY}; safe rollout resume $NS/db --check false; safe rollout status $NS/db --wait")
+    assert "nothing to check" in pipeline.stdout
+    team.catch_up()
+    assert all(pod.files() == pod.seen[0] for pod in pods) and any(len(pod.seen) == 1 for pod in pods)
+    assert health(team.resource(), team.folder) == "Healthy"
+
+
 def test_argo_cd_waits_for_an_applier_unless_it_has_yet_to_deploy_it(team):
     team.declare(applier="pods/applier", grants=["pods/applier"])
     team.run(APPLY)
