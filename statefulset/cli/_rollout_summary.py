@@ -85,7 +85,7 @@ def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
     total = output.counted(len(pods), "pod")
     if canary.is_paused:
         holders = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
-        return f"in a paused canary: {holders} of {total} {'has' if holders == 1 else 'have'} it"
+        return f"in a paused canary: {holders} of {total} {'has' if 1 in (holders, len(pods)) else 'have'} it"
     if canary.is_replacing_pods:
         started = sum(1 for pod in pods if pod.started_on_trial)
         return f"{_describe_restarts(canary)}: {started} of {total} started with it"
