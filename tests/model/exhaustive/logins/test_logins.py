@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -160,6 +161,13 @@ def test_wait_for_room_is_neither_a_refusal_nor_overdue_however_long_the_overlap
         shown = json.loads(world.safe(f"get {NAME} --json").text)
         assert "waits for room for a third password" in world.safe(f"rollout status {NAME}").text
     assert (shown["applying"]["cause"], shown["rotation"]["overdue"]) == ("not_notified", False)
+
+
+def test_applier_that_returns_makes_room_for_the_login_that_its_removal_has_released():
+    toggle = "add or remove the applier"
+    violations, transcript = replay("two passwords, both in use", "put", toggle, toggle)
+    last = transcript.partition("# recovery")[0].rpartition("the database accepts")[2]
+    assert not violations and re.search(r"job has .* uses (\w+)", last)[1] in last.splitlines()[0], transcript
 
 
 def test_force_shortens_no_overlap_if_the_applier_fails_for_another_reason():

@@ -227,6 +227,8 @@ class World:
         released = delivered | logins_in(versions[record.version] if record else {})  # it may be for a later date
         if self.outside.holds_two and len(released) > 2:
             self.ledger.forced = True  # the user has released more logins than the database can hold
+            # As after --force, an applier's return ends the spare login, to make room for the current one.
+            self.ledger.give_up(frozenset({login_of(versions[record.version], ".next")} if record else ()))
         elif delivered:
             self.outside.accepted = delivered
         self.ledger.give_up(self.ledger.known - self.outside.accepted)
