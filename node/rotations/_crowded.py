@@ -30,9 +30,15 @@ def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
     return is_late and _keeps_released_login(record, wall_ms, decrypt) is True
 
 
-def omits_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
-    """Return whether a crowded version lacks the released login, which was not valid yet when it was written."""
-    return _keeps_released_login(record, wall_ms, decrypt) is False
+def precedes_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
+    """Return whether the applier got a crowded version before the released one was valid, and may lack its login."""
+    keeps_login, written_ms = _keeps_released_login(record, wall_ms, decrypt), record.for_applier(wall_ms).written_ms
+    return keeps_login is False or (keeps_login is True and record.released().attributes.starts_after(written_ms))
+
+
+def is_staged(record: Record) -> bool:
+    """Return whether applications have a version whose staged login the applier must confirm, as after a restore."""
+    return record.applying is not None and not record.is_held and record.trying is None and _step(record) == NEXT
 
 
 def _keeps_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> bool | None:

@@ -344,9 +344,12 @@ class RotationDriver:
         facts = record, self._clock.wall_ms(), functools.partial(self._decrypt, record.name)
         if _crowded.was_released(*facts):
             await self._advance(record, end_spare_login)
-        elif _crowded.omits_released_login(*facts):
-            await self._advance(record, reissue_step)
+        elif _crowded.precedes_released(*facts):
+            rotation = record.released().rotation
+            await self._advance(record, due_step if rotation is not None and rotation.step else reissue_step)
             self._retry_at[record.name] = self._clock.now() + RETRY_REFUSED_SECONDS  # it may find no slot for it
+        elif _crowded.is_staged(record):  # the step that makes that login current waits for the applier again
+            await self._note_applier(record, record, "forced")
         else:
             return False
         return True

@@ -146,7 +146,11 @@ def _makes_room(world: World) -> bool:
         if _lacks_room(world):
             record, login = world.member.record, login_of(world.outside.job.files)
             is_on_trial = bool(record.trying) and not record.is_held
-            world.require(is_on_trial or login in {None, *world.outside.accepted}, "a released login waits for room")
+            may_fail = is_on_trial or login is None or is_refused(login)
+            world.require(may_fail or login in world.outside.accepted, "a released login waits for room")
+            if not record.trying and record.attributes.has_expired(world.outside.clock.wall_ms()):
+                _correct(world, events.put)  # like any secret that has expired, it needs a new value
+                break
             happen(world, _next_chore(world, may_undo=is_on_trial) or events.wait)
     world.require(not _lacks_room(world), "a third login waits forever")
     return not _lacks_room(world)

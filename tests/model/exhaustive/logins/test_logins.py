@@ -130,6 +130,10 @@ SEQUENCES = [
     "canary | a standby takes over",
     "scheduled without overlap | put --canary | the overlap passes | put --not-before without overlap",
     "scheduled without overlap | put --canary | the overlap passes | apply from Git for later",
+    "two passwords, both in use | rotate | rotate --force | a standby takes over",
+    "two passwords and a canary | put --not-before | rotate --force | put --canary",
+    "two passwords, both in use | patch a refused password | rotate --force | put",
+    "two passwords, both in use | put a value that expires | put --canary | rotate --force",
 ]
 
 
