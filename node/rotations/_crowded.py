@@ -33,7 +33,8 @@ def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
 def precedes_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
     """Return whether the applier got a crowded version before the released one was valid, and may lack its login."""
     keeps_login, written_ms = _keeps_released_login(record, wall_ms, decrypt), record.for_applier(wall_ms).written_ms
-    return keeps_login is False or (keeps_login is True and record.released().attributes.starts_after(written_ms))
+    was_skipped = bool(record.unconfirmed) and record.released().attributes.starts_after(written_ms)
+    return keeps_login is False or (keeps_login is True and was_skipped)
 
 
 def is_staged(record: Record) -> bool:

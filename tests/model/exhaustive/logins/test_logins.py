@@ -132,6 +132,8 @@ SEQUENCES = [
     "scheduled without overlap | put --canary | the overlap passes | apply from Git for later",
     "two passwords, both in use | rotate | rotate --force | a standby takes over",
     "two passwords and a canary | put --not-before | rotate --force | put --canary",
+    "two passwords, both in use | apply from Git for later | put --canary | the overlap passes",
+    "two passwords, one staged | put --not-before | put --canary | the overlap passes",
     "two passwords, both in use | patch a refused password | rotate --force | put",
     "two passwords, both in use | put a value that expires | put --canary | rotate --force",
 ]
