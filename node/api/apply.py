@@ -180,17 +180,9 @@ async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin
     """
     await api.wait_until_current()
     store, findings = api.services.store, await _check_for_dry_run(api, declared, commands.time_ms(origin))
-    # Only a secret with the same field names and sizes can be unchanged, so only those need a comparison.
-    readable = {
-        secret.name
-        for secret in declared
-        if _has_same_sizes(secret, store.get(secret.name)) and await _may_read(api, secret.name)
-    }
-    unknown = {
-        secret.name
-        for secret in declared
-        if _has_same_sizes(secret, store.get(secret.name)) and _supplied_values(secret)
-    } - readable
+    compared = [secret for secret in declared if _may_repeat(secret, store.get(secret.name))]
+    readable = {secret.name for secret in compared if await _may_read(api, secret.name)}
+    unknown = {secret.name for secret in compared if _supplied_values(secret)} - readable
     # The command is None if no secret would change.
     rehearsal, command = store.rehearsal(), build_batch(api, declared, findings, origin, readable)
     room_before = rehearsal.room()
@@ -235,6 +227,12 @@ def _available(limit: int | None, used: int) -> int:
 def _supplied_values(secret: Declared) -> dict[str, bytes]:
     """Return the values that the caller supplied, without the generated ones."""
     return {field: value for field, value in secret.fields.items() if field not in secret.patterns}
+
+
+def _may_repeat(secret: Declared, record: Record | None) -> bool:
+    """Return whether the values may be the stored ones, or with a pause those from before the running canary."""
+    before_canary = record.settled() if secret.pause and record is not None and record.trying is not None else None
+    return _has_same_sizes(secret, record) or _has_same_sizes(secret, before_canary)
 
 
 def _has_same_sizes(secret: Declared, record: Record | None) -> bool:
