@@ -48,5 +48,5 @@ def describe(consumers: Consumers, namespace: str = "") -> list[str]:
             if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
                 why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
             subject = "a workload in another namespace" if is_foreign else _name(pod)
-            sentences.append((subject, f"cannot try the value in one pod first, and will be restarted with it: {why}"))
+            sentences.append((subject, f"cannot try the value in one pod first, so a change restarts all pods: {why}"))
     return grouped(sentences)

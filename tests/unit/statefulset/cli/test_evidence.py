@@ -93,6 +93,7 @@ def test_whole_restart_is_announced_before_the_write_and_in_a_dry_run(safe, kube
     refused = safe("put", NAME, "--canary", "--if-version", "7", stdin=b"two")
     warning, plan = put(safe)
     assert warning.startswith(f"warning: {NAME}: StatefulSet payments/web cannot try the value in one pod first")
+    assert "so a change restarts all pods" in warning, "before the write, it is unknown whether the value changes"
     assert remedy in warning and plan.startswith("one workload is restarted to try it; ")
     assert (previewed.code, warning in previewed.error) == (0, True), previewed.error
     assert refused.code != 0 and warning in refused.error
