@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, requests, routes
@@ -95,8 +96,12 @@ class Copies:
             raise conflict(f"not all pods get the newest version of {name}", f"see `safe rollout status {name}`")
         return self._client.get(routes.VALUE, name).data.fields
 
-    def write_back(self, values: Mapping[str, bytes], release: Release) -> None:
-        """Write the values as Helm's field manager, or a later upgrade with Helm 4 would conflict with them."""
+    @contextlib.contextmanager
+    def writing_back(self, values: Mapping[str, bytes], release: Release) -> Iterator[None]:
+        """Write the values as Helm's field manager, or a later upgrade with Helm 4 would conflict with them.
+
+        If the block fails, the Secret returns to the chart's values, because the next check compares with those.
+        """
         earlier = {key: base64.b64decode(text or "") for key, text in (self.live.get("data") or {}).items()}
         rendered, secret = release.secret(self.name), kubernetes.manifest(self.name, earlier | dict(values))
         secret["type"] = (self.live or (rendered.body if rendered else secret)).get("type") or "Opaque"
@@ -108,8 +113,16 @@ class Copies:
                 ownership.RELEASE_NAMESPACE: release.document["namespace"],
             }
             marks = {"labels": {"app.kubernetes.io/managed-by": "Helm"}, "annotations": owner}
-        if not values.items() <= earlier.items():
-            self._patch(secret | {"metadata": secret["metadata"] | marks}, "helm")
+        marked, is_stale = secret | {"metadata": secret["metadata"] | marks}, not values.items() <= earlier.items()
+        if is_stale:
+            self._patch(marked, "helm")
+        try:
+            yield
+        except BaseException:
+            if is_stale and (before := earlier or (rendered and rendered.rendering and rendered.rendering.values)):
+                self._patch(marked | {"data": kubernetes.manifest(self.name, before)["data"]}, "helm")
+            raise
+        if is_stale:
             output.say(f"wrote the store's values to the Secret {self.name}, of type {secret['type']}")
         if extra := sorted(earlier.keys() - values.keys()):
             output.note(f"warning: the Secret {self.name} keeps keys that the store lacks: {output.few(extra, 5)}")

@@ -116,14 +116,15 @@ class _Move:
             raise conflict(f"the release does not get {unmoved[0]} from the store", "there is nothing to move back")
         values = {each.name: each.settled_values() for each in self.copies}
         _require_complete(plan := _move_plan.back(release, self.helm.render, values), {})
-        for each in self.copies:
-            each.write_back(values[each.name], plan.result)
-        result = self.helm.render(nested(plan.blocks)) or self.helm.current()  # `lookup` now finds those values
-        for name, fields in values.items():
-            rendered = secret.rendering.values if (secret := result.secret(name)) and secret.rendering else {}
-            if keys := sorted(key for key in rendered.keys() & fields.keys() if rendered[key] != fields[key]):
-                hint = "set the chart's `existingSecret`, or give it the current values, and repeat this command"
-                raise conflict(f"the chart would overwrite {output.few(keys, 5)} in the Secret {name}", hint)
+        with contextlib.ExitStack() as written:
+            for each in self.copies:
+                written.enter_context(each.writing_back(values[each.name], plan.result))
+            result = self.helm.render(nested(plan.blocks)) or self.helm.current()  # `lookup` now finds those values
+            for name, fields in values.items():
+                rendered = secret.rendering.values if (secret := result.secret(name)) and secret.rendering else {}
+                if keys := sorted(key for key in rendered.keys() & fields.keys() if rendered[key] != fields[key]):
+                    hint = "set the chart's `existingSecret`, or give it the current values, and repeat this command"
+                    raise conflict(f"the chart would overwrite {output.few(keys, 5)} in the Secret {name}", hint)
         self._write(plan)
         _note_leftovers(result, set(values))
         return result

@@ -171,8 +171,11 @@ def test_a_stale_value_is_never_imported(plane, tmp_path):
 def test_moving_back_stops_if_the_chart_has_the_old_password_and_mentions_a_prefixed_hook(plane, tmp_path):
     release = Release(plane, tmp_path).moved()
     release.set_values(password=release.first_password)
+    release.run(f"printf added | safe patch {release.name} --field extra")
+    before = release.get("secrets/db")["data"]
     assert "would overwrite password" in release.move("--back", 1)
-    assert "'true'" in release.file.read_text()
+    assert "'true'" in release.file.read_text() and release.get("secrets/db")["data"] == before
+    release.move()  # the user stays with the store
     release.set_values(
         podAnnotations={"k8up.io/backupcommand": "/.raftsafe/variables/..safe-env --exec /.raftsafe dump"}
     )
