@@ -119,7 +119,8 @@ class PodFilter:
 
     def pause(self, secret: str, pause: Pause) -> Pause:
         """Return the pods of a pause, with pseudonyms for those that are hidden."""
-        return replace(pause, pods=tuple(self._pod_name(secret, pod) for pod in pause.pods))
+        pods = tuple(self._pod_name(secret, pod) for pod in pause.pods)
+        return replace(pause, pods=pods, suspects={pod: text for pod, text in pause.suspects.items() if pod in pods})
 
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
         is_hidden = self._hides(secret, first.namespace)

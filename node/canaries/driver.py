@@ -164,7 +164,7 @@ class CanaryDriver:
     def pause(self, record: Record) -> Pause | None:
         """Return the pods at which the paused canary of a secret has stopped. Only the leader knows them."""
         trial = self._trials.get(record.name)
-        return None if trial is None else trial.pause(record)
+        return None if trial is None else trial.pause(record, self._secrets_of)
 
     def passed_version(self, record: Record) -> int:
         """Return the last version of a secret that this node has let pass, or 0. The log does not tell it from a

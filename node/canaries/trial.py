@@ -72,8 +72,8 @@ class Trial:
         """The UID of each excused pod, by namespace/name. It stays after a deletion, because reports name it longer."""
         self._failing_since: dict[str, float] = {}
         """When each pod that reports a failure began to, by namespace/name."""
-        self._pause: tuple[int, Pause] | None = None
-        """Where the paused canary stood at the last decision, with the log index of the secret's last change then."""
+        self._pause: tuple[int, Sequence[Pod], Pause] | None = None
+        """The log index of the secret's last change, its pods, and where the pause stood, at the last decision."""
         self.candidates = set()
 
     def decide(
@@ -137,7 +137,7 @@ class Trial:
         """Do `_advance` for a paused canary, and note at which pods it stands."""
         canary = record.trying
         assert canary is not None
-        self._pause = record.index, Pause(pods=(), complete=False)
+        self._pause = record.index, (), Pause(pods=(), complete=False)
         if not is_complete or pods.is_pending or self._awaits_list(pods, now):
             return None
         wave, excused = self._paused_wave(record, pods), self._excused_workloads
@@ -150,7 +150,7 @@ class Trial:
         expects_pod |= self._startup.expects_first_pod(canary, excused, has_wave_pod=wave.has_trying_pod)
         ready = wave.ready_pods(reports, self._health)
         is_wave_done = canary.first in ready or (step is not None and not wave.awaits_pod(reports, self._progress))
-        self._pause = record.index, Pause(pods=ready, complete=is_wave_done and not expects_pod)
+        self._pause = record.index, pods.pods, Pause(pods=ready, complete=is_wave_done and not expects_pod)
         return None if step is None else self._after_paused_wave(record, reports, pods, wave)
 
     def _after_paused_wave(
@@ -170,10 +170,14 @@ class Trial:
         able = {pod.uid for pod in pods.pods if self._readers.gets_change(pod) and self._can_try(record, pod)}
         return PausedWave(record, pods, self._readers, able)
 
-    def pause(self, record: Record) -> Pause | None:
+    def pause(self, record: Record, secrets_of: Callable[[Pod], Iterable[Record]]) -> Pause | None:
         """Return the pods at which the canary is paused, or None unless that is known for its present state."""
-        index, pause = self._pause or (0, None)
-        return pause if index == record.index else None
+        index, pods, pause = self._pause or (0, (), None)
+        if pause is None or index != record.index:
+            return None
+        ready = (pod for pod in pods if pod.full_name in pause.pods)
+        suspects = {pod.full_name: "; ".join(self._suspects.describe(record, pod, secrets_of(pod))) for pod in ready}
+        return Pause(pods=pause.pods, complete=pause.complete, suspects=suspects)
 
     def _advance(
         self,

@@ -475,6 +475,9 @@ class Pause(Answer, frozen=True, kw_only=True):
 
     pods: Annotated[tuple[str, ...], doc("namespace/name of the pods that are Ready with the version.")]
     complete: Annotated[bool, doc("No other pod is starting with the version, or is about to get it.")]
+    suspects: Annotated[
+        dict[str, str], doc("Pod -> what else may make it fail, in words; empty if nothing is known.")
+    ] = {}
 
 
 class Rollout(Answer, frozen=True, kw_only=True):

@@ -18,6 +18,7 @@ import click
 from node.model import requests, routes
 from node.model.answers import HIDDEN, Canary, Secret
 from node.model.answers_changes import Written
+from node.model.basic import MAX_WHY
 from node.model.evidence import proof_of, reported_facts
 from statefulset import output, signals
 from statefulset.cli import effects
@@ -89,7 +90,7 @@ def has_moved_on(progress: Rollout, version: int) -> bool:
     return progress.version > version or (progress.version == version and not progress.is_paused)
 
 
-def first_pods(progress: Rollout, version: int) -> Sequence[str]:
+def _first_pods(progress: Rollout, version: int) -> Sequence[str]:
     """Return the pods to check, as namespace/name, from the last state of the rollout."""
     name, pause = progress.name, progress.pause
     if has_moved_on(progress, version):
@@ -109,9 +110,9 @@ def first_pods(progress: Rollout, version: int) -> Sequence[str]:
     return pods
 
 
-def run(command: str, pods: Sequence[str]) -> str:
+def run(command: str, progress: Rollout, version: int) -> str:
     """Run the command for one pod after the other. Return why the first that fails has failed, or "" if all pass."""
-    for pod in pods:
+    for pod in _first_pods(progress, version):
         output.note(f"checking {pod}")
         namespace, _, name = pod.partition("/")
         environment = os.environ | {"POD_NAMESPACE": namespace, "POD_NAME": name}
@@ -122,7 +123,8 @@ def run(command: str, pods: Sequence[str]) -> str:
             hint = f"{_STAYS_PAUSED}; run this command again"
             raise ClientError("the check was interrupted", code="unavailable", exit_code=UNAVAILABLE, hint=hint)
         if code:
-            return f"{pod}: it failed the check of `safe rollout resume` (exit code {code})"
+            failure = f"{pod}: it failed the check of `safe rollout resume` (exit code {code})"
+            return "; ".join(filter(None, (failure, progress.pause and progress.pause.suspects.get(pod))))[:MAX_WHY]
     return ""
 
 

@@ -358,8 +358,7 @@ def resume(
                 result = {"name": name, "version": secret.version, "nothing_to_check": True}
                 return output.say_json(result) if as_json else output.say(f"nothing to check: {why}")
             with _explaining_interrupt("Stopped. The canary stays paused."):
-                pods = _check.first_pods(_watch_until_paused(ctx, client, secret, deadline), secret.version)
-                failure = _check.run(check, pods)
+                failure = _check.run(check, _watch_until_paused(ctx, client, secret, deadline), secret.version)
             answer = _check.decide(client, name, secret.version, failure)
     text = f"{name} version {answer.version} is resumed; follow it: safe rollout status {name} --wait"
     return answers.show(answer, as_json, text)

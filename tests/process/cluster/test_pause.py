@@ -118,6 +118,15 @@ def test_value_that_fails_the_check_is_undone(shop: Shop, more: tuple[str, ...])
     assert shop.check("true").code == 1 and shop.watcher.having(NEW) == [pod]
 
 
+def test_failed_check_names_another_secret_that_has_changed_in_the_pod(shop: Shop) -> None:
+    for value in (b"right", b"mistyped"):
+        assert shop.safe("put", "demo/other", "--for", "demo/*", stdin=value).code == 0
+    shop.put()
+    done = shop.check("false")
+    assert shop.safe("purge", "demo/other", "--yes").code == 0
+    assert done.code == 1 and "(exit code 1); another suspect is demo/other" in done.out, done
+
+
 def test_json_has_only_the_result(shop: Shop) -> None:
     assert json.loads(shop.check("false", "--json").out)["nothing_to_check"] is True
     shop.put()

@@ -166,13 +166,13 @@ async def test_resume_is_audited_even_if_it_is_rejected(api, paused, audited):
 
 async def test_pods_of_other_namespaces_are_hidden_only_from_a_team(api, paused):
     """Those pods are connected to other nodes, and have passed, so nothing else in the response names them."""
-    object.__setattr__(
-        api.node.services, "canary_pause", lambda record: Pause(pods=("bank/vault-0", "payments/api-0"), complete=True)
-    )
+    suspects = {"bank/vault-0": "another suspect is bank/vault-key", "payments/api-0": "another suspect is payments/b"}
+    pause = Pause(pods=tuple(suspects), complete=True, suspects=suspects)
+    object.__setattr__(api.node.services, "canary_pause", lambda record: pause)
     api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
     answer = await api.call("GET", f"{PATH}/rollout", token="workload-token")
     assert [pod.partition("/")[0] for pod in answer.json["pause"]["pods"]] == [HIDDEN, "payments"]
-    assert b"vault" not in answer.body
+    assert b"vault" not in answer.body and b"payments/b" in answer.body
     assert (await api.call("GET", f"{PATH}/rollout")).json["pause"]["pods"] == ["bank/vault-0", "payments/api-0"]
 
 
@@ -362,6 +362,16 @@ async def test_declaring_the_old_value_again_ends_the_pause(api, paused, way):
     assert answer.get("secrets", [answer])[0]["nothing_to_try"]
     assert (await api.call("GET", PATH)).json["canary"] is None
     assert holders(api, b"old") == PODS
+
+
+@pytest.mark.parametrize("may_read", [True, False])
+async def test_dry_run_of_a_revert_announces_no_pause(api, may_read):
+    await write(api, "put", b"of another size", **PAUSE)
+    verbs = ("*",) if may_read else ("update", "create")
+    api.node.authorizer.rights[TEAM] = {(verb, "*" if may_read else "safesecrets", "payments", "*") for verb in verbs}
+    body = {"secrets": [{"name": NAME, "fields": {"value": base64.b64encode(b"old").decode()}, **PAUSE}]}
+    [entry] = (await api.call("POST", "/v1/apply?dry_run=true", body, token="workload-token")).json["secrets"]
+    assert (entry["result"], entry.get("nothing_to_try", False)) == ("updated" if may_read else "unknown", may_read)
 
 
 async def test_declaring_a_third_value_of_the_same_size_is_paused_again(api, paused):
