@@ -34,7 +34,7 @@ _CAUSES: Final = {
     "comment or|line break": "it has text after | or >",
 }
 """A pattern for the `problem` of a YAML error -> the cause. {start}: the line where the construct starts."""
-_CONTROL_CHARACTER: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]")
+_CONTROL_CHARACTER: Final = "[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]"  # slow to compile
 _JSON_TOKEN: Final = re.compile(r'("(?>[^"\\]++|\\.)*+")(\s*+:)?|[{}]', re.S)
 """Matches a brace, or a string (group 1) with the colon that follows it if it is a key (group 2)."""
 
@@ -65,7 +65,7 @@ def odd_whitespace(text: str, number: int) -> tuple[str, str] | None:
 
 def _without_position(text: str) -> str:
     """Describe the likely cause of an error for which PyYAML gives no line."""
-    if found := _CONTROL_CHARACTER.search(text):
+    if found := re.search(_CONTROL_CHARACTER, text):
         return f"line {_line_at(text, found.start())} has a control character (U+{ord(found[0]):04X})"
     return "it is not valid YAML: a value does not fit its type, or is nested too deeply"
 

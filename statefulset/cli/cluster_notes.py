@@ -113,7 +113,11 @@ class SecretUsers:
         self._started = {}
         if name and (tunnel := client.connection.tunnel) is not None:
             namespace = name.partition("/")[0]
-            self._started[namespace] = BackgroundCall(lambda: self._find(tunnel, namespace, is_rotation=False))
+            self._started[namespace] = BackgroundCall(lambda: self._find_after_token(tunnel, namespace))
+
+    def _find_after_token(self, tunnel: Tunnel, namespace: str) -> dict[str, set[str]]:
+        tunnel.token()  # the write may have to request it, and would open another connection beside these lists
+        return self._find(tunnel, namespace, is_rotation=False)
 
     def _find(self, tunnel: Tunnel, namespace: str, *, is_rotation: bool) -> dict[str, set[str]]:
         """Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists."""

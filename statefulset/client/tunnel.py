@@ -6,6 +6,7 @@ The nodes are verified only against the CA certificate that the store has publis
 from __future__ import annotations
 
 import importlib
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -64,6 +65,7 @@ class ClusterTunnel:
         # `_rancher`: the API server is behind Rancher's proxy, so a CertificateSigningRequest is tried first.
         # `_rejected`: a node has rejected the kubeconfig's own token, so it is not sent again.
         self._rancher, self._rejected = _RANCHER_PATH in user.endpoint.prefix, False
+        self._issuing = threading.Lock()
 
     def dial(self, server: str, seconds: float) -> PodPort:
         """Open a port-forward to a server's admin port. Raises OSError; a NoRouteError gives the cause."""
@@ -75,6 +77,10 @@ class ClusterTunnel:
         It is the token of the service account to act as, or else the kubeconfig's own. Users with a client certificate,
         impersonation or an authenticating proxy get one that is backed by a CertificateSigningRequest.
         """
+        with self._issuing:  # or two threads would each request one
+            return self._token()
+
+    def _token(self) -> str:
         if self._rejected:
             message = (
                 f"the API server does not accept the token of user {self.user.user}, and no other token could be "
