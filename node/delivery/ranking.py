@@ -14,12 +14,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from node.delivery.footprints import (
-    DEFAULT_VOLUME_BYTES,
-    Footprint,
-    Size,
-    volume_bytes,
-)
+from node.delivery.footprints import DEFAULT_VOLUME_BYTES, Footprint, Size, volume_bytes
 from node.store.records import Record
 from sidecar.wire import messages as m
 from sidecar.wire import names

@@ -13,9 +13,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from node.delivery import policy
-from node.delivery.ranking import (
-    NO_SHARE,
-)
+from node.delivery.ranking import NO_SHARE
 from node.delivery.receipts import Receipt
 from node.delivery.volume_budget import VolumeBudget
 from node.store.records import Record

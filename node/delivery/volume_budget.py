@@ -10,14 +10,8 @@ import functools
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from node.delivery.footprints import (
-    DEFAULT_VOLUME_BYTES,
-    UNLIMITED,
-    Size,
-)
-from node.delivery.ranking import (
-    NO_SHARE,
-)
+from node.delivery.footprints import DEFAULT_VOLUME_BYTES, UNLIMITED, Size
+from node.delivery.ranking import NO_SHARE
 from node.delivery.shares import Shares
 from sidecar.wire import names
 

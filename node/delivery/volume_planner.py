@@ -12,14 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from node.delivery import policy
-from node.delivery.footprints import (
-    UNLIMITED,
-    volume_bytes,
-)
-from node.delivery.ranking import (
-    NO_SHARE,
-    Share,
-)
+from node.delivery.footprints import UNLIMITED, volume_bytes
+from node.delivery.ranking import NO_SHARE, Share
 from node.delivery.shares import Shares
 from node.delivery.subscriber import Subscriber
 from node.delivery.volume_budget import SPARE_SLOTS, VolumeBudget

@@ -15,19 +15,7 @@ from msgspec.structs import force_setattr
 from node.clock import Clock
 from node.errors import Rejected
 from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
-from node.model.basic import (
-    LINE,
-    MAX_BATCH,
-    MAX_GRANTS,
-    MAX_WHY,
-    Count,
-    Grants,
-    Millis,
-    Name,
-    Positive,
-    Why,
-    since,
-)
+from node.model.basic import LINE, MAX_BATCH, MAX_GRANTS, MAX_WHY, Count, Grants, Millis, Name, Positive, Why, since
 from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
 from node.store.applier import Cause

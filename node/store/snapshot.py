@@ -29,16 +29,7 @@ from node.model.levels import Level
 from node.model.quota import Limit, Resource, Scope
 from node.store import levels
 from node.store.canary import Canary
-from node.store.columns import (
-    KEEP,
-    MAX_WRAPPED_BYTES,
-    Column,
-    Stored,
-    Wrapped,
-    columns,
-    invalid_field,
-    validate,
-)
+from node.store.columns import KEEP, MAX_WRAPPED_BYTES, Column, Stored, Wrapped, columns, invalid_field, validate
 from node.store.levels import RELEASES
 from node.store.quotas import Quotas
 from node.store.records import Access, Kept, Record, Version, patterns_weight

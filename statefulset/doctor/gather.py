@@ -23,11 +23,7 @@ from node.model import kube_paths, queries, routes
 from node.model.answers import Secret, Sidecar
 from node.model.answers_cluster import Status
 from statefulset import VERSION, manifests
-from statefulset.client import (
-    connection,
-    gather_crashes,
-    merge,
-)
+from statefulset.client import connection, gather_crashes, merge
 from statefulset.client.connection import ClusterOptions, Connection
 from statefulset.client.errors import UNAVAILABLE, USAGE, ClientError
 from statefulset.client.http import Answer, Client

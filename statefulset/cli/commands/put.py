@@ -18,14 +18,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import Attributes
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import (
-    answers,
-    arguments,
-    effects,
-    options,
-    parsing,
-    write_warnings,
-)
+from statefulset.cli import answers, arguments, effects, options, parsing, write_warnings
 from statefulset.cli._write_report import Report
 from statefulset.cli.input import times
 from statefulset.cli.input.fields import (
