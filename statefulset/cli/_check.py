@@ -124,7 +124,8 @@ def run(command: str, progress: Rollout, version: int) -> str:
             raise ClientError("the check was interrupted", code="unavailable", exit_code=UNAVAILABLE, hint=hint)
         if code:
             failure = f"{pod}: it failed the check of `safe rollout resume` (exit code {code})"
-            return "; ".join(filter(None, (failure, progress.pause and progress.pause.suspects.get(pod))))[:MAX_WHY]
+            suspects = progress.pause.suspects.get(pod) if progress.pause else ""
+            return f"{failure}; {suspects}"[:MAX_WHY] if suspects else failure
     return ""
 
 
