@@ -11,7 +11,7 @@ from typing import Final
 
 from node.model import shell
 
-_SAFE: Final = re.compile(r"(?<![\w/.-])safe (?=([a-z]+)\b([^`;,\n]*))")
+_SAFE: Final = r"(?<![\w/.-])safe (?=([a-z]+)\b([^`;,\n]*))"
 """The start of a suggested command. The groups are the command and its arguments."""
 _CLUSTER_TOOLS: Final = {
     re.compile(r"\bkubectl (?=-n |(?:apply|auth|create|delete|describe|get|logs|scale|taint) )"): "--context",
@@ -36,7 +36,7 @@ def select(options: Mapping[str, Sequence[str]] | None = None, kube_context: str
 def for_selected_store(text: str) -> str:
     """Return `text` with the selected options in each command that it suggests. A second call changes nothing."""
     if _Selection.options:
-        text = _SAFE.sub(_with_options, text)
+        text = re.sub(_SAFE, _with_options, text)
     if _Selection.kube_context:
         for start, option in _CLUSTER_TOOLS.items():
             # Backslashes are doubled, because sub() interprets them in a replacement.

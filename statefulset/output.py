@@ -18,7 +18,7 @@ from statefulset import hints, tables
 
 JUST_NOW_SECONDS: Final = 120
 """Anything more recent is described as "just now"."""
-_UNBROKEN: Final = re.compile(r"(?:`[^`]*`|(?<!\S)(?:safe|kubectl|helm) [^,;`]*|\S)+")
+_UNBROKEN: Final = r"(?:`[^`]*`|(?<!\S)(?:safe|kubectl|helm) [^,;`]*|\S)+"
 """A word, or a command: in backticks, or else up to the end of its clause."""
 
 
@@ -34,7 +34,7 @@ def wrapped(text: str, first: str = "", rest: str = "  ") -> str:
     suggested command is never split, so that it can be copied.
     """
     lines, max_width = [first], width()
-    for index, word in enumerate(_UNBROKEN.findall(hints.for_selected_store(text).replace("\n", " "))):
+    for index, word in enumerate(re.findall(_UNBROKEN, hints.for_selected_store(text).replace("\n", " "))):
         if index and len(lines[-1]) + 1 + len(word) > max_width:
             lines.append(rest + word)
         else:

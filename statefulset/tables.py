@@ -10,7 +10,7 @@ from typing import Final
 GAP: Final = "  "
 MIN_WRAP_WIDTH: Final = 16
 """Characters. A narrower column of wrapped text is hard to read."""
-_WORD: Final = re.compile(r"(?:[^\s,]+,*|,+) *")
+_WORD: Final = r"(?:[^\s,]+,*|,+) *"
 """A part of a cell after which a line may end."""
 
 Row = Sequence[str]
@@ -56,7 +56,7 @@ def _narrowest(title: str, cells: Sequence[str]) -> int:
     """Return the least width of a column. It must fit the title and the longest word, and cells are not wrapped to less
     than MIN_WRAP_WIDTH.
     """
-    longest_word = max((len(word.rstrip()) for cell in cells for word in _WORD.findall(cell)), default=0)
+    longest_word = max((len(word.rstrip()) for cell in cells for word in re.findall(_WORD, cell)), default=0)
     return max(len(title), longest_word, min(max(map(len, cells), default=0), MIN_WRAP_WIDTH))
 
 
@@ -74,7 +74,7 @@ def _wrap(cell: str, width: int) -> list[str]:
     if len(cell) <= width:
         return [cell]
     lines = [""]
-    for word in _WORD.findall(cell):
+    for word in re.findall(_WORD, cell):
         if lines[-1] and len(lines[-1]) + len(word.rstrip()) > width:
             lines.append("")
         lines[-1] += word

@@ -21,12 +21,11 @@ from sidecar.wire import _sentences
 
 HIDDEN: Final = "(other)"
 """Replaces the namespace of a pod that the caller may not see. It is not a valid namespace name."""
-_CAUSE: Final = re.compile(_sentences.BLAMED_POD_PATTERN)
 
 
 def blamed_namespace(cause: str) -> str:
     """Return the namespace of the pod that an undo's reason names, or "". The reason is stored only as text."""
-    return match[1] if (match := _CAUSE.match(cause)) else ""
+    return match[1] if (match := re.match(_sentences.BLAMED_POD_PATTERN, cause)) else ""
 
 
 def doc(description: str) -> Meta:

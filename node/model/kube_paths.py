@@ -21,8 +21,8 @@ NO_NAME: Final = "-"
 _MAX_PART: Final = 1024
 _OBJECT_NAME: Final = re.compile(SUBDOMAIN)
 _LABEL_WORD: Final = "[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?"
-_LABEL_KEY: Final = re.compile(f"({SUBDOMAIN}/)?{_LABEL_WORD}")
-_LABEL_VALUE: Final = re.compile(f"({_LABEL_WORD})?")
+_LABEL_KEY: Final = f"({SUBDOMAIN}/)?{_LABEL_WORD}"
+_LABEL_VALUE: Final = f"({_LABEL_WORD})?"
 _NO_LABELS: Final = "none,!none"
 """A label selector that matches nothing."""
 _FIELD_ESCAPES: Final = str.maketrans({"\\": r"\\", ",": r"\,", "=": r"\="})
@@ -105,14 +105,14 @@ def by_account(name: str) -> str:
 
 def labels(equal: Mapping[str, str]) -> str:
     """Return the label selector for objects that have all these labels."""
-    if all(_LABEL_KEY.fullmatch(key) and _LABEL_VALUE.fullmatch(value) for key, value in equal.items()):
+    if all(re.fullmatch(_LABEL_KEY, key) and re.fullmatch(_LABEL_VALUE, value) for key, value in equal.items()):
         return ",".join(f"{key}={value}" for key, value in equal.items())
     return _NO_LABELS
 
 
 def without_label(key: str) -> str:
     """Return the label selector for objects that lack this label."""
-    return f"!{key}" if _LABEL_KEY.fullmatch(key) else ""
+    return f"!{key}" if re.fullmatch(_LABEL_KEY, key) else ""
 
 
 CLAIMS: Final = Resource("v1", "persistentvolumeclaims")

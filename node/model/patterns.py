@@ -31,7 +31,7 @@ _BASE64: Final = re.compile(r"base64:([0-9]{1,12})")
 _BASE64_DIGITS: Final = string.ascii_uppercase + string.ascii_lowercase + string.digits + "+/"
 _PRINTABLE: Final = frozenset(map(chr, range(0x20, 0x7F)))
 """The characters that a negated set excludes from. The space is one of them."""
-_POSIX_CLASS: Final = re.compile(":(alnum|alpha|digit|graph|lower|print|punct|upper|xdigit):")
+_POSIX_CLASS: Final = ":(alnum|alpha|digit|graph|lower|print|punct|upper|xdigit):"
 _ANY_BYTE: Final = bytes(range(256)).decode("latin-1")
 # A backslash before a letter is refused: \d would be the letter here and a class of characters elsewhere.
 _ITEM: Final = re.compile(r"(?:\[((?:\\[^a-zA-Z0-9]|[^\\\]])+)\]|\\([^a-zA-Z0-9])|([^\\\[\]{}]))(?:\{([0-9]{1,4})\})?")
@@ -204,7 +204,7 @@ def _regex_symbol(item: re.Match[str]) -> str | None:
     # An item is a set in brackets (`inside`) or a single character (`plain`), with an optional `count`.
     inside, _, plain, count = item.groups()
     if inside is not None:
-        return f"[{inside}]" if _POSIX_CLASS.fullmatch(inside) else None
+        return f"[{inside}]" if re.fullmatch(_POSIX_CLASS, inside) else None
     before, after = item.string[: item.start()], item.string[item.end() :]
     is_anchor = (plain == "^" and not before) or (plain == "$" and not after)
     is_quantifier = plain in ("*", "+", "?") and before.endswith(("]", ")", "."))

@@ -32,14 +32,14 @@ NAMESPACE_KEY = "raftsafe.namespace"
 EARLY_NAMESPACE_KEY = "raftsafe.early_namespace"
 """Key for the value of an -n before the command. There it names the store's namespace, unlike in kubectl."""
 EMPTY_VALUE_MESSAGE = "it is empty. Is a variable not set?"
-_SERVICE_ACCOUNT = re.compile(r"[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?")
+_SERVICE_ACCOUNT = r"[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?"
 
 
 def is_workload(text: str) -> bool:
     """Return whether the text is NAMESPACE/SERVICEACCOUNT, where either part may be `*`."""
     namespace, slash, account = text.partition("/")
     has_valid_parts = (namespace == "*" or names.is_namespace(namespace)) and (
-        account == "*" or _SERVICE_ACCOUNT.fullmatch(account)
+        account == "*" or re.fullmatch(_SERVICE_ACCOUNT, account)
     )
     return bool(slash and has_valid_parts)
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import codecs
-import dataclasses
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal
+
+import msgspec
 
 from node.model import patterns
 from sidecar.wire import names
@@ -19,8 +20,7 @@ _WHOLE_SECRET: Final = rb"""(?m)^ *kind: *["']?Secret["']?\r?$|"kind": *"Secret"
 """Matches in a Kubernetes Secret, and in the output of `safe get --reveal --json`."""
 
 
-@dataclasses.dataclass(frozen=True)
-class Note:
+class Note(msgspec.Struct, frozen=True):
     """A line that `safe` prints, or a part of a SafeSecret's Event. It never quotes a value."""
 
     reason: str

@@ -12,6 +12,8 @@ import functools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+import msgspec
+
 from node.model import grants, shell
 from node.model.answers import Secret
 from node.model.answers_changes import BROUGHT_BACK, JSON_INVALID, AppliedSecret, InProgress, Written
@@ -37,19 +39,21 @@ _SEALING_BYTES: Final = 4 + 32 + 16
 _MAX_NAMED: Final = 10
 
 
-@dataclasses.dataclass(frozen=True, repr=False)
-class Write:
+class Write(msgspec.Struct, frozen=True, dict=True):
     """One request, with the secret that it changes."""
 
     name: str
     request: Put | Patch | Declared
     stored: Secret | None
     """None if it does not exist, or cannot be read. A write inherits the grants and attributes of a deleted one too."""
-    generated: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    generated: Mapping[str, str] = {}
     """The patterns that the user gave, by field. The command or the store draws their values."""
     allows_empty: bool = False
     is_safesecret: bool = False
     is_dry_run: bool = False
+
+    def __repr__(self) -> str:
+        return f"Write({self.name!r})"  # the request has values
 
     @property
     def is_patch(self) -> bool:

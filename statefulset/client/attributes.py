@@ -31,9 +31,9 @@ _SPEC_KEYS: Final = {name: re.sub("-(.)", lambda match: match[1].upper(), word) 
 _SHOWN_SEPARATELY: Final = ("not_before_ms", "expires_ms", *RECIPE)
 """Attributes that `describe` does not list individually, because they are shown in other forms."""
 _OPTIONS: Final = OPTION_NAMES | {"if_version": "if-version", "keep_window": "keep-window"}
-_REQUEST_KEY: Final = re.compile(rf"\b(?:{'|'.join(name for name in _OPTIONS if '_' in name)})\b")
-_DATE: Final = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_SAFE_HINT_SUFFIX: Final = re.compile(re.escape(_sentences.WITH_SAFE) + r"[^)]*\)$")
+_REQUEST_KEY: Final = rf"\b(?:{'|'.join(name for name in _OPTIONS if '_' in name)})\b"
+_DATE: Final = "[0-9]{4}-[0-9]{2}-[0-9]{2}"
+_SAFE_HINT_SUFFIX: Final = re.escape(_sentences.WITH_SAFE) + r"[^)]*\)$"
 
 
 def is_time(name: str) -> bool:
@@ -46,7 +46,7 @@ def parse_date(text: str, *, end: bool) -> int | None:
     A range therefore includes both of its dates. Returns None if the text is not a date, and raises ValueError if the
     day does not exist.
     """
-    if not _DATE.fullmatch(text):
+    if not re.fullmatch(_DATE, text):
         return None
     return round(datetime.datetime.fromisoformat(f"{text}T{'23:59:59.999' if end else '00:00'}Z").timestamp() * 1000)
 
@@ -62,13 +62,13 @@ def with_option_names(text: str, prefix: str = "--") -> str:
     Pass "" as `prefix` to get the keys of an apply file instead.
     """
     # A node's hints address both API clients and users of `safe`. Keep one wording, with the options of `safe`.
-    text = _SAFE_HINT_SUFFIX.sub("", text).replace(_sentences.LOCAL_READ, "--local")
-    return _REQUEST_KEY.sub(lambda match: prefix + _OPTIONS[match.group()], text)
+    text = re.sub(_SAFE_HINT_SUFFIX, "", text).replace(_sentences.LOCAL_READ, "--local")
+    return re.sub(_REQUEST_KEY, lambda match: prefix + _OPTIONS[match.group()], text)
 
 
 def with_spec_keys(text: str) -> str:
     """Replace the request keys in a node's message with the keys of a SafeSecret."""
-    return _REQUEST_KEY.sub(lambda match: f"spec.{_SPEC_KEYS[match[0]]}" if match[0] in _SPEC_KEYS else match[0], text)
+    return re.sub(_REQUEST_KEY, lambda key: f"spec.{_SPEC_KEYS[key[0]]}" if key[0] in _SPEC_KEYS else key[0], text)
 
 
 def validity(attributes: Attributes) -> str:

@@ -34,7 +34,7 @@ _FORMS: Final = (
     f"{_MONTH}  ?{_DAY} {_CLOCK} {_YEAR} {_ZONE}",
 )
 ZONE_HINT: Final = "use Z for UTC or a numeric offset, as in 2027-01-31T12:00:00Z or 2027-01-31T13:00:00+01:00"
-_WITHOUT_OFFSET: Final = re.compile(
+_WITHOUT_OFFSET: Final = (
     r"[A-Za-z0-9,/ -]+[Tt ][0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?(?: [AP]M)?"
     r"(?: [0-9]{4})?(?P<abbreviation> (?!UTC|GMT)[A-Z]{3,5})?(?: [0-9]{4})?"
 )
@@ -43,7 +43,7 @@ _WITHOUT_OFFSET: Final = re.compile(
 
 def zone_problem(text: str) -> str:
     """Return what is wrong with the zone of a time, such as "has no time zone", or "" for any other text."""
-    parts = _WITHOUT_OFFSET.fullmatch(text)
+    parts = re.fullmatch(_WITHOUT_OFFSET, text)
     if parts is None:
         return ""
     return "has an ambiguous time zone abbreviation" if parts["abbreviation"] else "has no time zone"
