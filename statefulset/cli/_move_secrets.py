@@ -105,15 +105,8 @@ class Copies:
         earlier = {key: base64.b64decode(text or "") for key, text in (self.live.get("data") or {}).items()}
         rendered, secret = release.secret(self.name), kubernetes.manifest(self.name, earlier | dict(values))
         secret["type"] = (self.live or (rendered.body if rendered else secret)).get("type") or "Opaque"
-        marks = {key: (self.live.get("metadata") or {}).get(key) or {} for key in ("labels", "annotations")}
-        marks["annotations"].pop(APPLIED, None)
-        if rendered and not self.live:  # Helm adopts only a Secret that has these
-            owner = {
-                ownership.RELEASE: release.document["name"],
-                ownership.RELEASE_NAMESPACE: release.document["namespace"],
-            }
-            marks = {"labels": {"app.kubernetes.io/managed-by": "Helm"}, "annotations": owner}
-        marked, is_stale = secret | {"metadata": secret["metadata"] | marks}, not values.items() <= earlier.items()
+        marked = secret | {"metadata": secret["metadata"] | self._labels_and_annotations(release)}
+        is_stale = not values.items() <= earlier.items()
         if is_stale:
             self._patch(marked, "helm")
         try:
@@ -131,6 +124,15 @@ class Copies:
             own := {key: text for key, text in secret["data"].items() if key not in rendered.body["keys"]}
         ):
             self._patch(secret | {"data": own}, ownership.MANAGER)
+
+    def _labels_and_annotations(self, release: Release) -> dict[str, Any]:
+        if release.secret(self.name) and not self.live:  # Helm adopts only a Secret that has these
+            name, namespace = release.document["name"], release.document["namespace"]
+            owner = {ownership.RELEASE: name, ownership.RELEASE_NAMESPACE: namespace}
+            return {"labels": {"app.kubernetes.io/managed-by": "Helm"}, "annotations": owner}
+        marks = {key: (self.live.get("metadata") or {}).get(key) or {} for key in ("labels", "annotations")}
+        marks["annotations"].pop(APPLIED, None)
+        return marks
 
     def _patch(self, body: Mapping[str, Any], manager: str = "") -> None:
         """With a field manager, this is a server-side apply."""
