@@ -196,6 +196,7 @@ def put(
 
 def patch(secret, changes, window, canary=False, now=0, pause=False):
     """`changes`: field -> value, None to remove it."""
+    merged_window(ALWAYS, window)  # a request that contradicts itself is refused before the secret is looked at
     secret = existing(secret)
     if canary and secret.trial:
         withdraws_trial = is_open(secret.window, now) and window[0] not in (KEEP, None) and window[0] > now
