@@ -242,7 +242,9 @@ def test_logins_recover_by_themselves_after_a_third_password_was_forced(app, dat
         store.run("rotate", "demo/db", "--force")
         until(lambda: database.visit(app.user, "third"), lambda: store.run("get", "demo/db"))
         store.run("rollout", "status", "demo/db", "--wait")
-        assert store.held("db")["password"] == b"third" and scraped(store)["raftsafe_appliers_failing"] == 0
+        assert store.held("db")["password"] == b"third"
+        # The database accepts the password before the applier has finished its check and reported it.
+        until(lambda: scraped(store)["raftsafe_appliers_failing"] == 0, lambda: applier.log)
     assert database.visit(app.user, "second") and not database.visit(*app.original)
 
 
