@@ -131,12 +131,13 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
     has_news = canary and not answer.get("nothing_to_try")
+    leaves_step_on_trial = intent.trial is not None and answer["result"] == "unchanged"
     if is_on_trial(answer) and not wrote_values:
         intent = intent.repeated(pause=pause)
     elif is_on_trial(answer) or (has_news and wrote_values):
         window = intent.trial.window if intent.trial else intent.kept_window
         intent = intent.on_trial(Expected(fields, window), answer.get("untried", False), pause=pause)
-    elif answer.get("in_progress", {}).get("canary") == "continued":
+    elif answer.get("in_progress", {}).get("canary") == "continued" or leaves_step_on_trial:
         intent = intent.edited(lambda old: old._replace(written=fields))
     else:
         intent = intent.for_all_pods(Expected(fields, intent.kept_window))

@@ -13,6 +13,7 @@ from node.store.rules import TABLE, WHILE_PAUSED, Action, Fate, Phase, Row
 from .search import BACKUP, CONFIRM, STATES, STEP, WAVE, Findings, search
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rotation.md"
+REPEAT_WITH_PAUSE = "apply the newest password with a pause"
 
 
 def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
@@ -69,6 +70,12 @@ async def test_edit_continues_a_restored_rotation_that_lacks_a_login_in_use(step
 async def test_every_command_keeps_the_invariants_later_in_a_pause(sequence, monkeypatch):
     monkeypatch.setitem(STATES, "later", ["put --generate", "apply with a pause", WAVE, BACKUP, *sequence])
     assert (await search("later", depth=1)).shortest == {}
+
+
+@pytest.mark.parametrize("sequence", [["delete", REPEAT_WITH_PAUSE], [REPEAT_WITH_PAUSE, "patch to stop generating"]])
+async def test_every_command_keeps_the_invariants_after_a_repeat_with_a_pause_in_a_rotation(sequence, monkeypatch):
+    monkeypatch.setitem(STATES, "repeated", [*STATES["rotation step in a first pod"], BACKUP, *sequence])
+    assert (await search("repeated", depth=1)).shortest == {}
 
 
 async def test_search_reports_an_edit_that_ends_a_pause(monkeypatch):
