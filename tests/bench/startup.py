@@ -115,6 +115,7 @@ class Row:
             time.sleep((point - time.time()) % POLL_SECONDS)
             (start,) = self._starter.start(pods[kind], machine)
             yield kind, start
+            self._starter.delete(start)  # the machine does not have the CPU for the requests of all repetitions
 
     def _record(self, kind: str, starts: Sequence[Start]) -> None:
         ready = max(each.ready - each.requested for each in starts)

@@ -63,6 +63,11 @@ class Starter:
                     return starts
         raise BenchError(f"not Ready: {', '.join(waiting)}")
 
+    def delete(self, start: Start) -> None:
+        path = f"{self._path}/{start.pod['metadata']['name']}"
+        self._http.delete(path, params={"gracePeriodSeconds": 1}).raise_for_status()
+        until(lambda: self._http.get(path).status_code == httpx.codes.NOT_FOUND, "the pod is gone", pause=0.3)
+
     def delete_all(self) -> None:
         self._http.delete(self._path).raise_for_status()
         until(lambda: not self._http.get(self._path, params={"limit": 1}).json()["items"], "no pod is left", pause=0.3)
