@@ -8,7 +8,17 @@ from typing import Final
 LAB: Final = "tests/lab/install"
 KMS: Final = "tests/lab/kms/install"
 INTEGRATIONS: Final = "tests/process/integrations/install"
-RELEASES: Final = ("c4a5339", "da1cc55", "4404b8ab", "6b76f071", "e6555295", "3639166c", "ad9cab23", "e219d480")
+RELEASES: Final = (
+    "c4a5339",
+    "da1cc55",
+    "4404b8ab",
+    "6b76f071",
+    "e6555295",
+    "3639166c",
+    "ad9cab23",
+    "e219d480",
+    "c263f047",
+)
 """The commit of each release, oldest first."""
 
 
