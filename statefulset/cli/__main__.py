@@ -5,7 +5,6 @@ Imports take longer than most commands, so a module is imported only when a comm
 
 from __future__ import annotations
 
-import atexit
 import gc
 import os
 import resource
@@ -57,16 +56,5 @@ def main() -> None:
     sys.exit(code)
 
 
-def _run_as_process() -> None:
-    """Run `main`. A success has flushed its output, so Python need not free every object, which takes milliseconds."""
-    has_succeeded = False
-    atexit.register(lambda: os._exit(0) if has_succeeded else None)  # it runs after the handlers that libraries add
-    try:
-        main()
-    except SystemExit as end:
-        has_succeeded = end.code == 0
-        raise
-
-
 if __name__ == "__main__":
-    _run_as_process()
+    main()

@@ -117,21 +117,6 @@ def test_a_missing_package_is_one_line(safe, line, extra):
     assert done.stderr.decode() == f"safe: the click package is missing; install raftsafe[{extra}]\n"
 
 
-@pytest.mark.parametrize(("line", "code"), [("put --help", 0), ("put", 2)])
-def test_process_ends_with_its_whole_output_and_after_the_cleanup_of_libraries(safe, tmp_path, line, code):
-    script = f"""
-import atexit, pathlib, runpy, click
-parse = click.Group.parse_args
-def parse_like_a_library(*arguments):
-    atexit.register(pathlib.Path({str(tmp_path / "cleaned")!r}).touch)
-    return parse(*arguments)
-click.Group.parse_args = parse_like_a_library
-runpy.run_module("statefulset.cli", run_name="__main__")
-"""
-    done = subprocess.run([sys.executable, "-c", script, *line.split()], env=safe.env, capture_output=True, check=False)
-    assert (done.returncode, done.stdout) == (code, safe(*line.split()).out) and (tmp_path / "cleaned").exists()
-
-
 def test_settings_of_a_real_store_never_fall_back_to_a_dev_one(safe, server):
     env = {key: value for key, value in safe.env.items() if key != "SAFE_SERVER"}
     done = subprocess.run(
