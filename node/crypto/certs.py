@@ -8,8 +8,8 @@ Everything that is issued must be renewed without a person. Renewal follows the 
 machine was suspended. A renewed CA gets a new ID in `safe keys status`, and keeps its dates.
 
 - A store node's certificates last 24 hours, and are renewed after 8: `node/keys/node_keys.py:TlsContexts`.
-- So is the webhook's, also while the API server is down: `statefulset/injector/certificate.py:Certificate`. A replica
-  whose certificate has expired is not ready.
+- So is the webhook's, also while the API server is down: `statefulset/injector/serving/certificate.py:Certificate`.
+  A replica whose certificate has expired is not ready.
 - The peer CA and the server CA last 10 years. A store node renews them in the Secret a year before the end:
   `node/crypto/identity.py:_write_new_keys`, `node/crypto/rings.py:_generate_key`, `node/crypto/rings.py:Rings`.
 - Each replica of safe-control does that for the webhook's CA, in memory and in `caBundle`:

@@ -1,5 +1,5 @@
 # Warns of a SafeSecret that its tool will delete and recreate, which withdraws its secret unless it is retained.
-# controller/_ownership.py has the same rule.
+# controller/safesecrets/_ownership.py has the same rule.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

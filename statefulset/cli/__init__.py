@@ -1,11 +1,17 @@
-"""The `safe` command: a client of the admin API. commands/ has a file for each family of commands.
+"""The `safe` command: a client of the admin API.
 
+commands/       has a file for each family of commands
+input/          reads values and files
+advice/         looks up and prints the warnings about a write
+rollouts/       shows a rollout's progress, and runs a user's check of a paused canary
+moves/          plans and carries out `safe move`
+audit/          verifies the chains of audit logs
 group.py        lists the commands; run.py turns a result or an error into an exit code
 parsing.py      keeps arguments out of errors; habits.py and spellings.py accept other spellings
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
-input/          reads values and files; printing.py prints tables and errors
+printing.py     prints tables and errors; effects.py reports what a write did
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
-effects.py      reports what a write did; _write_report.py prints its warnings, and canary_notes.py those of its canary
-_move_plan.py   plans `safe move`, with _move_programs.py, _move_secrets.py and _values_file.py
-audit_chain.py  verifies audit logs, with audit_verifier.py; backup_file.py reads and writes backups
+backup_file.py  reads and writes backups; recovery.py handles their keys
 """
+
+from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -32,7 +32,7 @@ def note_canary_skipped(names: str) -> None:
 
 def note_pruned(names: str) -> None:
     """Report that the store removed older versions of these secrets to stay within a quota."""
-    from statefulset.client import _write_notes  # slow to import
+    from statefulset.advice import _write_notes  # slow to import
 
     output.note(f"note: {_write_notes.describe_pruned(names)}")
 

@@ -102,7 +102,7 @@ def send(client: Client, route: routes.Route[Write, Any, Written], name: str, bo
     """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
 
     If the node rejects that key, the check runs here, and the request is sent again without it.
-    This is for programs that want the refusal: `safe put` and `safe patch` only warn (client/_write_notes.py).
+    This is for programs that want the refusal: `safe put` and `safe patch` only warn (advice/_write_notes.py).
     """
     try:
         return client.send(route, name, body)

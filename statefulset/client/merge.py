@@ -1,7 +1,7 @@
 """Merges the responses of several store nodes, because each node knows only the pods that it serves.
 
 A member that did not respond is *absent*. A rollout is not complete while a member is absent, unless its pods are
-accounted for: by the list that it gave to the other members, or by Kubernetes (census.py).
+accounted for: by the list that it gave to the other members, or by Kubernetes (rollouts/census.py).
 
 A node reports a pod as a `Sidecar` (all its secrets) or as a `Standing` (one secret, with a `reason` if the pod is not
 up to date). In a `Sidecar`, `want` is the secrets that it requests, `named` those that its variables and files refer

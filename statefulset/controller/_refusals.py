@@ -1,6 +1,6 @@
 """Records an Event when the API server refuses a request of safe-control, or the store its token.
 
-Restarts have their own (restart_api.py).
+Restarts have their own (restarting/api.py).
 """
 
 from __future__ import annotations

@@ -24,23 +24,23 @@ from node import unhandled
 from node.errors import describe_unexpected
 from node.model import kube_paths
 from statefulset.client.connection import Connection
-from statefulset.controller import unreachable
 from statefulset.controller.api_access import ApiAccess
 from statefulset.controller.bundle_creator import BundleCreator
-from statefulset.controller.disruptions import DisruptionCheck
-from statefulset.controller.events import PodEvents
 from statefulset.controller.loop import Loop
+from statefulset.controller.pod_events.events import PodEvents
+from statefulset.controller.quorum import unreachable
+from statefulset.controller.quorum.disruptions import DisruptionCheck
 from statefulset.controller.replacement import read
-from statefulset.controller.restarts import Restarts
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.restarting.restarts import Restarts
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.settings import Settings, SettingsError, load
 from statefulset.controller.store import Store
 from statefulset.controller.tasks import PeriodicTask, Tasks
 from statefulset.controller.webhook import Webhooks
-from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.policies import PolicyReader
-from statefulset.injector.server import WebhookServer
+from statefulset.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
+from statefulset.injector.serving.policies import PolicyReader
+from statefulset.injector.serving.server import WebhookServer
 from statefulset.installation import IDENTITY, is_release_sidecar, pod_admin_url
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster

@@ -16,12 +16,13 @@ from node.model.answers_consumers import Consumers
 from node.model.queries import ApplyQuery
 from node.model.requests import Apply, Declared, Nothing
 from node.model.routes import Route
-from statefulset.client import canaries, evidence, login_risks, merge, pattern_level, rotations, whole_restarts
+from statefulset.client import canaries, login_risks, merge, pattern_level, rotations
 from statefulset.client.connection import Connection
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Body, Client, Data, Query
 from statefulset.client.links import tls
 from statefulset.client.retries import Failure
+from statefulset.rollouts import evidence, whole_restarts
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

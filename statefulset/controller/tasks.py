@@ -23,25 +23,26 @@ from node.model import kube_paths, requests, routes
 from node.model.answers_cluster import Status
 from statefulset import installation
 from statefulset.client.errors import ClientError
-from statefulset.controller import bundle, rollout, update_hold
+from statefulset.controller import bundle
 from statefulset.controller._refusals import Refusals
-from statefulset.controller.canary_events import CanaryEvents
-from statefulset.controller.disruptions import DisruptionCheck
-from statefulset.controller.events import PODS, PodEvents
-from statefulset.controller.pod_memory import PodMemory
+from statefulset.controller.pod_events.events import PODS, PodEvents
+from statefulset.controller.pod_events.pod_memory import PodMemory
+from statefulset.controller.quorum import stuck_pods, update_hold
+from statefulset.controller.quorum.disruptions import DisruptionCheck
+from statefulset.controller.quorum.update_events import HoldReporter
 from statefulset.controller.replacement.act import Replacer
 from statefulset.controller.replacement.report import IDLE_INTERVAL_SECONDS, Replacements
-from statefulset.controller.restart_api import MAX_PODS_PER_WORKLOAD
-from statefulset.controller.restarts import Restarts
-from statefulset.controller.secrets import SAFE_SECRETS_PATH, SecretReconciler, path_of
+from statefulset.controller.restarting.api import MAX_PODS_PER_WORKLOAD
+from statefulset.controller.restarting.restarts import Restarts
+from statefulset.controller.safesecrets.canary_events import CanaryEvents
+from statefulset.controller.safesecrets.secrets import SAFE_SECRETS_PATH, SecretReconciler, path_of
 from statefulset.controller.services import Services
 from statefulset.controller.store import Store
 from statefulset.controller.task_queue import TaskQueue
-from statefulset.controller.update_events import HoldReporter
 from statefulset.controller.webhook import RECREATE_AFTER_SECONDS, Webhooks
-from statefulset.injector.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import wants_restart
+from statefulset.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.kube import pod_health
 from statefulset.kube.api import JSON, NAMES_ONLY, Api, Document
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -400,20 +401,20 @@ class Tasks:
             return
         pods = list(self._api.items(kube_paths.PODS.within(self._namespace), labelSelector=installation.NODE_SELECTOR))
         pvcs, now_ms = self._read_pvcs(owner), time.time_ns() // 1_000_000
-        stuck = [*rollout.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
+        stuck = [*stuck_pods.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
         to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
         # A PVC is not removed while a pod uses it, so that pod is deleted too.
-        for pvc in rollout.never_bound(owner, pvcs):
+        for pvc in stuck_pods.never_bound(owner, pvcs):
             name = pvc["metadata"]["name"]
             to_delete[f"persistentvolumeclaims/{name}"] = pvc
-            to_delete |= {f"pods/{pod['metadata']['name']}": pod for pod in pods if rollout.uses_pvc(pod, name)}
+            to_delete |= {f"pods/{pod['metadata']['name']}": pod for pod in pods if stuck_pods.uses_pvc(pod, name)}
         now = self._now()
         self._stuck_since = {
             item["metadata"]["uid"]: self._stuck_since.get(item["metadata"]["uid"], now) for item in to_delete.values()
         }
         for path, item in to_delete.items():
             name, uid = item["metadata"]["name"], item["metadata"]["uid"]
-            if now - self._stuck_since[uid] < rollout.STUCK_TIMEOUT_SECONDS:
+            if now - self._stuck_since[uid] < stuck_pods.STUCK_TIMEOUT_SECONDS:
                 continue
             if path.startswith("pods/") and self._disruptions.obstacles(name):
                 continue

@@ -15,7 +15,7 @@ from typing import Any, Final
 from node.model.answers import Secret, Sidecar, Verdict
 from node.model.evidence import JOB_KINDS
 from sidecar.wire import _sentences, reasons
-from statefulset.client import merge, notify_checks, rotations
+from statefulset.client import merge, rotations
 from statefulset.injector import restart, vault
 from statefulset.injector.admission import SYSTEM_NAMESPACES
 from statefulset.injector.annotations import PREFIX, SKIPPED, STATUS, PodDenied, asks_for_injection
@@ -23,6 +23,7 @@ from statefulset.injector.patch import INJECTED
 from statefulset.injector.pods import INIT
 from statefulset.kube import pod_status, pod_summary
 from statefulset.kube.pod_summary import pick
+from statefulset.rollouts import notify_checks
 
 SHORT_DELAY_SECONDS: Final = 45.0
 """How long a problem must last before it is reported. A pod, its secret and the grant are often created together."""

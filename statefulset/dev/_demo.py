@@ -17,12 +17,13 @@ from typing import Final
 
 from node.model import requests, routes
 from sidecar.wire.names import PLAIN_FIELD
-from statefulset.client import discovery, rollouts
+from statefulset.client import discovery
 from statefulset.dev import _sample_app, _sample_provider, programs, tokens
 from statefulset.dev.harness import READY_TIMEOUT_SECONDS, DevCluster
 from statefulset.dev.ports import HOST
 from statefulset.dev.processes import Program
 from statefulset.output import counted
+from statefulset.rollouts import rollouts
 from statefulset.signals import shield
 
 PODS: Final = ("web-1", "web-2", "web-3")

@@ -8,14 +8,14 @@ from typing import Any
 
 from node.model.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
 from node.model.answers_cluster import Quotas, Status
-from statefulset.client.census import Census
-from statefulset.client.crashes import Failure
-from statefulset.client.cut_off import RunningPod
+from statefulset.advice.unrequested import Reader
 from statefulset.client.errors import UNAVAILABLE, ClientError
-from statefulset.client.hung_pods import HungPods
-from statefulset.client.unrequested import Reader
 from statefulset.controller.replacement.facts import Member
 from statefulset.controller.replacement.zones import Imbalance
+from statefulset.rollouts.census import Census
+from statefulset.rollouts.crashes import Failure
+from statefulset.rollouts.cut_off import RunningPod
+from statefulset.rollouts.hung_pods import HungPods
 
 Document = Mapping[str, Any]
 

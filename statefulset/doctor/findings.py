@@ -7,7 +7,7 @@ from typing import Final
 
 from node.errors import describe_unexpected
 from statefulset import output
-from statefulset.doctor import (
+from statefulset.doctor.checks import (
     appliers,
     canaries,
     capacity,

@@ -9,8 +9,8 @@ from typing import TypeVar
 import msgspec
 
 from node.model.answers import Secret
-from statefulset.client.hung_pods import HungPods
 from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.rollouts.hung_pods import HungPods
 
 _Item = TypeVar("_Item")
 

@@ -1,10 +1,12 @@
 """The admission webhook that adds the sidecar to pods, and the pure functions that compute its patch.
 
-server.py       serves the reviews, with certificate.py; budget.py ends one that costs too much
+serving/        runs the server
 admission.py    computes the response to a review; workloads.py predicts a workload's pod
 annotations.py  parses the options; vault.py translates those of Vault, and merge.py joins both
 checks.py       denies or warns about a pod
 patch.py        builds the patch, with gate.py, variables.py, pod_files.py, security_context.py and mesh.py
-resources.py    sizes the sidecar within constraints.py, from the objects that policies.py reads
+sizing/         chooses the sidecar's requests and limits
 replacement/    rewrites the references to Kubernetes Secrets
 """
+
+from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

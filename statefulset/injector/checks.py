@@ -14,20 +14,11 @@ from typing import Any
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
-from statefulset.injector import (
-    _late_resources,
-    entrypoint,
-    pod_files,
-    pods,
-    resources,
-    restart,
-    signals,
-    variables,
-    vault,
-)
+from statefulset.injector import entrypoint, pod_files, pods, restart, signals, variables, vault
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
 from statefulset.injector.replacement.sources import TOO_MANY_REFERENCES
+from statefulset.injector.sizing import _late_resources, resources
 
 _Volumes = Mapping[str, Mapping[str, Any]]
 

@@ -30,19 +30,10 @@ from typing import Any, Final
 
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW
-from statefulset.injector import (
-    _late_resources,
-    checks,
-    gate,
-    mesh,
-    pod_files,
-    pods,
-    resources,
-    security_context,
-    variables,
-)
+from statefulset.injector import checks, gate, mesh, pod_files, pods, security_context, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
 from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
+from statefulset.injector.sizing import _late_resources, resources
 from statefulset.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
 from statefulset.installation import DELIVERY_AUDIENCE
 

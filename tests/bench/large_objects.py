@@ -28,9 +28,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from aiohttp.test_utils import TestClient, TestServer
+from statefulset.injector.server import application
 
 from node.tokens.kube_api import ApiUnavailable
-from statefulset.injector.server import application
 
 from ..checkout import ROOT
 from ..fakes import heavy_lists, object_readers

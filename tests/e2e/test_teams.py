@@ -19,11 +19,12 @@ import pytest
 from node.model import queries, requests, routes
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import VERSIONS, ClientProtocol
-from statefulset.client import rollouts, tunnel
+from statefulset.client import tunnel
 from statefulset.client.connection import TUNNEL_NAME, ClusterOptions, Connection
 from statefulset.client.errors import ClientError
 from statefulset.client.http import Client
 from statefulset.installation import DELIVERY_AUDIENCE, DELIVERY_PORT
+from statefulset.rollouts import rollouts
 from statefulset.transport.stream import TunneledTls
 
 from .documents import APP, LAB, STORE, workload

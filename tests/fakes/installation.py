@@ -16,7 +16,7 @@ from typing import Any
 import trustme
 
 from statefulset import manifests
-from statefulset.doctor.gather import path_of
+from statefulset.doctor.gathering.gather import path_of
 
 from .apiserver import ApiServer, parse_path
 from .cluster import Cluster

@@ -15,7 +15,8 @@ from node.tokens.kube_api import KubeApi
 from node.tokens.resource_watch import ResourceWatch
 from statefulset.doctor.egress import Destination
 from statefulset.doctor.finding import Finding
-from statefulset.doctor.moves import checks, gather, prediction
+from statefulset.doctor.moves import checks, prediction
+from statefulset.doctor.moves.gathering import gather
 from statefulset.doctor.moves.objects import Object
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector.patch import InjectorSettings

@@ -26,9 +26,9 @@ OWN_OBJECTS = (
     "statefulset/client/tunnel.py",
     "statefulset/controller/replacement/",
     "statefulset/dev/",
-    "statefulset/doctor/capacity.py",
+    "statefulset/doctor/checks/capacity.py",
     "statefulset/doctor/commands.py",
-    "statefulset/doctor/machines.py",
+    "statefulset/doctor/checks/machines.py",
     "statefulset/identity/",
     "statefulset/release/",
 )

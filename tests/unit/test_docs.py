@@ -9,6 +9,7 @@ import pytest
 
 from node.store.levels import RELEASES
 from statefulset import VERSION
+from statefulset._old_paths import NEW_PATHS
 
 from .manual import (
     FENCE,
@@ -97,7 +98,8 @@ def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
     ]
     large = [folder for folder in folders if len(list(folder.glob("*.py"))) >= 20]
     assert ROOT / "node/raft" in large
-    for folder in large:
+    split_off = {ROOT.joinpath(*path.split(".")[:-1]) for path in NEW_PATHS.values()}
+    for folder in {*large, *split_off}:
         rows = re.findall(r"^ *\w+(?:\.py|/)  .*", (folder / "__init__.py").read_text("utf-8"), re.MULTILINE)
         named = re.findall(r"(?<![\w/])\w+\.py", "\n".join(rows))
         assert rows, folder

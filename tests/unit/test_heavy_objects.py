@@ -12,7 +12,7 @@ from node.clock import SystemClock
 from node.model import pods
 from node.model.workloads import RESTARTED_AT
 from node.rotations.census import Census, reading_of
-from statefulset.controller import restart_plan
+from statefulset.controller.restarting import plan as restart_plan
 from statefulset.kube import pod_health, pod_status, pod_summary, scheduling
 
 pytestmark = pytest.mark.slow

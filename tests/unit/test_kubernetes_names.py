@@ -20,7 +20,8 @@ from node.store.canary import FirstPod
 from sidecar.settings.environment import load
 from sidecar.wire import names
 from statefulset.cli.arguments import is_workload
-from statefulset.controller import canary_events, event_schedule
+from statefulset.controller import event_schedule
+from statefulset.controller.safesecrets import canary_events
 from statefulset.controller.trouble import Trouble
 from statefulset.injector.annotations import parse_quantity
 

@@ -13,8 +13,9 @@ from sidecar.settings import environment as of_sidecar
 from sidecar.wire import reasons
 from statefulset.cli import group
 from statefulset.client import connection, discovery
-from statefulset.controller import secrets, trouble
 from statefulset.controller import settings as of_control
+from statefulset.controller import trouble
+from statefulset.controller.safesecrets import secrets
 from statefulset.doctor import findings
 from statefulset.doctor.moves import checks
 from statefulset.identity import start

@@ -11,10 +11,11 @@ from node.clock import SystemClock
 from node.model._pod import decode
 from node.rotations import _health, pod_status
 from node.rotations.census import Census
-from statefulset.client import census, unrequested
-from statefulset.client.cut_off import RunningPod
+from statefulset.advice import unrequested
 from statefulset.doctor.moves import charges
 from statefulset.kube import pod_health
+from statefulset.rollouts import census
+from statefulset.rollouts.cut_off import RunningPod
 
 LABELS = {"web-abc": {"pod-template-hash": "abc"}, "shop-abc": {"rollouts-pod-template-hash": "abc"}}
 

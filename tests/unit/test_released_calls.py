@@ -15,7 +15,7 @@ from node.delivery.subscriber import Send
 from node.model import pods
 from node.store.canary import Wave
 from node.store.rules import Fate, Row
-from statefulset.cli.canary_advice import Advice
+from statefulset.cli.advice.canary_advice import Advice
 
 from .node.canaries.cluster import Cluster
 

@@ -21,16 +21,18 @@ from node.model import pods, shell
 from node.model.answers import Secret, Sidecar
 from node.rotations.census import Census, reading_of
 from sidecar.settings.notify_rule import RESTART_DUE
-from statefulset.client import crashes, unrequested
-from statefulset.client.cut_off import RunningPod
+from statefulset.advice import unrequested
 from statefulset.client.errors import ClientError
 from statefulset.controller import trouble
-from statefulset.controller.events import PodEvents
-from statefulset.controller.restarts import Restarts
+from statefulset.controller.pod_events.events import PodEvents
+from statefulset.controller.restarting.restarts import Restarts
 from statefulset.controller.store import Sidecars
-from statefulset.doctor import findings, gather_pods
+from statefulset.doctor import findings
+from statefulset.doctor.gathering import pods as gather_pods
 from statefulset.kube import pod_health
 from statefulset.kube.api import Api
+from statefulset.rollouts import crashes
+from statefulset.rollouts.cut_off import RunningPod
 
 from ..fakes.answers import made
 from ..fakes.manual_clock import ManualClock

@@ -12,15 +12,17 @@ import click
 
 from node.model import shell
 from statefulset import DOCS, output
-from statefulset.cli import _move_plan, arguments, options, parsing
-from statefulset.cli._move_plan import Plan, Release
-from statefulset.cli._move_programs import Helm, Images
-from statefulset.cli._move_secrets import Copies
-from statefulset.cli._values_file import ValuesFile, nested
+from statefulset.cli import arguments, options, parsing
+from statefulset.cli.moves import _plan
+from statefulset.cli.moves._plan import Plan, Release
+from statefulset.cli.moves._programs import Helm, Images
+from statefulset.cli.moves._secrets import Copies
+from statefulset.cli.moves._values_file import ValuesFile, nested
 from statefulset.client.errors import UNAVAILABLE, ClientError, conflict, usage
 from statefulset.client.http import Client
 from statefulset.doctor.findings import WORST_FIRST
-from statefulset.doctor.moves import _report, checks, gather
+from statefulset.doctor.moves import _report, checks
+from statefulset.doctor.moves.gathering import gather
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.target import Target, find_target
 from statefulset.injector import entrypoint, pods, tools
@@ -97,8 +99,8 @@ class _Move:
         names, images = [each.name for each in self.copies], Images()
         with_applier = [each.name for each in self.copies if each.stored and each.stored.applier]
         output.note("finding the chart's settings for pod annotations")
-        request = _move_plan.Request(names, images.read, stated, with_applier)
-        plan = _move_plan.forward(release, self.helm.render, request)
+        request = _plan.Request(names, images.read, stated, with_applier)
+        plan = _plan.forward(release, self.helm.render, request)
         _require_complete(plan, images.failures)
         self._check(plan.result, images, is_imported=False)
         for each in self.copies:
@@ -115,7 +117,7 @@ class _Move:
         if unmoved := [each.name for each in self.copies if not self._has_moved(each.name, release)]:
             raise conflict(f"the release does not get {unmoved[0]} from the store", "there is nothing to move back")
         values = {each.name: each.settled_values() for each in self.copies}
-        _require_complete(plan := _move_plan.back(release, self.helm.render, values), {})
+        _require_complete(plan := _plan.back(release, self.helm.render, values), {})
         with contextlib.ExitStack() as written:
             for each in self.copies:
                 written.enter_context(each.writing_back(values[each.name], plan.result))

@@ -25,18 +25,9 @@ from node.model.levels import Level
 from node.model.requests import Declared, Nothing
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import (
-    answers,
-    arguments,
-    batches,
-    blank_fields,
-    effects,
-    options,
-    parsing,
-    printing,
-    write_warnings,
-)
-from statefulset.cli._write_report import Report, writes_of
+from statefulset.cli import answers, arguments, batches, blank_fields, effects, options, parsing, printing
+from statefulset.cli.advice import write_warnings
+from statefulset.cli.advice._write_report import Report, writes_of
 from statefulset.client import attributes, pattern_level
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import ClientError, Tolerating
@@ -263,7 +254,7 @@ def _note_canaries(
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
     if started:
-        from statefulset.cli import canary_notes  # slow to import, and most files have no canary
+        from statefulset.cli.advice import canary_notes  # slow to import, and most files have no canary
 
         consumers = {
             secret.name: write_warnings.consumers_after(listings.get(secret.name), secret, secret.grants)

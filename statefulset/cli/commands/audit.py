@@ -12,7 +12,7 @@ import click
 
 from statefulset import output
 from statefulset.cli import arguments, parsing, spellings
-from statefulset.cli.audit_verifier import Verifier
+from statefulset.cli.audit.verifier import Verifier
 from statefulset.cli.commands.exposure import exposure
 from statefulset.cli.input import files
 from statefulset.client.errors import reading, usage

@@ -10,7 +10,8 @@ import click
 from node.model import queries, routes
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing, printing
+from statefulset.cli import answers, options, parsing, printing
+from statefulset.cli.advice import cluster_notes
 from statefulset.client.errors import DONE, REFUSED, ClientError, usage
 
 if TYPE_CHECKING:

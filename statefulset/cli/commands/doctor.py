@@ -94,7 +94,8 @@ def _as_json(finding: Finding) -> dict[str, str]:
 
 def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, timeout: float) -> _Result:
     from statefulset.cli.input.manifest_files import read_objects
-    from statefulset.doctor.moves import _report, checks, gather
+    from statefulset.doctor.moves import _report, checks
+    from statefulset.doctor.moves.gathering import gather
 
     scene, workloads = gather.for_manifests(target, read_objects(paths, namespace), timeout)
     findings, outages = _worst_first(checks.examine(scene, workloads)), scene.outages
@@ -108,8 +109,9 @@ def _check_installation(target: Target, namespace: str, timeout: float) -> _Resu
     from statefulset.doctor import scope
     from statefulset.doctor.facts import Unknown, why_unavailable
     from statefulset.doctor.findings import examine, relevant, report
-    from statefulset.doctor.gather import gather_from
-    from statefulset.doctor.moves import checks, gather
+    from statefulset.doctor.gathering.gather import gather_from
+    from statefulset.doctor.moves import checks
+    from statefulset.doctor.moves.gathering import gather
 
     facts = gather_from(target, timeout, namespace)
     live = gather.for_cluster(target, namespace, facts, timeout)

@@ -9,16 +9,8 @@ import click
 
 from node.model import queries, requests, routes, shell
 from statefulset import output
-from statefulset.cli import (
-    answers,
-    arguments,
-    cluster_notes,
-    options,
-    parsing,
-    printing,
-    rotation_warnings,
-    takeover_warnings,
-)
+from statefulset.cli import answers, arguments, options, parsing, printing
+from statefulset.cli.advice import cluster_notes, rotation_warnings, takeover_warnings
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 

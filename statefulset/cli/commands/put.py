@@ -18,8 +18,10 @@ from node.model.answers_changes import Written
 from node.model.attributes import Attributes
 from sidecar.wire import names
 from statefulset import output
-from statefulset.cli import answers, arguments, effects, options, parsing, write_warnings
-from statefulset.cli._write_report import Report
+from statefulset.advice._write_notes import Write
+from statefulset.cli import answers, arguments, effects, options, parsing
+from statefulset.cli.advice import write_warnings
+from statefulset.cli.advice._write_report import Report
 from statefulset.cli.input import times
 from statefulset.cli.input.fields import (
     NAMING_OPTIONS,
@@ -30,7 +32,6 @@ from statefulset.cli.input.fields import (
     source_options,
 )
 from statefulset.client import attributes, pattern_level
-from statefulset.client._write_notes import Write
 from statefulset.client.errors import REFUSED, ClientError, Tolerating, usage
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ def _note_canary(client: Client, report: Report, write: Write, answer: Written, 
     elif answer.untried or answer.version == 1 or _was_revived_untried(client, write):
         answers.note_canary_skipped(name)
     else:
-        from statefulset.cli import canary_notes  # slow to import, and only a canary needs it
+        from statefulset.cli.advice import canary_notes  # slow to import, and only a canary needs it
 
         consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
         canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers)

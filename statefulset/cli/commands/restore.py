@@ -21,7 +21,8 @@ from node.model.basic import MAX_INT
 from node.model.levels import Level
 from node.model.queries import RestoreQuery
 from statefulset import DOCS, output
-from statefulset.cli import arguments, backup_file, cluster_notes, options, parsing
+from statefulset.cli import arguments, backup_file, options, parsing
+from statefulset.cli.advice import cluster_notes
 from statefulset.client import attributes
 from statefulset.client.decoding import amended, to_json
 from statefulset.client.errors import REFUSED, ClientError

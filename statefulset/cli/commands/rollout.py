@@ -27,14 +27,16 @@ from node.model import requests, routes, shell
 from node.model.answers import Canary, Secret
 from sidecar.wire import reasons
 from statefulset import output, signals
-from statefulset.cli import _rollout_table, answers, cluster_notes, effects, options, parsing, spellings
-from statefulset.cli._rollout_summary import applier_cause, on_undone_version, summarize
-from statefulset.cli.patience import Patience
+from statefulset.cli import answers, effects, options, parsing, spellings
+from statefulset.cli.advice import cluster_notes
+from statefulset.cli.rollouts import _table
+from statefulset.cli.rollouts._summary import applier_cause, on_undone_version, summarize
+from statefulset.cli.rollouts.patience import Patience
 from statefulset.client import appliers, canaries
 from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
-    from statefulset.cli._canary_story import CanaryStory
+    from statefulset.cli.rollouts._canary_story import CanaryStory
     from statefulset.client.connection import Connection
     from statefulset.client.http import Client
     from statefulset.client.merge import Rollout
@@ -65,8 +67,8 @@ def watch(
     With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
     progress of a canary, and `until` is one more reason to return.
     """
-    from statefulset.client import evidence, rollouts
-    from statefulset.client.pending_restarts import PendingRestarts
+    from statefulset.rollouts import evidence, rollouts
+    from statefulset.rollouts.pending_restarts import PendingRestarts
 
     last_printed, patience, undo_due, restarts = "", Patience(deadline), math.inf, PendingRestarts()
     while True:
@@ -151,7 +153,7 @@ def _print_rollout(progress: Rollout, connection: Connection) -> None:
     _print_untried(progress)
     if progress.outdated and not on_undone_version(progress):  # the summary has counted those
         output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
-    if rows := _rollout_table.rows(progress):
+    if rows := _table.rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
     _note_what_is_awaited(progress)
     _note_what_is_unknown(progress, connection)
@@ -180,7 +182,7 @@ def _note_what_is_awaited(progress: Rollout) -> None:
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
     from statefulset.client.merge import few_pods
-    from statefulset.client.rollouts import absent_hint
+    from statefulset.rollouts.rollouts import absent_hint
 
     if older := [f"{pod.namespace}/{pod.pod}" for pod in progress.init_pods if (pod.version or 0) < progress.version]:
         output.note(f"pods in mode init that may still run with an older version: {few_pods(older, MAX_NAMES_SHOWN)}")
@@ -267,9 +269,9 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          it waits for its applier or for a restart, its canary is paused, or
          the pods could not all be listed.
     """
-    from statefulset.cli import _declared
-    from statefulset.cli._canary_story import CanaryStory
-    from statefulset.client import gather_crashes
+    from statefulset.cli.rollouts import _declared
+    from statefulset.cli.rollouts._canary_story import CanaryStory
+    from statefulset.rollouts import gather_crashes
 
     story = CanaryStory()
     with options.client(10.0) as client:
@@ -342,7 +344,7 @@ def resume(
       3  The first pods are not Ready with the value, or COMMAND was
          interrupted. The canary stays paused.
     """
-    from statefulset.cli import _check, _declared
+    from statefulset.cli.rollouts import _check, _declared
 
     if check is not None:
         _check.require_command(check)
@@ -365,7 +367,7 @@ def resume(
 
 
 def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, deadline: float) -> Rollout:
-    from statefulset.cli import _canary_story, _check
+    from statefulset.cli.rollouts import _canary_story, _check
 
     return watch(
         client,

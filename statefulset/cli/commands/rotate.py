@@ -10,7 +10,8 @@ from node.model import requests, routes
 from node.model.answers import Secret
 from node.model.answers_changes import Written
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, options, parsing, rotation_warnings, write_warnings
+from statefulset.cli import answers, options, parsing
+from statefulset.cli.advice import cluster_notes, rotation_warnings, write_warnings
 from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
             rotation_warnings.warn_of_logins(client, name)
         cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
         if secret is not None and secret.rotate_canary and not now:
-            from statefulset.cli import canary_notes  # slow to import, and only a canary needs it
+            from statefulset.cli.advice import canary_notes  # slow to import, and only a canary needs it
 
             canary_notes.note_put(client, name, with_plan=False, consumers=consumers)
 

@@ -10,7 +10,8 @@ import click
 from node.model import routes
 from node.model.attributes import Attributes
 from statefulset import output
-from statefulset.cli import arguments, emptied_fields, options, parsing, rotation_warnings, spellings
+from statefulset.cli import arguments, options, parsing, spellings
+from statefulset.cli.advice import emptied_fields, rotation_warnings
 from statefulset.cli.input import files, times
 from statefulset.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
 from statefulset.cli.sealing import public_key, seal

@@ -126,8 +126,9 @@ def sidecars(secret: str | None, as_json: bool, timeout: float) -> None:
     not queried or did not respond. With a kubeconfig, pods that no longer exist are left out.
     """
     with options.client(timeout) as client:
-        from statefulset.client import gather_census, merge
-        from statefulset.client.census import Census
+        from statefulset.client import merge
+        from statefulset.rollouts import gather_census
+        from statefulset.rollouts.census import Census
 
         replies, failures = merge.split(client.get_each(routes.SIDECARS))
         receipts = merge.sidecars([receipt for answer in replies for receipt in answer.data])

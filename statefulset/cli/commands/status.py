@@ -84,7 +84,7 @@ def _statuses(replies: Mapping[str, Answer[Status]]) -> dict[str, Status]:
 
 def _find_placements(client: Client, members: Container[str]) -> Placements:
     """Look up the Kubernetes nodes of these members. The result is empty without a kubeconfig."""
-    from statefulset.client.gather_census import PodLookup
+    from statefulset.rollouts.gather_census import PodLookup
 
     if (cluster := PodLookup.for_connection(client.connection)) is None:
         return {}

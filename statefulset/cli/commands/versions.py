@@ -18,13 +18,14 @@ from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from node.model.field_changes import Reading
 from statefulset import output
-from statefulset.cli import answers, cluster_notes, effects, options, parsing, printing
+from statefulset.cli import answers, effects, options, parsing, printing
+from statefulset.cli.advice import cluster_notes
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
 
 if TYPE_CHECKING:
-    from statefulset.client.holders import Holders
     from statefulset.client.http import Client
+    from statefulset.rollouts.holders import Holders
 
 MAX_NAMES_SHOWN = 5
 """The number of pods or reasons that are named for a version. --json has all of them."""
@@ -97,8 +98,10 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
     The sidecars' reports show whether applications were notified. If the user may not list them, the result marks that
     as unknown.
     """
-    from statefulset.client import evidence, kept_values, merge, rollouts, unread_fields
-    from statefulset.client.holders import holders
+    from statefulset.advice import unread_fields
+    from statefulset.client import merge
+    from statefulset.rollouts import evidence, kept_values, rollouts
+    from statefulset.rollouts.holders import holders
 
     name, receipts = secret_history.name, None
     rollout = rollouts.account(client, rollouts.ask(client, name), thorough=True)
@@ -132,7 +135,7 @@ def _compared(client: Client, secret_history: History) -> History:
 
 def _not_ready_nodes(client: Client) -> list[str]:
     """Return the NotReady Kubernetes nodes that have a pod of the store."""
-    from statefulset.client.gather_census import PodLookup
+    from statefulset.rollouts.gather_census import PodLookup
 
     cluster = PodLookup.for_connection(client.connection)
     # `own` lists the pods in the store's namespace. A pod is `abandoned` if its status shows that its node is NotReady.

@@ -18,9 +18,9 @@ from node.model import patterns
 from node.model.answers_changes import Written
 from sidecar.wire import names
 from statefulset import output, reader
+from statefulset.advice import _input_notes
 from statefulset.cli import arguments, effects, options, printing
 from statefulset.cli.input import files
-from statefulset.client import _input_notes
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import reading, usage
 
@@ -171,7 +171,7 @@ class FieldValues:
         self.summary = describe_sizes(values)
         """The sizes of the values, for the user."""
         self.blank = () if sources.allow_empty else _blank_fields(values)
-        """The fields written as `NAME=` in a .env file. A variable may be unset: see cli/emptied_fields.py."""
+        """The fields written as `NAME=` in a .env file. A variable may be unset: see cli/advice/emptied_fields.py."""
         self.values_to_show = (
             {field: value.decode() for field, value in self.generated.items()} if sources.show_generated else {}
         )

@@ -14,8 +14,8 @@ from typing import Final
 from sidecar.settings import saved_text
 from sidecar.wire import names
 from statefulset import reader, structure
+from statefulset.advice import _input_notes
 from statefulset.cli.arguments import FIELD_NAME_RULE
-from statefulset.client import _input_notes
 from statefulset.client.errors import REFUSED, ClientError, reading, usage
 
 MAX_VALUES_BYTES: Final = names.MAX_SECRET_BYTES

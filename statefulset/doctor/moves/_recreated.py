@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from statefulset.controller import _ownership
+from statefulset.controller.safesecrets import _ownership
 from statefulset.doctor.finding import Finding
 from statefulset.doctor.moves._causes import about
 from statefulset.doctor.moves.scene import Scene

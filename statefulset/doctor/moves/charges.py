@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from node.model._workload import workload_of
 from statefulset.doctor.moves.objects import dig
-from statefulset.injector import _quota_scopes
+from statefulset.injector.sizing import _quota_scopes
 from statefulset.kube import pod_status, scheduling
 
 _ALIASES: Final = {

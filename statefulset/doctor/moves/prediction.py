@@ -11,7 +11,7 @@ from sidecar.settings import replacement
 from statefulset.doctor.moves import references
 from statefulset.doctor.moves.objects import Object, dig
 from statefulset.doctor.moves.scene import Scene
-from statefulset.injector import admission, pods, resources, workloads
+from statefulset.injector import admission, pods, workloads
 from statefulset.injector.annotations import (
     INJECT,
     OPTIONS,
@@ -21,6 +21,7 @@ from statefulset.injector.annotations import (
     PodDenied,
     qualified_name,
 )
+from statefulset.injector.sizing import resources
 from statefulset.installation import STORE_LABEL
 
 REPLACE: Final = PREFIX + REPLACE_SECRETS

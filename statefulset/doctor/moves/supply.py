@@ -13,7 +13,8 @@ from sidecar.settings.replacement import Replacement, Volume
 from sidecar.wire import reasons
 from sidecar.wire.names import MAX_FIELDS
 from statefulset import output
-from statefulset.client import merge, unrequested
+from statefulset.advice import unrequested
+from statefulset.client import merge
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves._causes import about

@@ -15,7 +15,7 @@ from statefulset.doctor.moves.objects import Object, dig_list
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene, Trial
 from statefulset.injector.admission import MAX_WARNING_CHARS
-from statefulset.injector.resources import YIELDS
+from statefulset.injector.sizing.resources import YIELDS
 
 _MAX_QUOTED_CHARS: Final = 600
 _POSITION: Final = re.compile(r"\[[0-9]+\]")

@@ -10,6 +10,8 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from statefulset._old_paths import NEW_PATHS
+
 from ...process.upgrade import builds
 from .compare import breaks
 
@@ -29,7 +31,7 @@ def main() -> int:
         except builds.Missing as error:
             print(error, file=sys.stderr)
             return 3
-        found = breaks(released, builds.ROOT, _PACKAGES)
+        found = breaks(released, builds.ROOT, _PACKAGES, NEW_PATHS)
     print(*found, f"Incompatible changes since {release}: {len(found)}", sep="\n")
     return 1 if found else 0
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,10 +15,14 @@ _NAMED_TUPLE: Final = "typing.NamedTuple"
 _BASES_WITH_FIELDS: Final = {_NAMED_TUPLE, "msgspec.Struct"}
 
 
-def breaks(old: Path, new: Path, packages: Sequence[str]) -> list[str]:
-    """Return one line for each incompatible change of `packages` between two directories."""
+def breaks(old: Path, new: Path, packages: Sequence[str], new_paths: Mapping[str, str] | None = None) -> list[str]:
+    """Return one line for each incompatible change of `packages` between two directories.
+
+    `new_paths` has the present path of each moved module, by the old path that still imports it.
+    """
     found: set[str] = set()
     for before, after in zip(_load(old, packages), _load(new, packages), strict=True):
+        _add_old_paths(after, new_paths or {})
         breakages = griffe.find_breaking_changes(before, after)
         found.update(_describe(breakage) for breakage in breakages if breakage.kind.name not in _CHANGED_VALUES)
         found.update(_changed_tuples(before, after))
@@ -29,6 +33,13 @@ def _load(folder: Path, packages: Sequence[str]) -> list[griffe.Object | griffe.
     extensions = griffe.load_extensions(_PublicNames(), _Constructors())
     loader = griffe.GriffeLoader(search_paths=[folder], extensions=extensions, allow_inspection=False)
     return [loader.load(package, try_relative_path=False) for package in packages]
+
+
+def _add_old_paths(package: griffe.Object | griffe.Alias, new_paths: Mapping[str, str]) -> None:
+    modules = package.modules_collection
+    for old_path, new_path in new_paths.items():
+        parent, _, name = old_path.rpartition(".")
+        modules[parent].members[name] = modules[new_path]
 
 
 def _describe(breakage: griffe.Breakage) -> str:

@@ -18,7 +18,8 @@ from statefulset import manifests
 from statefulset.chaos import permissions, resources
 from statefulset.chaos.target import StoreTarget
 from statefulset.cli.commands.seal import manifest
-from statefulset.controller import bundle, event_schedule, reconcile
+from statefulset.controller import bundle, event_schedule
+from statefulset.controller.safesecrets import reconcile
 from statefulset.controller.trouble import Trouble
 from statefulset.injector.admission import review
 from statefulset.injector.patch import InjectorSettings

@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 from aiohttp import web
+from statefulset.injector.server import application
 
 from statefulset.injector import policies
 from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.server import application
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 

@@ -20,8 +20,8 @@ from aiohttp import web
 
 from statefulset import manifests
 from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.policies import PolicyReader
-from statefulset.injector.server import application
+from statefulset.injector.serving.policies import PolicyReader
+from statefulset.injector.serving.server import application
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 
@@ -145,7 +145,9 @@ def api(tmp_path_factory):
         app.router.add_post("/shipper", log_shipper)
         (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
         cluster.webhook = stack.enter_context(serving(app, context))
-        stack.enter_context(pytest.MonkeyPatch.context()).setattr("statefulset.injector.policies.TIMEOUT_SECONDS", 20)
+        stack.enter_context(pytest.MonkeyPatch.context()).setattr(
+            "statefulset.injector.serving.policies.TIMEOUT_SECONDS", 20
+        )
         for each in manifests.load():
             if each["kind"].startswith("ClusterRole") and each["metadata"]["name"] == "raftsafe-control":
                 cluster.create(f"/apis/rbac.authorization.k8s.io/v1/{each['kind'].lower()}s", each)

@@ -21,7 +21,7 @@ import yaml
 from statefulset.chaos.links import LinkedCluster
 from statefulset.dev import programs
 from statefulset.dev.harness import Options
-from statefulset.doctor.gather import path_of
+from statefulset.doctor.gathering.gather import path_of
 
 from ...fakes import clock
 from ...fakes.apiserver import ApiServer, parse_path

@@ -13,7 +13,7 @@ from statefulset.client.connection import ClusterOptions
 from statefulset.client.retries import CONNECT_SECONDS
 from statefulset.client.together import BackgroundCall
 from statefulset.dev.harness import DevCluster, Options
-from statefulset.doctor.gather import gather
+from statefulset.doctor.gathering.gather import gather
 
 pytestmark = pytest.mark.slow
 

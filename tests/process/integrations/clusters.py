@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from statefulset import installation
 from statefulset.client.connection import Connection
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.store import Store as Nodes
 from statefulset.dev import programs
 from statefulset.dev.harness import Workload

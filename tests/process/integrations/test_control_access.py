@@ -18,7 +18,7 @@ import pytest
 import trustme
 
 from statefulset.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
-from statefulset.doctor.gather_webhook import Handshakes
+from statefulset.doctor.gathering.webhook import Handshakes
 from statefulset.transport.stream import dial
 
 from ...fakes.reserved_port import reserved_ports

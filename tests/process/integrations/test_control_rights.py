@@ -18,12 +18,12 @@ import httpx
 import pytest
 
 from statefulset import installation, manifests
-from statefulset.controller import restart_evictions
 from statefulset.controller.lease import Lease
-from statefulset.controller.restart_api import Namespace, ObstacleReporter
-from statefulset.controller.restart_plan import RESTARTED_AT
+from statefulset.controller.restarting import evictions as restart_evictions
+from statefulset.controller.restarting.api import Namespace, ObstacleReporter
+from statefulset.controller.restarting.plan import RESTARTED_AT
 from statefulset.controller.webhook import TAKE_OVER_SECONDS, Webhooks
-from statefulset.injector.certificate import Certificate
+from statefulset.injector.serving.certificate import Certificate
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 from statefulset.kube.ownership import APPLIED

@@ -9,7 +9,7 @@ import re
 import pytest
 import yaml
 
-from statefulset.controller import _ownership
+from statefulset.controller.safesecrets import _ownership
 
 from .deployments import HOOK, Team, running_site
 from .programs import ROOT, blocks, need, shell, until

@@ -11,7 +11,7 @@ import yaml
 from node.errors import Rejected
 from node.model import patterns, routes
 from statefulset.client.connection import Connection
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.store import Store as Nodes
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster

@@ -12,8 +12,8 @@ import yaml
 
 from statefulset import installation, manifests
 from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.policies import PolicyReader
-from statefulset.injector.server import application
+from statefulset.injector.serving.policies import PolicyReader
+from statefulset.injector.serving.server import application
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 

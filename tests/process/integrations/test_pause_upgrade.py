@@ -37,7 +37,7 @@ RECONCILE = """
 import os, sys
 from pathlib import Path
 from statefulset.client.connection import Connection
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.store import Store
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster

@@ -12,7 +12,7 @@ import pytest
 
 from statefulset import manifests
 from statefulset.chart.write import write
-from statefulset.controller.restart_api import Namespace
+from statefulset.controller.restarting.api import Namespace
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint, Login
 from statefulset.kube.errors import ForbiddenError

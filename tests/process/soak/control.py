@@ -19,7 +19,7 @@ import jsonpatch
 
 from statefulset import VERSION, installation
 from statefulset.dev import ports
-from statefulset.injector.certificate import SECRET
+from statefulset.injector.serving.certificate import SECRET
 
 from ...fakes import installation as installed
 from ...fakes.cluster import Cluster, Document

@@ -9,7 +9,7 @@ from node.model.queries import ExplainQuery
 from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.client import verdicts
 from statefulset.client.http import Answer
-from statefulset.controller import restart_plan
+from statefulset.controller.restarting import plan as restart_plan
 
 from ...fakes.answers import made
 

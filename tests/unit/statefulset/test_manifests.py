@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from statefulset import manifests
-from statefulset.injector.server import SHUTDOWN_TIMEOUT_SECONDS
+from statefulset.injector.serving.server import SHUTDOWN_TIMEOUT_SECONDS
 from statefulset.manifests import ManifestError, Options
 
 from ...fakes import pod_security

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from node.model.answers import Sidecar
-from statefulset.controller.events import PodEvents
+from statefulset.controller.pod_events.events import PodEvents
 from statefulset.controller.replacement import read
-from statefulset.controller.restart_api import Namespace
+from statefulset.controller.restarting.api import Namespace
 from statefulset.controller.store import Sidecars
-from statefulset.doctor import gather_pods
+from statefulset.doctor.gathering import pods as gather_pods
 from statefulset.installation import delivery_address
 from statefulset.kube import pod_status, pod_summary, scheduling
 

@@ -104,8 +104,8 @@ ALLOWED = {
     ("structure.py", "yaml.parse"): "with its limits",
     ("cli/input/kms_file.py", "yaml.load"): "after structure.yaml_events",
     ("cli/input/kms_file.py", "yaml.compose"): "after structure.yaml_events",
-    ("cli/_values_file.py", "yaml.safe_load"): "after structure.yaml_events",
-    ("cli/_values_file.py", "yaml.compose"): "after structure.yaml_events",
+    ("cli/moves/_values_file.py", "yaml.safe_load"): "after structure.yaml_events",
+    ("cli/moves/_values_file.py", "yaml.compose"): "after structure.yaml_events",
 }
 
 

@@ -19,7 +19,7 @@ from statefulset.chaos import payload
 from statefulset.chaos.history import Secret
 from statefulset.client.connection import Connection
 from statefulset.client.http import Client
-from statefulset.controller.restarts import Restarts
+from statefulset.controller.restarting.restarts import Restarts
 from statefulset.controller.store import Store
 from statefulset.dev import reviews
 from statefulset.injector.patch import INJECTED

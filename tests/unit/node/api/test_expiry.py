@@ -11,7 +11,7 @@ from node.certificates.expiry import ExpiryIndex
 from node.model import expiry
 from node.model.answers import Expiry, Page, Secret
 from statefulset.cli.commands.read import describe
-from statefulset.doctor.expiry import expiry as check_expiry
+from statefulset.doctor.checks.expiry import expiry as check_expiry
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 

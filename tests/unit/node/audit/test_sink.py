@@ -15,7 +15,7 @@ from node.audit import sink as module
 from node.audit.chain import Chain, ChainPosition, hash_of
 from node.audit.sink import AppendFile, Output, Sink
 from node.errors import Fatal
-from statefulset.cli.audit_chain import verify_lines
+from statefulset.cli.audit.chain import verify_lines
 
 from .... import waiting
 

@@ -12,7 +12,7 @@ from node.api import views
 from node.model.levels import Level
 from node.model.workloads import RESTARTED_AT
 from node.store.levels import NEWEST
-from statefulset.controller import restart_canary
+from statefulset.controller.restarting import canary as restart_canary
 
 from .cluster import Cluster, Pod, timestamp
 from .world import NODES

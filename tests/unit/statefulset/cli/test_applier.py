@@ -11,9 +11,9 @@ from node.store import commands
 from node.store.command_bytes import encode
 from sidecar.wire.messages import Report
 from statefulset.client import merge
-from statefulset.controller import reconcile
-from statefulset.doctor import workloads
-from statefulset.doctor.appliers import applied_by, appliers
+from statefulset.controller.safesecrets import reconcile
+from statefulset.doctor.checks import workloads
+from statefulset.doctor.checks.appliers import applied_by, appliers
 
 from ....fakes.answers import made
 from ..doctor import healthy

@@ -17,7 +17,7 @@ from statefulset.cli import group
 from ....fakes.safe_command import shell
 
 ROOT = Path(__file__).parents[4]
-PLACES = ("statefulset/cli", "statefulset/client", "statefulset/kube", "statefulset/doctor", "node", "sidecar/wire")
+PLACES = ("statefulset", "node", "sidecar")
 COMMAND = re.compile(r"`(safe [a-z][^`]*)`|(?:: |next: |\| )(safe [a-z]+ [^`;,()]*)")
 """In backquotes, or at the end of a sentence that leads to it."""
 

@@ -20,7 +20,7 @@ from node.audit import audit_log
 from node.audit.sink import AppendFile
 from node.clock import SystemClock
 from node.errors import Fatal, Rejected, Retry
-from statefulset.cli import audit_chain
+from statefulset.cli.audit import chain as audit_chain
 
 CORE = f"K4NARY{os.urandom(9).hex()}"
 VALUE = b"\xff" + CORE.encode() + b"\n\0"

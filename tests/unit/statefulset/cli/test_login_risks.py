@@ -15,7 +15,7 @@ from node.rotations.census import Census
 from node.rotations.login_risks import embedding_fields, suspected_fields
 from node.rotations.login_watch import LoginWatch
 from statefulset.client.connection import Connection
-from statefulset.controller.events import PodEvents
+from statefulset.controller.pod_events.events import PodEvents
 from statefulset.controller.store import Store
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from statefulset.controller import reconcile
+from statefulset.controller.safesecrets import reconcile
 
 from ....fakes.safe_command import IN_SHELL
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from node.model.answers import Rollout, Sidecar, Standing
-from statefulset.client import census, merge
-from statefulset.client.census import Census, Consumers
+from statefulset.client import merge
+from statefulset.rollouts import census
+from statefulset.rollouts.census import Census, Consumers
 
 from ....fakes.answers import made
 

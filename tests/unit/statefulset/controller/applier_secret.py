@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 

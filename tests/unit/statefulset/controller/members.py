@@ -7,8 +7,8 @@ from typing import Any, cast
 
 from msgspec import structs
 
-from statefulset.controller.disruptions import DisruptionCheck
-from statefulset.controller.rollout import REVISION
+from statefulset.controller.quorum.disruptions import DisruptionCheck
+from statefulset.controller.quorum.stuck_pods import REVISION
 from statefulset.installation import NODE_LABELS, STATEFULSET, pod_names
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster

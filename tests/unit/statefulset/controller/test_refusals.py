@@ -10,9 +10,9 @@ import pytest
 from node.model.answers import LoginRisks
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 from statefulset.controller._refusals import INTERVAL_SECONDS
-from statefulset.controller.events import PodEvents
-from statefulset.controller.restart_api import ObstacleReporter
-from statefulset.controller.secrets import SecretReconciler
+from statefulset.controller.pod_events.events import PodEvents
+from statefulset.controller.restarting.api import ObstacleReporter
+from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.tasks import BundleTask, PeriodicTask, SecretTask, Tasks
 from statefulset.controller.webhook import Webhooks
 from statefulset.kube import pod_status

@@ -18,8 +18,8 @@ import trustme
 
 from node.crypto.certs import client_context, new_authority
 from statefulset.controller import lease, loop, run
-from statefulset.injector import certificate as issuing
-from statefulset.injector.certificate import RENEW_AFTER_SECONDS, SECRET, Certificate
+from statefulset.injector.serving import certificate as issuing
+from statefulset.injector.serving.certificate import RENEW_AFTER_SECONDS, SECRET, Certificate
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import UnavailableError

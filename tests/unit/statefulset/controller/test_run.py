@@ -18,7 +18,7 @@ from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 
 from .control_process import until
-from .plain_restarts import Workload
+from .restarting.plain_restarts import Workload
 
 pytestmark = pytest.mark.slow
 
@@ -139,7 +139,7 @@ def test_pods_that_missed_injection_get_an_event(api, control):
 
 
 def test_controller_permissions_suffice_to_query_sidecars(working):
-    """What is said at pods, and when: test_events.py."""
+    """What is said at pods, and when: pod_events/test_events.py."""
     asked = working.server.node.authorizer.asked
     until(lambda: any(right.what == "safeclusters/sidecars" for right in asked), "a node is asked")
     assert working.api.cluster.denied == [] and "Traceback" not in working.replica.said

@@ -16,7 +16,7 @@ import pytest
 
 from statefulset.controller import bundle_creator, loop, run
 from statefulset.controller.tasks import CONFIG_MAPS, BundleTask, PeriodicTask, SecretTask, Tasks
-from statefulset.injector.certificate import Certificate
+from statefulset.injector.serving.certificate import Certificate
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.errors import ForbiddenError, UnavailableError

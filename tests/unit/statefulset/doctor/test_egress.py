@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from statefulset.doctor.checks.network import blocking_policy
 from statefulset.doctor.egress import Destination, obstacle
-from statefulset.doctor.network import blocking_policy
 
 POD = {"metadata": {"labels": {"app": "web"}}}
 STORE = Destination("raftsafe", {"team": "platform"}, addresses=["10.1.0.5"])

@@ -13,7 +13,7 @@ from node.model.answers import Canary, Verdict
 from statefulset.doctor.facts import Node, Unknown
 from statefulset.doctor.finding import DAY_MS, HOUR_MS
 from statefulset.doctor.findings import CHECKS, examine, summary
-from statefulset.doctor.gather_pods import list_statuses
+from statefulset.doctor.gathering.pods import list_statuses
 
 from ....fakes.answers import made
 from .healthy import (

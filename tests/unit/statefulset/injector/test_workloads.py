@@ -6,7 +6,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
 from statefulset.injector.admission import review_workload
-from statefulset.injector.server import application
+from statefulset.injector.serving.server import application
 
 from .webhook import INJECTOR, ask, denial, pod, review_of
 

@@ -8,8 +8,9 @@ import pytest
 
 from node.model import paging
 from node.tokens.kube_api import ApiUnavailable
-from statefulset.controller import restart_plan, trouble
-from statefulset.doctor import gather_pods
+from statefulset.controller import trouble
+from statefulset.controller.restarting import plan as restart_plan
+from statefulset.doctor.gathering import pods as gather_pods
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError

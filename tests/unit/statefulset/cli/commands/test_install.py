@@ -12,7 +12,7 @@ import yaml
 from statefulset import manifests
 from statefulset.cli.run import run
 from statefulset.controller import bundle, settings
-from statefulset.controller.reconcile import PLURAL
+from statefulset.controller.safesecrets.reconcile import PLURAL
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,9 @@ import yaml
 
 from node.model.answers import Holdup, Rotation, Secret, Sidecar
 from statefulset.cli.run import run
-from statefulset.controller import reconcile, trouble
-from statefulset.doctor.rotations import rotations
+from statefulset.controller import trouble
+from statefulset.controller.safesecrets import reconcile
+from statefulset.doctor.checks.rotations import rotations
 
 from .....fakes.answers import made
 

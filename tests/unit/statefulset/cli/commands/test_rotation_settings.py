@@ -10,7 +10,7 @@ import yaml
 from node.model.answers import Secret
 from node.model.levels import Level
 from statefulset.cli.run import run
-from statefulset.doctor.rotations import rotations
+from statefulset.doctor.checks.rotations import rotations
 
 from .....fakes.answers import made
 

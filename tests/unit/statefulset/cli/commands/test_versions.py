@@ -15,7 +15,7 @@ from click.testing import CliRunner
 
 from sidecar.wire.messages import Report
 from statefulset.cli.commands import versions
-from statefulset.client import rollouts
+from statefulset.rollouts import rollouts
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import json
 
 import pytest
 
+from statefulset.advice import _input_notes
 from statefulset.cli.input import declaration, files
-from statefulset.client import _input_notes
 from statefulset.client.decoding import encode
 from statefulset.client.errors import ClientError
 

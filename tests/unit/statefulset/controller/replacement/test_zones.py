@@ -15,7 +15,7 @@ from statefulset.controller.replacement import decide, report
 from statefulset.controller.replacement.record import ZONES
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.findings import examine
-from statefulset.doctor.gather_machines import read_imbalance
+from statefulset.doctor.gathering.machines import read_imbalance
 
 from ...doctor import healthy
 from .world import HOST, WAIT, ZONE, World

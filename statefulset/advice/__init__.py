@@ -1,0 +1,11 @@
+"""Decides what a write of a secret is warned about. Nothing here performs I/O.
+
+_write_notes.py     decides the warnings that `safe put`, `patch`, `apply` and a SafeSecret share
+_input_notes.py     finds what looks like a mistake in the values
+_workload_notes.py  finds workloads that miss a write, and grants that reach none
+unread_fields.py    names fields that no pod reads; near_misses.py finds the name that was probably meant
+unrequested.py      finds workloads that get secrets which they never asked for
+takeover.py         describes the changes that end a login
+
+cli/advice prints the warnings, and controller/safesecrets records them as Events.
+"""

@@ -1,0 +1,140 @@
+"""Looks up what the warnings about a write need, and prints those that advice/_write_notes.py decides on.
+
+No lookup fails a command, and one that the user may not make is skipped.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from msgspec.structs import replace
+
+from node.model import queries
+from node.model.answers import Secret
+from node.model.requests import Declared
+from statefulset import output
+from statefulset.advice import _write_notes
+from statefulset.advice._input_notes import Note
+from statefulset.advice._write_notes import Answer, Write
+from statefulset.cli.advice import cluster_notes, removal_notes, rotation_warnings, write_warnings
+from statefulset.client.appliers import MAX_PAGES
+from statefulset.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+_Item = TypeVar("_Item")
+
+_FILE_SECONDS: Final = 10.0
+"""How long `safe apply` goes on reading the secrets of a file, and again listing their consumers."""
+_FEW_SECRETS: Final = 16
+"""More secrets of one namespace are read as a list. In a file with more, only those with a canary or generated fields
+have their consumers listed."""
+_MAX_NOTES: Final = 10
+"""How many secrets of a file get notes of one reason. Warnings have no limit."""
+
+
+class Report:
+    """The warnings of one command. With a `name`, the workloads that may miss its value are looked for at once."""
+
+    def __init__(self, client: Client, name: str = "") -> None:
+        self._client, self._users = client, cluster_notes.SecretUsers(client, name)
+        self.listings: dict[str, write_warnings.Listing | None] = {}
+        """The consumers of each secret whose fields have been checked, if they were listed."""
+
+    def check_fields(self, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool) -> None:
+        """Warn of fields that no pod reads, once for each secret. A command that knows them can call this early."""
+        if stored is not None and stored.name not in self.listings:
+            self.listings[stored.name] = write_warnings.warn_of_fields(self._client, stored, sizes, canary=canary)
+
+    def before(self, writes: Sequence[Write]) -> None:
+        for write in writes:
+            output.note_each(_write_notes.before(write))
+        checked = [write for write in writes if write.request.canary or write.generated or len(writes) <= _FEW_SECRETS]
+        for write in _in_time(checked, "whether pods read the fields of"):
+            sizes = dict.fromkeys(write.sizes) if write.is_patch else write.sizes
+            self.check_fields(write.stored, sizes, canary=write.request.canary)
+
+    def after(self, results: Sequence[tuple[Write, Answer]]) -> None:
+        """Print the notes about these accepted writes."""
+        now_ms, noted = round(time.time() * 1000), defaultdict[str, dict[str, None]](dict)
+        for write, answer in results:
+            for note in _write_notes.after(write, answer, now_ms):
+                if note.reason == _write_notes.LOGINS_AT_RISK and not write.is_dry_run:
+                    continue  # effects.note prints these for every command
+                if note.level == "note":
+                    noted[note.reason][write.name] = None
+                if note.level == "warning" or len(noted[note.reason]) <= _MAX_NOTES:
+                    output.note(str(_naming(note, write)))
+            if not write.is_dry_run:
+                removal_notes.note_patch(self._client, answer, write.removed, canary=write.request.canary)
+            if write.concerns_applier(answer):
+                rotation_warnings.warn_of_logins(self._client, write.name)
+        for names in noted.values():
+            if more := list(names)[_MAX_NOTES:]:
+                output.note(f"note: similar notes about {output.few(more, _MAX_NOTES)} are left out")
+        self._warn_of_cluster(results)
+
+    def _warn_of_cluster(self, results: Sequence[tuple[Write, Answer]]) -> None:
+        """Print the warnings about SafeSecrets, service accounts and workloads."""
+        changed = [(write, answer) for write, answer in results if _write_notes.has_changed(answer)]
+        if done := [(write, answer) for write, answer in changed if not write.is_dry_run]:
+            cluster_notes.warn_of_reverts(
+                self._client,
+                [write.name for write, _ in done],
+                wrote_fields=any(write.request.fields or not write.is_patch for write, _ in done),
+                without_canary={w.name for w, answer in done if w.changes_values(answer) and not w.request.canary},
+            )
+        cluster_notes.warn_of_readers(self._client, {write.name: write.grants or () for write, _ in changed})
+        cluster_notes.warn_of_accounts(self._client, {write.name: write.added_grants for write, _ in changed})
+        missed = [write for write, answer in changed if write.may_be_missed(answer)]
+        self._users.warn(
+            {write.name: bool(write.attributes.applier) for write in missed},
+            is_rotation=any(write.sets_rotation for write in missed),
+        )
+
+
+def _naming(note: Note, write: Write) -> Note:
+    """A file declares many secrets, so each of its notes names one."""
+    needs_name = isinstance(write.request, Declared) and write.name not in note.text
+    return replace(note, subject=write.name) if needs_name else note
+
+
+def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) -> list[Write]:
+    """Return the writes of a file, each with the stored secret if that can be read."""
+    by_namespace: dict[str, set[str]] = defaultdict(set)
+    for secret in secrets:
+        by_namespace[secret.name.partition("/")[0]].add(secret.name)
+    stored: dict[str, Secret | None] = {}
+    # A user who may not list gets the time for those that can lose the most.
+    for secret in _in_time(sorted(secrets, key=lambda each: not (each.patterns or each.canary)), "what changes in"):
+        namespace = secret.name.partition("/")[0]
+        if len(names := by_namespace.pop(namespace, set())) > _FEW_SECRETS:
+            stored |= _list(client, namespace, names)
+        if secret.name not in stored:
+            stored[secret.name] = write_warnings.read_for_put(client, secret.name, canary=False)
+    return [Write(each.name, each, stored.get(each.name), each.patterns, is_dry_run=is_dry_run) for each in secrets]
+
+
+def _list(client: Client, namespace: str, names: set[str]) -> dict[str, Secret | None]:
+    """Return these secrets of one namespace, with None for a new one. Return nothing if they cannot be listed."""
+    query = queries.ListQuery(namespace=namespace, limit=queries.MAX_PAGE, consistency="local")
+    with contextlib.suppress(ClientError):
+        listed = (secret for page in itertools.islice(client.pages(query), MAX_PAGES) for secret in page.data.secrets)
+        return dict.fromkeys(names) | {secret.name: secret for secret in listed if secret.name in names}
+    return {}
+
+
+def _in_time(items: Sequence[_Item], question: str) -> Iterator[_Item]:
+    """Yield the items until the time is up, and then say that the `question` is open for the rest."""
+    deadline = time.monotonic() + _FILE_SECONDS
+    for position, item in enumerate(items):
+        if time.monotonic() > deadline:
+            output.note(f"note: it is unknown {question} {len(items) - position} more secrets")
+            return
+        yield item

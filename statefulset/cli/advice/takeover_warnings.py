@@ -1,0 +1,50 @@
+"""Warns of the logins that are lost when a team gives rotation up."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from node.model.answers import Secret
+from node.model.answers_changes import AppliedSecret
+from node.model.attributes import KEPT, Attributes
+from node.model.requests import Declared
+from statefulset import output
+from statefulset.advice import _write_notes, takeover
+from statefulset.cli.advice import _write_report, cluster_notes
+from statefulset.cli.advice.write_warnings import read_for_put
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+
+def warn_of_lone_applier(before: Secret, grants: Sequence[str]) -> None:
+    if warning := takeover.describe_lone_applier(before, KEPT, grants):
+        output.note(f"warning: {warning}")
+
+
+# Released names, which raftsafe itself no longer uses.
+def check_put(client: Client, name: str, change: Attributes, generated: Collection[str]) -> None:
+    check_patch(read_for_put(client, name, canary=False), change, generated)
+
+
+def check_patch(stored: Secret | None, change: Attributes, generated: Collection[str]) -> None:
+    if warning := takeover.describe_invented(stored, change, generated):
+        output.note(f"warning: {warning}")
+
+
+def check_declared(client: Client, secrets: Iterable[Declared], *, preview: bool = False) -> None:
+    for write in _write_report.writes_of(client, list(secrets), is_dry_run=preview):
+        output.note_each(_write_notes.before(write))
+
+
+def warn_of_secret_users(client: Client, names: Collection[str]) -> None:
+    has_applier = any(secret.applier for name in names if (secret := read_for_put(client, name, canary=False)))
+    cluster_notes.warn_of_secret_users(client, names, has_applier=has_applier)
+
+
+def warn_of_scheduled(client: Client, secrets: Iterable[Declared], results: Sequence[AppliedSecret] | None) -> None:
+    names = {secret.name for secret in secrets if secret.rotate_every}
+    if results is not None:
+        names &= {each.name for each in results if each.result != "unchanged"}
+    warn_of_secret_users(client, names)

@@ -1,0 +1,8 @@
+"""Keeps the store as the SafeSecrets declare it, and reports on them.
+
+secrets.py        reconciles one SafeSecret against the API server and the store
+reconcile.py      decides the next action and the status; applier_condition.py adds one condition
+_ownership.py     decides what the deletion of a SafeSecret does
+drift.py          describes the changes that a SafeSecret reverts
+_write_events.py  turns a write's warnings into Events; canary_events.py records the progress of canaries
+"""

@@ -1,0 +1,98 @@
+"""Gives a SafeSecret the warnings that `safe apply` prints, as the messages of Events by reason.
+
+Of a team's objects, safe-control may list only pods. So it does not see a workload that has none, or an unused service
+account. It looks only in the SafeSecret's namespace, where the Events are.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import logging
+import time
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any, Final
+
+from node.model import kube_paths
+from node.model.answers_changes import AppliedSecret
+from node.model.answers_consumers import Consumers
+from statefulset.advice import _input_notes, _workload_notes, _write_notes, unrequested
+from statefulset.advice._input_notes import Note
+from statefulset.advice._write_notes import Write
+from statefulset.controller.safesecrets import reconcile
+from statefulset.controller.store import Store
+from statefulset.kube.api import Api
+from statefulset.kube.errors import ForbiddenError, UnavailableError
+
+log = logging.getLogger("safe-control")
+
+_REUSE_SECONDS: Final = 5
+"""The SafeSecrets of one deployment arrive together, and share a list of pods for at most this long."""
+
+
+@dataclasses.dataclass
+class _Pods:
+    """What the pods of one namespace show."""
+
+    users: dict[str, set[str]] = dataclasses.field(default_factory=dict)
+    accounts: set[str] = dataclasses.field(default_factory=set)
+    readers: set[unrequested.Reader] = dataclasses.field(default_factory=set)
+
+
+def expected(resource: reconcile.Resource) -> set[str]:
+    """Return the reasons that are no news. A revert has its own Event, and editing `grants` is the way to revoke."""
+    if reconcile.is_stored(resource):
+        return {_write_notes.REVOKED, _write_notes.FIELDS}
+    return {_write_notes.REVOKED} if (resource.get("status") or {}).get("version") else set()
+
+
+class WriteEvents:
+    def __init__(self, api: Api, store: Store, store_namespace: str) -> None:
+        self._api, self._store, self._store_namespace = api, store, store_namespace
+        self._recent_pods = functools.lru_cache(maxsize=16)(self._list_pods)
+
+    def before(self, write: Write) -> dict[str, str]:
+        notes, stored, canary = list(_write_notes.before(write)), write.stored, write.request.canary
+        if stored and (changes := _write_notes.maybe_unread(stored, write.sizes, canary=canary)).written:
+            consumers = self._store.consumers(write.name) if stored.grants else Consumers()
+            notes += _write_notes.about_unread_fields(stored, changes, consumers, canary=canary)
+        return _input_notes.by_reason(notes)
+
+    def after(self, write: Write, answer: AppliedSecret, now: str) -> dict[str, str]:
+        now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
+        messages = _input_notes.by_reason(_write_notes.after(write, answer, now_ms))
+        if answer.undone:  # the canary's own Event has this reason, and gives the cause
+            messages[reconcile.UNDONE] = f"the canary of version {answer.version} was undone: {answer.undone.why}"
+        return messages
+
+    def about_pods(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
+        if answer.result == "unchanged" or not (write.grants or write.may_be_missed(answer)):
+            return {}
+        name, namespace = write.name, write.name.partition("/")[0]
+        pods = self._recent_pods(namespace, int(time.monotonic() / _REUSE_SECONDS))
+        users = pods.users.get(name, ()) if write.may_be_missed(answer) else ()
+        unasked = unrequested.describe(pods.readers, {name: write.grants or ()})
+        return _input_notes.by_reason(
+            [
+                *(Note("UnrequestedSecret", f"{line}; {unrequested.REMEDY}") for line in unasked),
+                *_workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False),
+                *_workload_notes.about_secret_users(name, users, has_applier=bool(write.attributes.applier)),
+            ]
+        )
+
+    def _list_pods(self, namespace: str, _period: int) -> _Pods:
+        found = _Pods()
+
+        def pods() -> Iterator[tuple[str, dict[str, Any]]]:
+            for pod in self._api.items(kube_paths.PODS.within(namespace)):
+                found.accounts.add(pod.get("spec", {}).get("serviceAccountName") or "default")
+                found.readers |= unrequested.readers([pod], self._store_namespace)
+                yield "Pod", pod
+
+        try:
+            found.users = _workload_notes.secret_users(pods())
+        except (ForbiddenError, UnavailableError) as error:  # the write has succeeded
+            log.warning("cannot list the pods of %s for the warnings about a write: %s", namespace, error)
+            return _Pods()
+        return found

@@ -1,0 +1,314 @@
+"""Reconciles a SafeSecret: carries out the actions from reconcile.py against the API server and the store.
+
+Each step is idempotent, and is followed by reading the resource again, since somebody else may have changed it.
+"""
+
+from __future__ import annotations
+
+import logging
+import textwrap
+import time
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from node.errors import LEVEL_TOO_LOW
+from node.model import kube_paths, requests, routes
+from node.model.answers import Secret, Version
+from node.model.levels import Level
+from sidecar.wire import _sentences
+from sidecar.wire.reasons import VOLUME_FULL
+from statefulset.advice._write_notes import Write
+from statefulset.client.canaries import describe_untried
+from statefulset.client.errors import UNAVAILABLE, ClientError, Tolerating
+from statefulset.controller import event_schedule
+from statefulset.controller.safesecrets import _ownership, _write_events, applier_condition, drift, reconcile
+from statefulset.controller.safesecrets.canary_events import untried_event
+from statefulset.controller.safesecrets.reconcile import (
+    API_VERSION,
+    FINALIZER,
+    KIND,
+    Action,
+    AddFinalizer,
+    Apply,
+    Delete,
+    InvalidSpec,
+    Marks,
+    RecordFailedCanary,
+    RemoveFinalizer,
+)
+from statefulset.controller.store import Store
+from statefulset.controller.trouble import Trouble
+from statefulset.installation import NAMESPACE
+from statefulset.kube.api import Api, Document, utc_now
+from statefulset.kube.errors import ForbiddenError
+from statefulset.kube.objects import write_event
+from statefulset.kube.pod_summary import pick
+from statefulset.rollouts import census
+from statefulset.rollouts.gather_census import PodLookup
+
+log = logging.getLogger("safe-control")
+
+SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
+MAX_STEPS: Final = 6
+"""Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
+_ANNOUNCEMENTS: Final = (reconcile.PENDING_CANARY, _ownership.VERSION_BEFORE, _ownership.REPLACED_VERSION)
+POLL_SECONDS: Final = 5.0
+"""The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
+BLOCKED_RETRY_SECONDS: Final = 30.0
+"""The delay while the store's volume is full, its storage level is too low for the spec, or it refuses the token."""
+RESYNC_SECONDS: Final = 300.0
+"""The delay for a resource that is in sync or was rejected. Drift is repaired within this time."""
+RETAIN_HINT: Final = (
+    "fix the cause, or delete only the resource and leave the secret in the store: kubectl patch safesecret -n "
+    '{namespace} {name} --type merge -p \'{{"spec":{{"deletionPolicy":"Retain"}}}}\''
+)
+
+
+def path_of(name: str) -> str:
+    namespace, _, short_name = name.partition("/")
+    return kube_paths.SAFE_SECRETS.one(namespace, short_name)
+
+
+class SecretReconciler:
+    """Keeps the store's secrets in sync with SafeSecrets, and writes their status."""
+
+    def __init__(self, api: Api, store: Store, now: Callable[[], str] = utc_now, namespace: str = NAMESPACE) -> None:
+        self._api, self._store, self._now = api, store, now
+        # Asks the API server about the pods that the store's nodes cannot account for.
+        self._pods = PodLookup(api.items, namespace)
+        self._write_events = _write_events.WriteEvents(api, store, namespace)
+
+    def reconcile(self, name: str) -> float | None:
+        """Reconcile one SafeSecret. Return the seconds until its next reconciliation, or None if it no longer exists.
+        Errors from the API server propagate.
+        """
+        for _ in range(MAX_STEPS):
+            resource = self._api.get(path_of(name))
+            if resource is None:
+                return None
+            try:
+                if change := reconcile.decide_finalizer(resource):
+                    self._carry_out(resource, change, None)
+                    continue
+                if reconcile.is_being_deleted(resource) and not reconcile.has_finalizer(resource):
+                    return RESYNC_SECONDS
+                stored, history = self._read_secret(resource)
+                # If the canary continues in a newer version, as after `safe rotate --now`, the status follows it.
+                if continued := reconcile.continued_status(resource, history):
+                    self._write_status(resource, continued)
+                    continue
+                marks = {version.version: version.mark for version in history} or None
+                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
+                if action is None and reconcile.on_trial(resource):
+                    return self._report_canary(resource, stored, marks)
+                if action is None:
+                    return self._report_delivery(resource, stored)
+                if not isinstance(action, Apply) or self._announce(resource, action.body, stored):
+                    self._carry_out(resource, action, stored)
+            except InvalidSpec as error:
+                self._write_status(resource, reconcile.failed_status(resource, "Invalid", str(error), self._now()))
+                return RESYNC_SECONDS
+            except ClientError as error:
+                return self._report_store_error(resource, error)
+        # The steps of this call are used up, so continue soon.
+        return POLL_SECONDS
+
+    def _announce(self, resource: Document, body: requests.Declared, stored: Secret | None) -> bool:
+        """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
+        the resource still exists.
+        """
+        status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
+        status = status | _ownership.first_write_notes(resource, stored)
+        # Another refusal would change the status twice, and each change starts the next reconciliation at once.
+        if status != resource.get("status") and reconcile.current_condition(resource).get("status") == "False":
+            self._store.predict(body)
+        return self._write_status(resource, status)
+
+    def _may_have_written(self, resource: Document) -> bool:
+        """Return False if the resource is deleted during its first write, and the store does not have its spec."""
+        if not reconcile.is_being_deleted(resource) or _ownership.version_before(resource) is None:
+            return True
+        try:
+            return self._store.predict(reconcile.declared_secret(resource)) in ("unchanged", "unknown")
+        except InvalidSpec:
+            return False
+        except ClientError as error:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused or error.code == "forbidden":
+                raise
+            return False
+
+    def _carry_out(self, resource: Document, action: Action, stored: Secret | None) -> None:
+        """Carry out one action. After an apply, also record the status and an Event for each warning."""
+        name = reconcile.name_of(resource)
+        finalizers = list(resource["metadata"].get("finalizers") or ())
+        match action:
+            case AddFinalizer():
+                self._set_finalizers(resource, [*finalizers, FINALIZER])
+            case RemoveFinalizer():
+                self._set_finalizers(resource, [finalizer for finalizer in finalizers if finalizer != FINALIZER])
+            case Delete():
+                self._store.send(routes.DELETE_SECRET, name)
+                log.info("%s deleted in the store, because its SafeSecret is being deleted", name)
+            case RecordFailedCanary(version):
+                self._write_status(resource, reconcile.applied_status(resource, version, self._now()))
+            case Apply(body):
+                self._store.check_patterns(body)
+                write = Write(name, body, stored, body.patterns, is_safesecret=True)
+                self._warn_of_write(resource, self._write_events.before(write))
+                if reconcile.needs_undelete(resource, stored, self._now()):
+                    self._undelete(name)
+                answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
+                version = answer.version
+                if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
+                    self._warn(resource["metadata"], "Reverted", reverted)
+                self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
+                self._write_status(resource, reconcile.applied_status(resource, version, self._now(), stored))
+                log.info("%s is at version %d in the store", name, version)
+                self._warn_of_write(resource, _ownership.warnings(resource))
+                self._warn_of_write(resource, self._write_events.about_pods(write, answer))
+
+    def _undelete(self, name: str) -> None:
+        """Bring the secret's values back, unless they have not passed their canary, or somebody else was faster."""
+        try:
+            self._store.send(routes.UNDELETE, name)
+        except ClientError as error:
+            if error.code not in ("conflict", "not_found"):
+                raise
+            log.info("%s is not undeleted: %s", name, error.message)
+
+    def _warn_of_write(self, resource: Document, messages: Mapping[str, str]) -> None:
+        for reason in sorted(messages.keys() - _write_events.expected(resource)):
+            self._warn(resource["metadata"], reason, messages[reason])
+
+    def _set_finalizers(self, resource: Document, finalizers: list[str]) -> None:
+        """Set the finalizers, unless the resource has changed since it was read."""
+        metadata = {"finalizers": finalizers, "resourceVersion": resource["metadata"]["resourceVersion"]}
+        self._api.patch(path_of(reconcile.name_of(resource)), {"metadata": metadata})
+
+    def _write_status(self, resource: Document, status: dict[str, Any]) -> bool:
+        """Write the status, and keep it in `resource`. Return False if that is gone: its successor must not get it.
+
+        The API server ignores a UID in a patch of the status, so the precondition is the resourceVersion.
+        """
+        if status == resource.get("status"):
+            return True
+        path, metadata = path_of(reconcile.name_of(resource)), resource["metadata"]
+        for _ in range(MAX_STEPS):
+            patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
+            if written := self._api.patch(kube_paths.below(path, "status"), patch):
+                resource["status"], metadata["resourceVersion"] = (
+                    written["status"],
+                    written["metadata"]["resourceVersion"],
+                )
+                return True
+            if (current := self._api.get(path)) is None or current["metadata"]["uid"] != metadata["uid"]:
+                break
+            metadata = current["metadata"]
+        return False
+
+    def _read_secret(self, resource: Document) -> tuple[Secret | None, tuple[Version, ...]]:
+        """Return the secret, with its history if the outcome of a canary depends on that."""
+        name = reconcile.name_of(resource)
+        with Tolerating("not_found"):
+            secret = self._store.get(routes.GET_SECRET, name)
+            # Below that level, a version without a mark has not necessarily passed its canary.
+            if (
+                not reconcile.needs_marks(resource, secret.version)
+                or self._store.get(routes.STATUS).level < Level.MARKS
+            ):
+                return secret, ()
+            return secret, self._store.get(routes.HISTORY, name).versions
+        return None, ()
+
+    def _report_store_error(self, resource: Document, error: ClientError) -> float:
+        """Report an error from the store, and return the seconds until the next attempt.
+
+        If the store is only temporarily unavailable, the status is kept. It is also kept if the store refuses the
+        controller's token, as after a new signing key or a step of the clock. Any other error is recorded in it.
+        """
+        if error.is_token_refused:
+            log.warning("the store does not accept safe-control's token: %s", error.message)
+            return BLOCKED_RETRY_SECONDS
+        is_lasting = error.code == VOLUME_FULL or error.subcode == LEVEL_TOO_LOW
+        if error.exit_code == UNAVAILABLE and not is_lasting:
+            log.warning("the store is unavailable: %s", error.message)
+            return POLL_SECONDS
+        text = f"{error.message}. {error.hint}" if error.hint else error.message
+        reason = reconcile.camel_case(error.code) or "Refused"
+        status = reconcile.failed_status(resource, reason, text, self._now())
+        if is_lasting:  # the write is only delayed, so it stays announced
+            status |= pick(resource.get("status"), _ANNOUNCEMENTS)
+        self._write_status(resource, status)
+        if reconcile.is_being_deleted(resource):
+            metadata = resource["metadata"]  # the finalizer also blocks the deletion of its namespace
+            text = (
+                f"the store refused to delete its secret, so the resource is kept: {text}; "
+                f"{RETAIN_HINT.format_map(metadata)}"
+            )
+            self._warn(metadata, "DeletionRefused", text)
+        return BLOCKED_RETRY_SECONDS if is_lasting else RESYNC_SECONDS
+
+    def _warn(self, metadata: Document, reason: str, text: str) -> None:
+        """Log a warning and record it as an Event on the resource. Repetitions of a reason update one Event."""
+        namespace, name = metadata["namespace"], metadata["name"]
+        trouble = Trouble(namespace, name, metadata.get("uid") or "", reason, text)
+        log.warning("%s/%s: %s", namespace, name, text)
+        try:
+            write_event(self._api, event_schedule.event(trouble, self._now(), API_VERSION, KIND))
+        except ForbiddenError as error:  # a terminating namespace accepts no Events, but the condition is set
+            log.warning("%s/%s: cannot record an Event: %s", namespace, name, error)
+
+    def _report_canary(self, resource: Document, stored: Secret | None, marks: Marks) -> float:
+        """Report the progress of the canary, which the store's nodes drive. Return the seconds until the next check."""
+        status = reconcile.trial_status(resource, stored, self._now(), marks)
+        if stored is not None and not stored.deleted and stored.version > 1:
+            status = self._with_gaps(resource, status)
+        self._report_progress(resource, status, stored)
+        if stored is not None and stored.untried and stored.version == status["version"]:
+            name, uid = reconcile.name_of(resource), resource["metadata"].get("uid") or ""
+            log.warning("%s: %s", name, describe_untried(stored.version))
+            try:
+                write_event(self._api, untried_event(name, stored.version, uid, self._now()))
+            except ForbiddenError as error:  # the condition reports it too
+                log.warning("%s: cannot record an Event: %s", name, error)
+        is_undone = reconcile.ready_condition(status)["reason"] == reconcile.UNDONE
+        # An undone canary is final, unless the applier has yet to confirm a version.
+        return RESYNC_SECONDS if is_undone and not (stored and stored.applying) else POLL_SECONDS
+
+    def _with_gaps(self, resource: Document, status: dict[str, Any]) -> dict[str, Any]:
+        """Add to the Ready condition how a wrong value could pass. The store is asked once for each step."""
+        ready, *others = status["conditions"]
+        if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
+            return status
+        message = reconcile.ready_condition(resource["status"]).get("message", "")
+        if message.partition(_sentences.WARNING)[0] != ready["message"]:
+            message = _sentences.WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
+        message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
+        return status | {"conditions": [ready | {"message": message}, *others]}
+
+    def _report_delivery(self, resource: Document, stored: Secret | None) -> float:
+        """Report how many pods have the newest version, and return the seconds until the next check."""
+        rollout = self._store.rollout(reconcile.name_of(resource))
+        # If a store node did not respond or a sidecar is disconnected, ask Kubernetes which pods exist.
+        if rollout.has_gaps:
+            grants = stored.grants if stored is not None and stored.version <= rollout.version else None
+            rollout = census.apply_census(rollout, self._pods.census(rollout.pods, rollout.name, grants))
+        status = reconcile.delivered_status(resource, rollout.with_newest, len(rollout.counted))
+        self._report_progress(resource, status or resource["status"], stored)
+        if not rollout.complete or (stored and stored.applying):
+            return POLL_SECONDS
+        return min(RESYNC_SECONDS, POLL_SECONDS + reconcile.seconds_until_rotation(stored, time.time() * 1000))
+
+    def _report_progress(self, resource: Document, status: dict[str, Any], stored: Secret | None) -> None:
+        """Write `status` with the state of the rotation and the applier, and an Event if the applier is late."""
+        status = reconcile.with_rotation(resource, status, stored)
+        status = applier_condition.updated(resource, status, stored, self._now())
+        # The Event goes first: once the status is written, nothing shows that it is missing.
+        if message := applier_condition.warning(resource["status"], status):
+            self._warn(resource["metadata"], applier_condition.TYPE, message)
+        self._write_status(resource, status)
+
+
+# Released names, which raftsafe itself no longer uses.
+WARNING: Final = _sentences.WARNING
+MARKS_LEVEL: Final = Level.MARKS

@@ -1,0 +1,47 @@
+"""Asks the store about canaries, rotations, appliers, expiries and quotas."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from node.model.answers import Canary
+from statefulset.client import appliers, canaries, expiries, login_risks, quotas, rotations
+from statefulset.client.errors import ClientError
+from statefulset.client.http import Client
+from statefulset.doctor.facts import Unknown
+from statefulset.doctor.finding import MAX_NAMED
+from statefulset.rollouts import evidence, rollouts
+
+_Result = TypeVar("_Result")
+
+
+def read(client: Client, namespace: str) -> dict[str, Any]:
+    """Return these fields of `Facts`. A user who may not ask about all namespaces gets those of `namespace`, if any."""
+
+    def listed(query: Callable[[str], _Result], where: str = "") -> _Result | Unknown:
+        try:
+            return query(where)
+        except ClientError as error:
+            return listed(query, namespace) if error.code == "forbidden" and where != namespace else Unknown.of(error)
+
+    facts: dict[str, Any] = {
+        "canaries": listed(lambda where: canaries.list_canaries(client, where)),
+        "generated": listed(lambda where: rotations.list_secrets(client, where)),
+        "with_applier": listed(lambda where: appliers.list_with_waits(client, MAX_NAMED, where)),
+        "expiring": listed(lambda where: expiries.list_secrets(client, where)),
+        "quotas": listed(lambda where: quotas.list_quotas(client, where, "local")),
+    }
+    facts["canary_gaps"] = listed(lambda _: _canary_gaps(client, facts["canaries"]), namespace)
+    if facts["with_applier"]:
+        facts["login_risks"] = listed(lambda where: login_risks.list_risks(client, where))
+    return facts
+
+
+def _canary_gaps(client: Client, listed: dict[str, Canary] | Unknown) -> dict[str, list[str]]:
+    """Find out how a wrong value could pass each of the first few canaries in progress. Raises ClientError."""
+    running = [] if isinstance(listed, Unknown) else [name for name in listed if listed[name].state == "running"]
+    return {
+        name: evidence.describe_gaps(rollouts.ask(client, name), evidence.ask_consumers(client, name))
+        for name in running[: evidence.MAX_NAMES_SHOWN]
+    }

@@ -1,0 +1,52 @@
+"""Names the workloads that a canary restarts without trying the value in one of their pods first. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from node.model.answers import HIDDEN
+from node.model.answers_consumers import Consumer, Consumers
+from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
+from statefulset.rollouts.evidence import grouped
+
+_EXPLANATIONS: Final[dict[str, str]] = {
+    NoFirstPod.SINGLE_REPLICA: "it has one replica; run two or more",
+    NoFirstPod.TOO_FEW_READY: "fewer than two of its pods are Ready; wait for `kubectl rollout status`",
+    NoFirstPod.BUDGET: "no pod may be evicted; check that one PodDisruptionBudget covers it, and allows a disruption",
+    NoFirstPod.PERMISSION: "safe-control may not evict pods; apply the manifests of this release",
+    NoFirstPod.LEVEL: "that needs storage level 13; `safe status` shows when the level rises",
+    NoFirstPod.TOO_MANY_WORKLOADS: "more than 128 workloads use the secret; split it",
+    NoFirstPod.UNREADABLE: "the store cannot read it or its disruption budgets; `safe doctor` may show why",
+}
+
+
+def _restarted(consumers: Consumers) -> Iterator[Consumer]:
+    """Yield the pods that a canary replaces."""
+    for pod in consumers.consumers:
+        asks = pod.notify_kind == "restart" and pod.kind in RESTARTABLE_KINDS and not pod.init
+        if asks and pod.may_restart and not (pod.not_replaced or pod.leaving):
+            yield pod
+
+
+def _name(pod: Consumer) -> str:
+    return f"{pod.kind} {pod.namespace}/{pod.workload}"
+
+
+def with_first_pod(consumers: Consumers) -> set[str]:
+    """Return the workloads in which one pod goes first, as in "Deployment shop/web"."""
+    return {_name(pod) for pod in _restarted(consumers) if not pod.no_first_pod}
+
+
+def describe(consumers: Consumers, namespace: str = "") -> list[str]:
+    """Return one sentence for each reason, with its workloads. With `namespace`, those of others are not named."""
+    sentences = []
+    for pod in _restarted(consumers):
+        if pod.no_first_pod:
+            is_foreign = pod.namespace == HIDDEN or namespace not in ("", pod.namespace)
+            why = _EXPLANATIONS.get(pod.no_first_pod, pod.no_first_pod)
+            if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
+                why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
+            subject = "a workload in another namespace" if is_foreign else _name(pod)
+            sentences.append((subject, f"cannot try the value in one pod first, so a change restarts all pods: {why}"))
+    return grouped(sentences)

@@ -1,0 +1,229 @@
+"""What `safe rollout status --wait` prints for the polls of a canary. The clock is simulated."""
+
+from __future__ import annotations
+
+import dataclasses
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+from msgspec.structs import replace
+
+from node.model.answers import Applying, Canary, CanaryWorkload, Standing
+from node.model.answers_consumers import Consumers
+from statefulset.cli import options
+from statefulset.cli.commands import rollout
+from statefulset.client.merge import Rollout
+from statefulset.rollouts import evidence, gather_crashes, rollouts
+
+from .....fakes.answers import made
+
+NAME, WEB = "shop/db", "shop/Deployment/web"
+
+
+def pod(name, version=1, **fields):
+    return made(
+        Standing, namespace="shop", pod=name, node="safe-0", connected=True, counts=True, version=version, **fields
+    )
+
+
+def old(name):
+    return pod(name, pinned=True, in_use=1, tries_at_startup=True)
+
+
+def new(name, on_trial=True):
+    return pod(name, 2, pinned=True, in_use=2, tries_at_startup=True, started_on_trial=on_trial, in_canary=on_trial)
+
+
+def running(pods, reason="", seconds=0, *, passed=False, **canary):
+    waiting = [made(CanaryWorkload, workload=WEB, reason=reason, seconds=seconds)] if reason else []
+    canary = made(Canary, **{"version": 2, "before": 1, "wave": 1, "waves": 3, "state": "running", **canary})
+    return Rollout(NAME, 2, pods, [], canary=canary, waiting=waiting, has_passed_a_stage=passed)
+
+
+def wave(number, members, reason="", seconds=0, verifies=True):
+    pods = [
+        pod(f"web-{index}", 1 + (index < members), in_canary=index < members, well=True, verifies=verifies)
+        for index in range(3)
+    ]
+    return running(pods, reason, seconds, passed=number > 1 and verifies, wave=number, pod="shop/web-0")
+
+
+def first_pod(pods, reason, seconds=0, evict=""):
+    return running(pods, reason, seconds, first_pods=[{"workload": WEB, "evict": evict}])
+
+
+def restart(pods, reason, seconds=0):
+    return running(pods, reason, seconds, passed=True, restarting="shop/web", restart_stage="all")
+
+
+KEPT = [old("web-b"), old("web-c")]
+FIRST_POD = [
+    running([old("web-a"), *KEPT]),
+    first_pod([old("web-a"), *KEPT], "not_evicted", evict="web-a"),
+    first_pod(KEPT, "pending", evict="web-a"),
+    first_pod([*KEPT, new("web-d")], "pending"),
+    first_pod([*KEPT, new("web-d")], "starting"),
+]
+WAVES = [wave(1, 1), wave(2, 2), wave(3, 3)]
+EVERYWHERE = Rollout(NAME, 2, [pod(f"web-{index}", 2) for index in range(3)], [])
+
+
+@pytest.fixture
+def wait(monkeypatch):
+    """Return a function that runs the command over some polls, and returns its exit code and its lines."""
+
+    def run(polls, *arguments):
+        slept, polls = [], list(polls)
+        monkeypatch.setattr(options, "client", lambda timeout: _NoClient())
+        monkeypatch.setattr(rollouts, "ask", lambda client, name: polls.pop(0) if len(polls) > 1 else polls[0])
+        monkeypatch.setattr(rollouts, "account", lambda client, polled: polled)
+        monkeypatch.setattr(evidence, "ask_consumers", lambda client, name: Consumers(error="not listed"))
+        monkeypatch.setattr(gather_crashes, "of_rollout", lambda client, polled: [])
+        clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=lambda: sum(slept))
+        monkeypatch.setattr(rollout, "time", clock)
+        done = CliRunner().invoke(rollout.status, [NAME, *(arguments or ["--wait"])], catch_exceptions=False)
+        return done.exit_code, done.output.splitlines()
+
+    return run
+
+
+class _NoClient:
+    connection = SimpleNamespace(tunnel=None)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        pass
+
+
+def test_restarted_pods_get_one_line_for_each_stage(wait):
+    final = [new(f"web-{letter}") for letter in "efg"]
+    polls = [
+        *FIRST_POD,
+        *(first_pod([*KEPT, new("web-d")], "observed", seconds) for seconds in range(89, 0, -1)),
+        running([*KEPT, new("web-d")], passed=True),
+        restart([*KEPT, new("web-d")], "not_restarted"),
+        restart([*KEPT, new("web-d"), final[0]], "pending"),
+        restart([*KEPT, final[0]], "observed", 90),
+        restart([*KEPT, *final[:2]], "starting", 85),
+        *(restart(final, "observed", seconds) for seconds in range(88, 0, -1)),
+        dataclasses.replace(EVERYWHERE, passed_version=2),
+    ]
+    assert wait(polls) == (
+        0,
+        [
+            "following the canary of shop/db version 2",
+            "waiting for a pod that can go first, which usually takes up to 20 s",
+            "first pod: replacing shop/web-a with a pod that tries it",
+            "first pod: shop/web-d is starting",
+            "first pod: shop/web-d is Ready, and must stay healthy for about 90 s",
+            "first pod: shop/web-d has passed",
+            "all pods: restarting Deployment shop/web",
+            "all pods: the new pods of Deployment shop/web must stay healthy for about 90 s",
+            "shop/db version 2: 3 of 3 pods have it",
+            "passed: the pods stayed healthy with version 2, which is all that a canary can see",
+        ],
+    )
+
+
+def test_reloading_pods_get_one_line_for_each_wave(wait):
+    polls = [wave(1, 1), wave(1, 1, "observed", 33), *WAVES, dataclasses.replace(EVERYWHERE, passed_version=2)]
+    assert wait(polls)[1][1:-2] == [
+        "wave 1 of 3: shop/web-0 gets it, and must stay healthy for at least 5 s",
+        "wave 1 of 3: watching for failed probes and crashes for about 35 s",
+        "wave 1 of 3: shop/web-0 has passed",
+        "wave 2 of 3: shop/web-1 gets it, and must stay healthy for at least 5 s",
+        "wave 2 of 3: shop/web-1 has passed",
+        "wave 3 of 3: shop/web-2 gets it, and must stay healthy for at least 5 s",
+    ]
+
+
+def test_pod_that_still_runs_with_an_undone_version_does_not_count(wait):
+    canary = made(Canary, version=2, before=1, state="undone", why="shop/web-d: it crashed")
+    pods = [
+        pod(f"web-{letter}", 3, pinned=True, in_use=in_use) for letter, in_use in zip("bcd", (3, 3, 2), strict=True)
+    ]
+    code, lines = wait([*FIRST_POD, Rollout(NAME, 3, pods, [], canary=canary)])
+    assert code == 1 and "shop/db version 3: 2 of 3 pods have it; 1 still runs with the undone version" in lines
+    assert lines[-1] == "undone: the previous value is back, as version 3. Do not revoke it at its provider."
+
+
+@pytest.mark.parametrize(
+    ("polls", "outcome"),
+    [
+        ([*WAVES[:1], EVERYWHERE], "ended: the canary of version 2 is not known to have passed, as after `safe rollout"),
+        ([*WAVES[:1], Rollout(NAME, 3, [], [], passed_version=1)], "ended: version 2 was replaced by version 3"),
+        ([wave(1, 1, verifies=False), wave(2, 2, verifies=False), dataclasses.replace(EVERYWHERE, untried=True)], "untried: "),
+        ([*FIRST_POD, running(KEPT, "updating", restarting="shop/web"), *FIRST_POD[:1]], "not finished: "),
+    ],
+    ids=["promoted", "replaced", "only the file", "first pod is gone"],
+)  # fmt: skip
+def test_nothing_is_said_to_pass_without_proof(wait, polls, outcome):
+    *lines, last = wait(polls, "--wait", "--timeout", "10")[1]
+    assert last.startswith(outcome) and not [line for line in lines if "passed" in line]
+
+
+def of_version(version, poll, **canary):
+    return dataclasses.replace(poll, version=version, canary=replace(poll.canary, version=version, **canary))
+
+
+@pytest.mark.parametrize("end", [{"passed_version": 4}, {"untried": True}, {}])
+@pytest.mark.parametrize("is_held", [False, True])
+def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, is_held):
+    own = dataclasses.replace(WAVES[0], applying=made(Applying, released=1) if is_held else None)
+    code, lines = wait([own, of_version(4, WAVES[0]), Rollout(NAME, 4, [], [], **end)])
+    assert (code, lines[-1]) == (0, "ended: version 2 was replaced by version 4")
+
+
+def test_steps_of_a_rotation_are_one_change(wait):
+    polls = [WAVES[0], of_version(3, WAVES[0], is_rotation=True), Rollout(NAME, 3, [], [], passed_version=3)]
+    assert wait(polls)[1][-1].startswith("passed: the pods stayed healthy with version 3")
+
+
+def test_skipped_workload_is_named_at_once(wait):
+    legacy = "shop/Deployment/legacy"
+    skipped = [made(CanaryWorkload, workload=legacy, reason="unhealthy")]
+    after = {"restarting": ["shop/legacy-a"], "restarting_workloads": [legacy], "passed_version": 2}
+    polls = [FIRST_POD[1], dataclasses.replace(EVERYWHERE, **after)]
+    code, lines = wait([dataclasses.replace(poll, skipped=skipped) for poll in polls])
+    assert code == 3 and lines[2] == "skipped for now: Deployment shop/legacy was already unhealthy"
+    assert lines[3].endswith("waiting for the restart of 1 pod of Deployment shop/legacy, which was already unhealthy")
+
+
+def test_pods_that_hold_a_statefulset_up_get_their_command_at_once(wait):
+    waiting = made(CanaryWorkload, workload="shop/StatefulSet/web", reason="stalled", blocking_pods=["web-0", "web-1"])
+    code, lines = wait([dataclasses.replace(running(KEPT, restarting="shop/web"), waiting=[waiting])])
+    assert code == 3 and lines[1].endswith(": kubectl -n shop delete pod web-0 web-1")
+    assert lines[-2] == lines[1] and lines[-1].startswith("not finished: ")
+
+
+def test_workload_without_new_pods_is_not_said_to_replace_any(wait):
+    summary = wait([running(KEPT, "updating", restarting="shop/web")], "--timeout", "1")[1][0]
+    assert summary.endswith("waiting: Deployment shop/web has yet to create its new pods")
+
+
+def test_earlier_first_pod_is_not_taken_for_the_one_that_starts(wait):
+    admitted = running([*KEPT, new("web-d")], "pending", first_pods=[{"workload": WEB}], since_ms=1)
+    assert "is starting" not in "".join(wait([admitted], "--wait", "--timeout", "5")[1])
+
+
+@pytest.mark.parametrize(
+    "poll",
+    [running(KEPT, passed=True), running(KEPT, pod="shop/web-a"), running(KEPT, not_before_ms=2**42), FIRST_POD[1]],
+    ids=["one has passed", "one was chosen", "starts later", "one is replaced"],
+)
+def test_first_pod_is_awaited_only_while_it_is_being_chosen(wait, poll):
+    assert "can go first" not in "".join(wait([poll], "--wait", "--timeout", "5")[1])
+
+
+def test_only_a_long_wait_for_a_pod_is_explained(wait):
+    assert "NotReady" not in "".join(wait(FIRST_POD[2:3], "--timeout", "1")[1])
+    lines = wait(FIRST_POD[2:3], "--wait", "--timeout", "100")[1]
+    assert "waiting: Deployment shop/web has a pod that has yet to start or stop" in lines[2]
+    assert "are Pending, terminating or on a NotReady Kubernetes node" in lines[-2]
+
+
+def test_json_has_no_outcome(wait):
+    assert wait([dataclasses.replace(EVERYWHERE, passed_version=2)], "--wait", "--json")[1][-1] == "}"
