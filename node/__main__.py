@@ -32,7 +32,9 @@ if TYPE_CHECKING:
 
 PR_SET_DUMPABLE = 4
 M_ARENA_MAX = -8
-MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
+MCL_CURRENT = 1
+MCL_FUTURE = 2
+MCL_ONFAULT = 4
 AUDIT_FLUSH_TIMEOUT_SECONDS = 2.0
 """How long the process waits at exit for the last audit lines to be written."""
 MIN_OPEN_FILES = 11_000

@@ -81,7 +81,8 @@ class App:
 
     def __init__(self, settings: Settings, host_clock: Clock) -> None:
         # `_member_count` is the number of peers in the settings, and later the number of voters.
-        self.settings, self._member_count = settings, len(settings.peers)
+        self.settings = settings
+        self._member_count = len(settings.peers)
         self.clock = clock = ClusterClock(host_clock, alone=lambda: self._member_count < 2)
         self._audit = NodeAudit(settings.name, clock)
         self._change_audit: ChangeAudit | None = None
@@ -92,7 +93,8 @@ class App:
         self.store = Store()
         self.keyring = Keyring(self.keys.root, settings.cluster, self._key_date)
         self._key_metadata = KeyMetadata(self.keyring)
-        self._encryptor, self._decryptor = Encryptor(self.keyring), Decryptor(self.keyring)
+        self._encryptor = Encryptor(self.keyring)
+        self._decryptor = Decryptor(self.keyring)
         self.raft = RaftNode(
             settings,
             self.store,
@@ -115,7 +117,8 @@ class App:
             self.store, self._decryptor, Census(self.tokens.kube_api, settings.namespace, clock, keeps_lists=False)
         )
         services = self._create_admin_services()
-        self.admin, self._expiries = AdminServer(services), services.expiries
+        self.admin = AdminServer(services)
+        self._expiries = services.expiries
         self._duties = LeaderDuties(
             self.raft, self.store, committer, self.keyring.new_key, clock, settings.name, settings.quota
         )
@@ -142,7 +145,8 @@ class App:
         self._restored: asyncio.Future[None] | None = None
         """The task that reconnects all sidecars after the store's ID has changed. It is only kept referenced here."""
         # The store's level, and the log index at which it last erased a data key, as `_on_applied` last saw them.
-        self._level, self._key_erased = Level.FIRST, 0
+        self._level = Level.FIRST
+        self._key_erased = 0
         self._renewed_ms = clock.wall_ms()
         """When this node's certificates were last issued."""
         self._tasks: list[asyncio.Task[None]] = []
@@ -153,7 +157,10 @@ class App:
 
     def _create_key_management(self) -> tuple[KeyRotator, KmsSwitch | None, IdentityKeeper | None]:
         """Create the key rotator. If the identity is in a Kubernetes Secret, also create the KMS switch and keeper."""
-        settings, keys, monitor, secret_keeper = self.settings, self.keys, None, None
+        settings = self.settings
+        keys = self.keys
+        monitor = None
+        secret_keeper = None
         if settings.kms_socket is not None:
             from node.keys.kms_grpc import GrpcPlugin
 
@@ -338,7 +345,8 @@ class App:
             self.store.recover(self.keyring.keys_after_recovery(), self.clock.wall_ms())
 
         assert self._change_audit is not None
-        before, uncommitted = self.raft.status(), self.raft.unapplied_commands()
+        before = self.raft.status()
+        uncommitted = self.raft.unapplied_commands()
         try:
             await self.raft.form_new_store(rename)
             self._change_audit.recovered(uncommitted, range(before.applied + 1, before.last_index + 1))

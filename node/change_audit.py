@@ -29,11 +29,15 @@ class ChangeAudit:
     """
 
     def __init__(self, raft: RaftNode, store: Store, audit: NodeAudit) -> None:
-        self._raft, self._store, self._audit = raft, store, audit
+        self._raft = raft
+        self._store = store
+        self._audit = audit
         self._replayed = raft.status().commit_index
         """The commit index at startup. Changes up to it are replayed from the disk, and not audited again."""
         # The state after the previous batch, to which the next one is compared.
-        self._level, self._keys, self._members = store.level, store.keys, raft.members
+        self._level = store.level
+        self._keys = store.keys
+        self._members = raft.members
         self._erased = raft.erased
         """The log index in the last "volume.erased" line, or at startup."""
         self._last_index = self._replayed  # of the previous batch
@@ -41,7 +45,9 @@ class ChangeAudit:
 
     def applied(self, index: int) -> None:
         """Audit inherited commands, and changes of members, level and keys. Call it after each batch of log entries."""
-        level, keys, members = self._store.level, self._store.keys, self._raft.members
+        level = self._store.level
+        keys = self._store.keys
+        members = self._raft.members
         leading = self._raft.leading
         if leading:
             for position, command in self._raft.inherited(self._last_index + 1, index):
@@ -56,8 +62,11 @@ class ChangeAudit:
             if keys != self._keys:
                 for generation, wrapped in keys.items():
                     self._audit_key(generation, self._keys.get(generation), wrapped, index)
-        self._level, self._keys, self._members = level, keys, members
-        self._last_index, self._was_leading = max(self._last_index, index), leading
+        self._level = level
+        self._keys = keys
+        self._members = members
+        self._last_index = max(self._last_index, index)
+        self._was_leading = leading
 
     async def keep_serving(self, machine: str | None) -> None:
         """Log this node's Kubernetes node and the members regularly, so that a reader knows which logs it needs."""

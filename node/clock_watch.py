@@ -34,13 +34,16 @@ class ClockWatch:
     """Watches the host's clock, and calls `on_corrected` whenever the node's correction to it changes."""
 
     def __init__(self, clock: ClusterClock, api: KubeApi, on_corrected: Callable[[], None]) -> None:
-        self._clock, self._api, self._on_corrected = clock, api, on_corrected
+        self._clock = clock
+        self._api = api
+        self._on_corrected = on_corrected
         self._next_read_at = -math.inf
         """When the API server's time is read next, in monotonic seconds."""
         self._disputed: frozenset[str] = frozenset()
         """The disputed clocks at the last reading. Any change causes a new reading at once."""
         # The correction that was last reported, and whether the clock had a problem at the last check.
-        self._correction_ms, self._troubled = 0, False
+        self._correction_ms = 0
+        self._troubled = False
 
     async def run(self) -> None:
         while True:
@@ -57,7 +60,8 @@ class ClockWatch:
             self._next_read_at = clock.now() + (
                 READ_INTERVAL_SECONDS if answered and not self._disputed else RETRY_INTERVAL_SECONDS
             )
-        correction, trouble = clock.correction_ms, clock.trouble
+        correction = clock.correction_ms
+        trouble = clock.trouble
         correction_changed = abs(correction - self._correction_ms) > AGREE_MS
         if trouble and (correction_changed or not self._troubled):
             log.error("%s; %s", trouble, REMEDY)

@@ -40,12 +40,14 @@ def overruled(own: float, peers: Collection[float], api: float | None, *, alone:
     own_votes = 1 + sum(abs(peer - own) <= limit for peer in peers)
     disagreeing = sorted(peer for peer in peers if abs(peer - own) > limit)
     # If no peer agrees with this host, the API server's time is used unless a group of clocks has more votes.
-    best_time, best_votes = api if own_votes == 1 else None, own_votes
+    best_time = api if own_votes == 1 else None
+    best_votes = own_votes
     for centre in disagreeing:
         group = [peer for peer in disagreeing if abs(peer - centre) <= AGREE_MS]
         group_votes = len(group) + (api is not None and abs(api - centre) <= AGREE_MS)
         if group_votes > best_votes:
-            best_time, best_votes = statistics.median(group), group_votes
+            best_time = statistics.median(group)
+            best_votes = group_votes
     return best_time
 
 
@@ -56,8 +58,11 @@ class ClusterClock:
     """
 
     def __init__(self, machine: Clock, alone: Callable[[], bool]) -> None:
-        self.machine, self._alone = machine, alone
-        self.now, self.uniform, self.token = machine.now, machine.uniform, machine.token
+        self.machine = machine
+        self._alone = alone
+        self.now = machine.now
+        self.uniform = machine.uniform
+        self.token = machine.token
         self._own = self._offset(machine.wall_ms())
         """The offset of the host's clock at the last vote."""
         self._peers: dict[str, tuple[float, float]] = {}
@@ -121,7 +126,8 @@ class ClusterClock:
 
     def _vote(self) -> None:
         """Drop outdated peer reports, and vote on which offset to use. Small changes are ignored as noise."""
-        self._own, since = self._offset(self.machine.wall_ms()), self.now() - PEER_TIME_TTL_SECONDS
+        self._own = self._offset(self.machine.wall_ms())
+        since = self.now() - PEER_TIME_TTL_SECONDS
         # Each report is (offset, when it was reported).
         self._peers = {name: report for name, report in self._peers.items() if report[1] > since}
         peers = [offset for offset, _ in self._peers.values()]

@@ -42,7 +42,8 @@ class Committer:
     """Commits commands for all the tasks of one node. Call `resolve` after each batch of applied log entries."""
 
     def __init__(self, raft: RaftNode, store: Store, audit: NodeAudit) -> None:
-        self._store, self._audit = store, audit
+        self._store = store
+        self._audit = audit
         self._tracker = ProposalTracker(raft, store)
 
     async def commit(

@@ -63,8 +63,12 @@ class Editor:
         pause: bool = False,
     ) -> None:
         """With `pause`, the canary that the request begins or joins is paused."""
-        self._decryptor, self._builder = decryptor, PutBuilder(encryptor, clock)
-        self._origin, self._name, self._grants, self._pause = origin, name, grants, pause
+        self._decryptor = decryptor
+        self._builder = PutBuilder(encryptor, clock)
+        self._origin = origin
+        self._name = name
+        self._grants = grants
+        self._pause = pause
         self._now_ms = commands.time_ms(origin)
 
     def decrypt(self, version: Record | None) -> Fields:
@@ -107,7 +111,8 @@ class Editor:
 
         def build(version: Record | None, beside: Fields | None = None, *, on_trial: bool = False) -> Edited:
             """Edit a version. One `on_trial` runs beside the stored settled version, any other beside these fields."""
-            edited, beside = edit(version), beside or {}
+            edited = edit(version)
+            beside = beside or {}
             if on_trial:
                 beside = self._unreleased_settled(record, edited.change.over((version or record).attributes))
             if action is Action.ROTATE_NOW:
@@ -148,7 +153,8 @@ class Editor:
         The versions that wait cannot be released as they are. They are written again behind it, with only the logins
         that are still in use. With `refit`, so is the released version, which gets an overlap for them if it has none.
         """
-        released, settled = record.released(), record.settled()
+        released = record.released()
+        settled = record.settled()
         if refit:
             released = overlap.with_slots_of(released, record.for_applier(self._now_ms))
         first = Edited(fields, released.attributes, rotation)
@@ -174,7 +180,8 @@ class Editor:
         """Return whether `change` adds an applier while the version on trial lacks a login that other pods use."""
         if record.trying is None or record.attributes.applier or not change.applier:
             return False
-        trial, names = Edited(self.decrypt(record), change, record.rotation), record.attributes.patterns
+        trial = Edited(self.decrypt(record), change, record.rotation)
+        names = record.attributes.patterns
         needed = self._with_logins_in_use(record, trial, record, {})
         has_logins = overlap.logins_of(needed.fields, names) <= overlap.logins_of(trial.fields, names)
         return not has_logins or bool(
@@ -268,7 +275,8 @@ class Editor:
 
     def is_reinstated(self, record: Record) -> bool:
         """Return whether `rotate --now` has withdrawn the released login, and a later command has brought it back."""
-        released, settled = record.released(), record.settled()
+        released = record.released()
+        settled = record.settled()
         if record.kept is None or not record.kept.withdrawn or not overlap.is_live(released, self._now_ms):
             return False
         fields = self.decrypt(released)
@@ -282,7 +290,8 @@ class Editor:
 
     def _was_withdrawn_unrecorded(self, record: Record) -> bool:
         """Return whether a wait that began below level EVIDENCE is for a version that drops the released login."""
-        released, settled = record.released(), record.settled()
+        released = record.released()
+        settled = record.settled()
         if record.kept is not None or released.version in (0, settled.version):
             return False
         return overlap.drops_login(released, self.decrypt(released), settled.attributes, self.decrypt(settled))

@@ -26,7 +26,8 @@ class Histogram:
 
     def cumulative(self) -> list[tuple[str, int]]:
         """Return each upper bound with the number of observations up to it, as Prometheus expects."""
-        buckets, count = [], 0
+        buckets = []
+        count = 0
         for bound, number in zip((*map(str, BOUNDS_SECONDS), "+Inf"), self.counts, strict=True):
             count += number
             buckets.append((bound, count))

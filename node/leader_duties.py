@@ -52,9 +52,13 @@ class LeaderDuties:
         name: str,
         quota: Mapping[Resource, Limit],
     ) -> None:
-        self._raft, self._store, self._committer, self._new_data_key = raft, store, committer, new_data_key
+        self._raft = raft
+        self._store = store
+        self._committer = committer
+        self._new_data_key = new_data_key
         self._origin = functools.partial(commands.node_origin, clock, name)
-        self._clock, self._quota = clock, quota
+        self._clock = clock
+        self._quota = quota
         self._wait_until: float | None = None
         """When a new store stops waiting for missing members, in monotonic seconds. None until the wait starts."""
 
@@ -88,7 +92,8 @@ class LeaderDuties:
 
         The first call starts the wait.
         """
-        status, now = self._raft.status(), self._clock.now()
+        status = self._raft.status()
+        now = self._clock.now()
         if self._wait_until is None:
             self._wait_until = now + MEMBER_WAIT_SECONDS
         missing = {*status.voters, *status.learners} - {status.name, *status.connected}

@@ -33,7 +33,8 @@ class ProposalTracker:
     """Tracks unanswered proposals. Call `resolve` after each batch of applied log entries."""
 
     def __init__(self, raft: RaftNode, store: Store) -> None:
-        self._raft, self._store = raft, store
+        self._raft = raft
+        self._store = store
         self._pending: dict[bytes, _Pending] = {}  # by request ID, oldest first
 
     async def propose(self, rid: bytes, command: bytes, timeout: float, on_applied: OnApplied) -> dict[str, Any]:

@@ -15,7 +15,8 @@ class PutBuilder:
     """Builds Put commands, each encrypted under a new write ID."""
 
     def __init__(self, encryptor: Encryptor, clock: Clock) -> None:
-        self._encryptor, self._clock = encryptor, clock
+        self._encryptor = encryptor
+        self._clock = clock
 
     def sealed_put(
         self,

@@ -169,7 +169,9 @@ class Client:
         """
         if swapped or update.changes:
             self._schedule_memory_release()
-        now, report, usage = time.monotonic(), self._writer.report(), self._writer.usage(self._namespace)
+        now = time.monotonic()
+        report = self._writer.report()
+        usage = self._writer.usage(self._namespace)
         self._perform_all(
             self._session.on_written(now, wall_ms(), update, dropped, failed, hidden, unrendered, report, usage)
         )
@@ -273,7 +275,9 @@ class Client:
                 self._candidate.send(action.hello)
                 return
             # SwitchToCandidate: the candidate's stream replaces the current one.
-            old, self._stream, self._candidate = self._stream, self._candidate, None
+            old = self._stream
+            self._stream = self._candidate
+            self._candidate = None
             if old is not None:
                 old.send(m.Bye())
                 old.close()
@@ -305,7 +309,8 @@ class Client:
             and self._dialing_candidate is not asyncio.current_task()
         ):
             self._dialing_candidate.cancel()
-        candidate, self._candidate = self._candidate, None
+        candidate = self._candidate
+        self._candidate = None
         if candidate is not None:
             candidate.send(m.Bye())
             candidate.close()
@@ -318,7 +323,8 @@ class Client:
         self._close_candidate()
         if self._dialing is not None and not self._dialing.done() and self._dialing is not asyncio.current_task():
             self._dialing.cancel()
-        stream, self._stream = self._stream, None
+        stream = self._stream
+        self._stream = None
         if stream is not None:
             self._last_stream = stream
             stream.close()
@@ -331,7 +337,8 @@ class Client:
         except (TokenFileError, DialError) as error:
             self._perform_all(self._session.on_dial_failed(time.monotonic(), random_jitter(), str(error)))
             return
-        self._stream, self._dialed_namespace = stream, account_token.namespace
+        self._stream = stream
+        self._dialed_namespace = account_token.namespace
         self._schedule_memory_release()
         self._session.set_capacity(self._writer.measure_capacity(account_token.namespace))
         self._perform_all(
@@ -382,7 +389,8 @@ class Client:
         if status == self._status:
             return
         self._status = status
-        at_ms, rss = wall_ms(), memory.resident_kib()
+        at_ms = wall_ms()
+        rss = memory.resident_kib()
         content = {"pod": self._settings.pod, "instance": self._instance, **status, "rss_kib": rss, "at_ms": at_ms}
         try:
             tree.write_status(self._settings.visible_directory, content)

@@ -226,7 +226,8 @@ class FileWriter:
 
     def _unused_changes(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> frozenset[str]:
         """Return the changed secrets for which the application does not need a restart."""
-        settings, files = self._settings, self.files
+        settings = self._settings
+        files = self.files
         if not in_use.pinned_secrets(settings):
             return frozenset()
         changed_files = self._changed_files(plan)

@@ -16,7 +16,8 @@ class Receipts:
     """Combines the inventory, the last write's outcome and the application's state. It does no I/O."""
 
     def __init__(self, inventory: Inventory, writes: WriteSchedule) -> None:
-        self._inventory, self._writes = inventory, writes
+        self._inventory = inventory
+        self._writes = writes
         self.report: m.Report | None = None
         """The application's state, or None if the pod has no notify or verify rule."""
         self.hidden: Mapping[str, str] = {}
@@ -71,7 +72,8 @@ class Receipts:
         An entry with the name of a receipt's field has its meaning (docs/internals/wire.md). `former` lists the secrets
         from a replaced store, which are kept until the new store delivers them.
         """
-        inventory, application = self._inventory, self._application_state
+        inventory = self._inventory
+        application = self._application_state
         # Secrets of other namespaces are left out if they do not fit into the volume (`inventory.left_out`), or into a
         # rendered file (`omitted`).
         omitted = {name: f"{path} cannot contain it" for name, (_, path) in sorted((self.usage.omitted or {}).items())}

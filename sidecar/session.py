@@ -156,7 +156,8 @@ class Session:
         """Send HELLO after the TLS handshake. `token` expires in `token_seconds_left`, or None if that is unknown."""
         self._dials.set_current(route)
         self._enter_phase(Phase.GREETING, now)
-        self._token, self._token_read_at = token, now + seconds_until_next_read(token_seconds_left)
+        self._token = token
+        self._token_read_at = now + seconds_until_next_read(token_seconds_left)
         return self._with_timer(now, [Send(self._build_hello(token, self._inventory.start_stream_with_hello()))])
 
     def on_candidate_connected(
@@ -174,7 +175,8 @@ class Session:
 
         `message` is None if no candidate could be reached, or if it did not answer.
         """
-        candidate, self._candidate = self._candidate, None
+        candidate = self._candidate
+        self._candidate = None
         if self._phase is not Phase.LIVE:
             return self._with_timer(now, [CloseCandidate()])
         if candidate is not None and isinstance(message, m.Welcome) and self._should_switch(message):
@@ -246,7 +248,9 @@ class Session:
         - `report`: the application's state, or None without a notify or verify rule.
         - `usage`: the versions that the application uses.
         """
-        dropped, failed, hidden = dropped or {}, failed or {}, hidden or {}
+        dropped = dropped or {}
+        failed = failed or {}
+        hidden = hidden or {}
         logs = self._log_new_file_problems(update, dropped, failed, hidden)
         self._has_tried_write = True
         self._receipts.record_write(hidden, unrendered, usage or in_use.Usage(), partial=update.partial)
@@ -309,7 +313,9 @@ class Session:
     # -- the stream ------------------------------------------------------------------------------------------------
 
     def _enter_phase(self, phase: Phase, now: float) -> None:
-        self._phase, self._phase_started_at, self._dial_at = phase, now, None
+        self._phase = phase
+        self._phase_started_at = now
+        self._dial_at = None
 
     def _dial(self, now: float, jitter: float) -> Action:
         self._enter_phase(Phase.DIALING, now)
@@ -454,7 +460,8 @@ class Session:
         if self._staleness.stale:
             self._dials.avoid(now)
         self._dials.set_current(route)
-        self._token, self._token_read_at = hello.token, token_read_at
+        self._token = hello.token
+        self._token_read_at = token_read_at
         self._inventory.end_stream()
         self._inventory.start_stream(hello.have)
         return [

@@ -16,7 +16,9 @@ from node import unhandled
 from statefulset import VERSION
 
 PR_SET_DUMPABLE = 4
-MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
+MCL_CURRENT = 1
+MCL_FUTURE = 2
+MCL_ONFAULT = 4
 ACTIONS = {"identity": "statefulset.identity.start", "run": "statefulset.controller.run"}
 
 
@@ -51,7 +53,8 @@ class OnceAMinute(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno != logging.WARNING:
             return True
-        now, text = time.monotonic(), record.getMessage()
+        now = time.monotonic()
+        text = record.getMessage()
         self._muted_until = {message: until for message, until in self._muted_until.items() if until > now}
         if text in self._muted_until:
             return False

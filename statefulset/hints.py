@@ -30,7 +30,8 @@ class _Selection:
 
 def select(options: Mapping[str, Sequence[str]] | None = None, kube_context: str = "") -> None:
     """Set the options to add to each command of `safe`, and the context to add to kubectl and helm."""
-    _Selection.options, _Selection.kube_context = options or {}, kube_context
+    _Selection.options = options or {}
+    _Selection.kube_context = kube_context
 
 
 def for_selected_store(text: str) -> str:

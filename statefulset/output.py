@@ -33,7 +33,8 @@ def wrapped(text: str, first: str = "", rest: str = "  ") -> str:
     """Wrap a paragraph to the terminal's width, with the prefix `first` on its first line and `rest` on the others. A
     suggested command is never split, so that it can be copied.
     """
-    lines, max_width = [first], width()
+    lines = [first]
+    max_width = width()
     for index, word in enumerate(re.findall(_UNBROKEN, hints.for_selected_store(text).replace("\n", " "))):
         if index and len(lines[-1]) + 1 + len(word) > max_width:
             lines.append(rest + word)

@@ -83,7 +83,8 @@ def setting(source: Source, limit: int, what: str) -> bytes:
 
 def drain(file: IO[bytes], limit: int, what: str, seconds: float | None = None) -> bytes:
     """Read the rest of an open file. Raise ReadError, or TimeoutError if an unbuffered pipe is silent for `seconds`."""
-    buffer, remaining_pieces = io.BytesIO(), pieces(file, limit, what)
+    buffer = io.BytesIO()
+    remaining_pieces = pieces(file, limit, what)
     while True:
         if seconds is not None and not select.select([file], [], [], seconds)[0]:
             raise TimeoutError

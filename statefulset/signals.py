@@ -69,7 +69,9 @@ def _resend() -> None:
     """Wait until the main thread has left the hook of resending(), and send it the discarded signal."""
     while not (number := _State.discarded):
         time.sleep(0.01)
-    _State.discarded, _State.raised, _State.interrupted_by = 0, False, 0
+    _State.discarded = 0
+    _State.raised = False
+    _State.interrupted_by = 0
     signal.pthread_kill(threading.main_thread().ident or 0, number)
 
 
@@ -93,7 +95,10 @@ def installed() -> Iterator[None]:
     Use it only in the main thread, and do not nest it. Afterwards the previous handlers are restored, or the signals
     are ignored if leave() was called.
     """
-    _State.depth, _State.pending, _State.raised, _State.leaving = 0, 0, False, False
+    _State.depth = 0
+    _State.pending = 0
+    _State.raised = False
+    _State.leaving = False
     previous_handlers = {number: signal.signal(number, _handle) for number in STOPPING}
     try:
         yield
@@ -137,7 +142,8 @@ def exit_code(code: int) -> int:
 
     PID 1 of a container survives the signal, and gets the code that a shell would report.
     """
-    number, _State.interrupted_by = _State.interrupted_by, 0
+    number = _State.interrupted_by
+    _State.interrupted_by = 0
     if number in (0, signal.SIGINT):
         return code
     signal.raise_signal(number)

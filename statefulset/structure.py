@@ -86,29 +86,34 @@ def yaml_events(text: str, nodes: int) -> Iterator[Any]:
     anchors: dict[str, int] = {}
     # For each open collection: its anchor, `weight` before it, and `entries_left` of its parent.
     parents: list[tuple[str | None, int, int]] = []
-    count, weight, entries_left = 0, 0, MAX_ENTRIES
+    count = 0
+    weight = 0
+    entries_left = MAX_ENTRIES
     events: Iterator[Any] = yaml.parse(text, Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader))
     for event in events:
-        kind, weight_before = type(event), weight
+        kind = type(event)
+        weight_before = weight
         if kind is yaml.ScalarEvent:
-            count, weight, entries_left = count + 1, weight + 1 + len(event.value) // _CHARS_PER_NODE, entries_left - 1
+            count += 1
+            weight += 1 + len(event.value) // _CHARS_PER_NODE
+            entries_left -= 1
             if event.anchor:
                 anchors[event.anchor] = weight - weight_before
         elif kind is yaml.MappingStartEvent or kind is yaml.SequenceStartEvent:
             parents.append((event.anchor, weight_before, entries_left - 1))
-            count, weight, entries_left = (
-                count + 1,
-                weight + 1,
-                # An entry of a mapping is two nodes: its key and its value.
-                MAX_ENTRIES * (2 if kind is yaml.MappingStartEvent else 1),
-            )
+            count += 1
+            weight += 1
+            # An entry of a mapping is two nodes: its key and its value.
+            entries_left = MAX_ENTRIES * (2 if kind is yaml.MappingStartEvent else 1)
         elif kind is yaml.MappingEndEvent or kind is yaml.SequenceEndEvent:
             anchor, weight_before, entries_left = parents.pop()
             if anchor:
                 anchors[anchor] = weight - weight_before
         elif kind is yaml.AliasEvent:
             size = anchors.get(event.anchor, 1)
-            count, weight, entries_left = count + size, weight + size, entries_left - 1
+            count += size
+            weight += size
+            entries_left -= 1
         if count > nodes or entries_left < 0 or len(parents) > MAX_DEPTH:
             raise TooComplexError(
                 f"{_exceeded(count > nodes, entries_left < 0, nodes)} (line {event.start_mark.line + 1})"

@@ -122,7 +122,8 @@ def repeated_json_keys(text: str) -> Iterator[tuple[int, int]]:
     """Find the repeated keys of valid JSON: the line of each, and that of the key which it repeats."""
     # For each open object: the line of each of its keys so far.
     parents: list[dict[str, int]] = []
-    line, counted_to = 1, 0
+    line = 1
+    counted_to = 0
     for token in _JSON_TOKEN.finditer(text):
         if token[0] == "{":
             parents.append({})
@@ -130,7 +131,8 @@ def repeated_json_keys(text: str) -> Iterator[tuple[int, int]]:
             parents.pop()
         # A string that is followed by a colon is a key.
         elif token[2]:
-            line, counted_to = line + text.count("\n", counted_to, token.start()), token.start()
+            line += text.count("\n", counted_to, token.start())
+            counted_to = token.start()
             key = json.loads(token[1], strict=False)
             if key in parents[-1]:
                 yield line, parents[-1][key]

@@ -179,7 +179,8 @@ class AdminApi:
         The request is charged to the one queue for all rejections, and waits there. If that queue is full, it does
         neither.
         """
-        waiting, cost = self.pacer.queue_length(REJECTIONS_QUEUE), WRITE_COST + size / BYTES_PER_COST_UNIT
+        waiting = self.pacer.queue_length(REJECTIONS_QUEUE)
+        cost = WRITE_COST + size / BYTES_PER_COST_UNIT
         if waiting is None:  # a new request does not have to wait
             self.pacer.charge(REJECTIONS_QUEUE, cost)
         elif waiting < MAX_REQUESTS:
@@ -211,7 +212,8 @@ class AdminApi:
 
     async def wait_until_current(self) -> None:
         """Wait until the local copy has every write that was acknowledged before this request. Raises Retry."""
-        raft, ctx = self.services.raft, context.current()
+        raft = self.services.raft
+        ctx = context.current()
         try:
             index = await raft.read_barrier(ctx.remaining_seconds())
         except Retry as error:
@@ -245,7 +247,8 @@ class AdminApi:
 
         `part` distinguishes several commands of one request. Raises Rejected if the key is invalid or was reused.
         """
-        clock, subject = self.services.clock, context.current().subject
+        clock = self.services.clock
+        subject = context.current().subject
         assert subject is not None
         rid = self._idempotency.request_id(call.request, subject, call.data, clock.token(RID_SIZE), part)
         return {"rid": rid, "t": clock.wall_ms(), "actor": subject}
@@ -276,7 +279,8 @@ class AdminApi:
         ctx.proposed = True
         audit.record_command(ctx, command)
         audit_late = functools.partial(self._audit.write_late, ctx, isinstance(command, commands.Grant))
-        with_window, in_cleanup = window_level.affected(store, command), cleanups.affected(store, command)
+        with_window = window_level.affected(store, command)
+        in_cleanup = cleanups.affected(store, command)
         result = await self.proposals.propose(command.rid, data, ctx.remaining_seconds(), audit_late)
         cleanups.mark(result, command, in_cleanup)
         return window_level.with_warning(predicted | result, command, with_window)
@@ -390,8 +394,10 @@ def _to_written(result: dict[str, Any]) -> Written:
     Raises the store's rejection.
     """
     raise_if_rejected(result)
-    ctx, answer = context.current(), msgspec.convert(result, Written)
-    ctx.version, ctx.index = answer.version, answer.index
+    ctx = context.current()
+    answer = msgspec.convert(result, Written)
+    ctx.version = answer.version
+    ctx.index = answer.index
     audit.record_effects(ctx, answer.name, result)
     return answer
 

@@ -49,7 +49,8 @@ Findings = Mapping[str, list[checks.Finding]]
 
 async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
     """Make all declared secrets match their declarations in one batch, or predict the result for a dry run."""
-    declared, ctx = call.body.secrets, context.current()
+    declared = call.body.secrets
+    ctx = context.current()
     ctx.grants = {secret.name: {"set": secret.grants} for secret in declared if secret.grants is not None}
     ctx.secret_versions = tuple((secret.name, None) for secret in declared)
     api.limits.charge(
@@ -94,7 +95,8 @@ async def _check_for_dry_run(api: AdminApi, declared: tuple[Declared, ...], now_
     for secret in declared:
         if any(map(pem.may_have_blocks, secret.fields.values())) and not await _may_read(api, secret.name):
             findings[secret.name] = [each for each in findings[secret.name] if each.warning.code != DNS_NAMES_LOST]
-        record, supplied = api.services.store.get(secret.name), _supplied_values(secret)
+        record = api.services.store.get(secret.name)
+        supplied = _supplied_values(secret)
         if record and password_fields(record) & supplied.keys() and await _may_read(api, secret.name):
             findings[secret.name] += check_passwords(api, secret.name, supplied)
     return findings
@@ -179,19 +181,23 @@ async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin
     Otherwise, a secret with the same field names and sizes is reported as "unknown", and counted as unchanged.
     """
     await api.wait_until_current()
-    store, findings = api.services.store, await _check_for_dry_run(api, declared, commands.time_ms(origin))
+    store = api.services.store
+    findings = await _check_for_dry_run(api, declared, commands.time_ms(origin))
     compared = [secret for secret in declared if _may_repeat(secret, store.get(secret.name))]
     readable = {secret.name for secret in compared if await _may_read(api, secret.name)}
     unknown = {secret.name for secret in compared if _supplied_values(secret)} - readable
     # The command is None if no secret would change.
-    rehearsal, command = store.rehearsal(), build_batch(api, declared, findings, origin, readable)
+    rehearsal = store.rehearsal()
+    command = build_batch(api, declared, findings, origin, readable)
     room_before = rehearsal.room()
     answer = _build_response(
         api, declared, findings, UNCHANGED_RESULT if command is None else api.predict(rehearsal, command)
     )
-    ctx, room_after = context.current(), rehearsal.room()
+    ctx = context.current()
+    room_after = rehearsal.room()
     # Nothing was written, so remove the predicted index and versions from the audit lines.
-    ctx.index, ctx.secret_versions = None, tuple((secret.name, None) for secret in declared)
+    ctx.index = None
+    ctx.secret_versions = tuple((secret.name, None) for secret in declared)
     secrets = tuple(
         replace(secret, result="unknown") if secret.name in unknown else secret for secret in answer.secrets
     )
@@ -239,7 +245,8 @@ def _has_same_sizes(secret: Declared, record: Record | None) -> bool:
     """Return whether the secret exists with the declared field names and sizes. Generated fields can have any size."""
     if record is None or record.deleted:
         return False
-    declared_sizes, stored_sizes = {field: len(value) for field, value in secret.fields.items()}, dict(record.fields)
+    declared_sizes = {field: len(value) for field, value in secret.fields.items()}
+    stored_sizes = dict(record.fields)
     # Generated fields and their copies for overlap take the stored size. If one is missing, -1 makes the maps differ.
     return (
         declared_sizes | {field: stored_sizes.get(field, -1) for field in (*secret.patterns, *secret.companions)}
@@ -367,7 +374,8 @@ def fields_equal(fields: Mapping[str, bytes], other: Mapping[str, bytes]) -> boo
 def metadata_changes(declared: Declared, record: Record, origin: Origin, level: int) -> list[commands.Part]:
     """Return the commands that update the grants and attributes of a secret whose fields already match."""
     changes: list[commands.Part] = []
-    current, wanted = set(record.grants), set(record.grants if declared.grants is None else declared.grants)
+    current = set(record.grants)
+    wanted = set(record.grants if declared.grants is None else declared.grants)
     unwanted = current - wanted
     if declared.grants is not None and record.open_grants and level >= Level.APPLICATIONS:
         # The grants are "open": nobody has set them yet, so pods may keep the secret's file from a lost store. Any
@@ -396,8 +404,10 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
     ctx = context.current()
     raise_if_rejected(result)
     changed = {name: (version, outcome) for name, version, outcome in result["changed"]}
-    ctx.index, ctx.secret_versions = result["index"], tuple((name, version) for name, (version, _) in changed.items())
-    results, lacks_marks = [], api.services.store.level < Level.MARKS
+    ctx.index = result["index"]
+    ctx.secret_versions = tuple((name, version) for name, (version, _) in changed.items())
+    results = []
+    lacks_marks = api.services.store.level < Level.MARKS
     for secret in declared:
         record = api.services.store.get(secret.name)
         # The result lists only the secrets that have changed.

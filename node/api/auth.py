@@ -64,7 +64,8 @@ async def authenticate(request: web.BaseRequest, services: Services) -> None:
         ctx.is_trusted_process = True
         return
     ctx.user = await services.authorizer.authenticate(_bearer_token(request))
-    ctx.subject, ctx.team = ctx.user.name, ctx.user.team
+    ctx.subject = ctx.user.name
+    ctx.team = ctx.user.team
 
 
 async def team_of(request: web.BaseRequest, services: Services) -> str:

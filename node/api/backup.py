@@ -43,7 +43,8 @@ async def save(api: AdminApi, call: Call[Nothing, ReadQuery]) -> web.StreamRespo
 
     With consistency=local, it is this node's local copy, which needs no quorum.
     """
-    request, ctx = call.request, context.current()
+    request = call.request
+    ctx = context.current()
     with api.limits.backup_slot():
         await api.prepare_read(call.query)
         if ctx.stale == "true" and not len(api.services.store):  # a new disk; another node may have the data
@@ -72,7 +73,8 @@ def _capture_backup(api: AdminApi) -> Iterator[bytes]:
     Raises Rejected if the store has no recovery key.
     """
     services = api.services
-    clock, store = services.clock, services.store
+    clock = services.clock
+    store = services.store
     key = clock.token(KEY_BYTES)
     header = Header(
         made_ms=clock.wall_ms(),

@@ -68,7 +68,8 @@ async def metrics(api: AdminApi, call: Call[Nothing, Nothing]) -> web.Response:
 
 async def resize(api: AdminApi, call: Call[Size, Nothing]) -> Sized:
     """Set the number of members that the cluster should have."""
-    size, ctx = call.body.size, context.current()
+    size = call.body.size
+    ctx = context.current()
     ctx.proposed = True
     ctx.details |= {"size": size, "size_before": api.services.raft.status().size}
     ctx.index = await api.services.raft.resize(size, ctx.remaining_seconds())
@@ -89,7 +90,9 @@ async def change_key(api: AdminApi, call: Call[KeyChange, Nothing]) -> Keys:
 
     Retiring succeeds only when no member has a file with them.
     """
-    rotator, kind, ctx = api.services.keys, call.body.key, context.current()
+    rotator = api.services.keys
+    kind = call.body.key
+    ctx = context.current()
     active_key_id = next((ring.id for ring in rotator.view() if ring.kind == kind), None)
     ctx.details |= {"key": kind, "operation": call.body.action, "key_id": active_key_id}
     ctx.proposed = True
@@ -104,7 +107,8 @@ async def change_key(api: AdminApi, call: Call[KeyChange, Nothing]) -> Keys:
 
 async def set_kms(api: AdminApi, call: Call[KmsChange, Nothing]) -> Keys:
     """Turn KMS encryption of the store's identity on or off."""
-    ctx, switch = context.current(), api.services.kms
+    ctx = context.current()
+    switch = api.services.kms
     ctx.details["operation"] = "on" if call.body.enabled else "off"
     ctx.proposed = True
     # There is no switch if the identity is not kept in a Kubernetes Secret. Turning the KMS off then does nothing.

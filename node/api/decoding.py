@@ -47,7 +47,8 @@ def query(kind: type[R], request: web.BaseRequest) -> R:
     """Decode the query string as the request type `kind`. Raises Rejected if it is invalid."""
     if not request.rel_url.raw_query_string or kind is Ignored:
         return kind()
-    given, fields = dict(request.query), _field_types(kind)
+    given = dict(request.query)
+    fields = _field_types(kind)
     if len(given) != len(request.query) or not given.keys() <= fields.keys():
         keys = ", ".join(fields) or "none"
         raise Rejected(f"{_sentences.UNKNOWN_QUERY}, or one twice", hint=f"valid keys: {keys}", subcode=UNKNOWN_QUERY)
@@ -67,7 +68,8 @@ def _convert_parameter(shape: _DeclaredType, key: str, text: str) -> str | int |
             raise Rejected(f"{key} is neither true nor false", hint="use lowercase true or false; the default is false")
         return text == "true"
     if shape.base is int:
-        low, high = shape.notes.get("ge", 0), shape.notes.get("le", MAX_INT)
+        low = shape.notes.get("ge", 0)
+        high = shape.notes.get("le", MAX_INT)
         # MAX_INT has 16 digits.
         if not (text.isascii() and text.isdigit() and len(text) <= 16 and low <= int(text) <= high):
             raise Rejected(f"{key} is not an integer from {low} to {high}", hint="use decimal digits")
@@ -110,13 +112,17 @@ def _parse_json(data: bytes) -> object:
     try:
         return _decoder.decode(data.decode())
     except _DuplicateKey:
-        message, hint = ("the body has a duplicate key"), "each key and each field may appear only once"
+        message = "the body has a duplicate key"
+        hint = "each key and each field may appear only once"
     except UnicodeDecodeError:
-        message, hint = "the body is not UTF-8", "values are base64; everything else is plain text"
+        message = "the body is not UTF-8"
+        hint = "values are base64; everything else is plain text"
     except json.JSONDecodeError as error:
-        message, hint = f"the body is not JSON (line {error.lineno}, column {error.colno})", "see /v1/openapi.json"
+        message = f"the body is not JSON (line {error.lineno}, column {error.colno})"
+        hint = "see /v1/openapi.json"
     except (ValueError, RecursionError):
-        message, hint = "the body has JSON that is nested too deeply or otherwise unsupported", "see /v1/openapi.json"
+        message = "the body has JSON that is nested too deeply or otherwise unsupported"
+        hint = "see /v1/openapi.json"
     raise Rejected(message, hint=hint)
 
 
@@ -190,7 +196,8 @@ def _inspect_type(annotation: Any) -> _DeclaredType:
 
     If several layers set the same note, the outermost one wins. Of a union, only the first member is followed.
     """
-    base, notes = annotation, dict[str, Any]()
+    base = annotation
+    notes = dict[str, Any]()
     while (origin := typing.get_origin(base)) in (Annotated, typing.Union, types.UnionType):
         base, *rest = typing.get_args(base)
         for meta in reversed(rest) if origin is Annotated else ():
@@ -235,7 +242,8 @@ def _value_errors(shape: _DeclaredType, value: Any, key: str, number: int = 0, n
 
     For an item of a list or map, `number` is its position and `name` its key.
     """
-    container, type_arguments = typing.get_origin(shape.base), typing.get_args(shape.base)
+    container = typing.get_origin(shape.base)
+    type_arguments = typing.get_args(shape.base)
     if container is None and issubclass(shape.base, Request):
         within = shape.notes.get("within", key).format(number=number)
         if not isinstance(value, dict) or not value.keys() <= _field_types(shape.base).keys():

@@ -131,7 +131,8 @@ class RequestLimits:
         """
         if self._requests <= WINDOW_SLOTS and size < SLOT_BYTES:
             return True
-        ctx, slots = context.current(), slots_for(size)
+        ctx = context.current()
+        slots = slots_for(size)
         if ctx.pacing_key is None:
             return True
         if ctx.window_slots is None and self._windows.enter(ctx.team, slots):
@@ -140,7 +141,8 @@ class RequestLimits:
 
     async def enter_window(self, size: int) -> None:
         """Wait for slots in the team's window for a change with a body of `size` bytes, and take them."""
-        ctx, slots = context.current(), slots_for(size)
+        ctx = context.current()
+        slots = slots_for(size)
         await self._windows.wait(ctx.team, slots)
         ctx.window_slots = ctx.team, slots
 
@@ -258,7 +260,9 @@ class ReservedBody:
         self._reserved = reserved
 
     def __enter__(self) -> bytes:
-        data, self._data = self._data, b""  # the caller decides how long the bytes live
+        # The caller decides how long the bytes live.
+        data = self._data
+        self._data = b""
         return data
 
     def __exit__(self, *_: object) -> None:
@@ -267,7 +271,8 @@ class ReservedBody:
 
 async def _read_stream(content: StreamReader, size: int) -> bytes:
     """Read a body of at most `size` bytes. Raises Rejected if it is larger or incomplete."""
-    data, interrupted = bytearray(), False
+    data = bytearray()
+    interrupted = False
     try:
         while chunk := await content.read(READ_CHUNK_BYTES):
             data += chunk

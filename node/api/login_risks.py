@@ -22,7 +22,8 @@ async def annotate(
     api: AdminApi, records: Sequence[Record], secrets: Sequence[Secret], namespace: str
 ) -> tuple[Secret, ...]:
     """Return `secrets`, the metadata of `records`, with their `risks`. `namespace` is theirs, or "" for any."""
-    services, records = api.services, [record for record in records if record.attributes.applier]
+    services = api.services
+    records = [record for record in records if record.attributes.applier]
     if services.logins is None or not records:
         return tuple(secrets)
     api.limits.charge(routes.CONSUMERS.cost + sum(len(record.sealed) for record in records) // _EXAMINED_BYTES_PER_UNIT)

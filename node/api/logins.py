@@ -38,18 +38,21 @@ def _digests(fields: Fields) -> Fields:
 
 class Logins:
     def __init__(self, record: Record, decrypt: Callable[[Version], Fields]) -> None:
-        self._record, self._decrypt = record, decrypt
+        self._record = record
+        self._decrypt = decrypt
 
     def ended(self, versions: Iterable[int]) -> set[int]:
         """Return those of these versions whose login the released versions do not accept.
 
         Without an applier or overlap, the store does not know how long an old value works, so none has ended.
         """
-        released, trial = self._record.released(), self._record.released_trial()
+        released = self._record.released()
+        trial = self._record.released_trial()
         older = {number for number in versions if number < released.version}
         if not older or not (released.attributes.applier or released.attributes.overlap):
             return set()
-        accepting, names = [self._open(each.content()) for each in (released, trial) if each], _login_fields(released)
+        accepting = [self._open(each.content()) for each in (released, trial) if each]
+        names = _login_fields(released)
         if not all(accepting):
             return set()
         return {number for number in older if self._has_ended(number, accepting, names)}
@@ -72,11 +75,13 @@ class Logins:
 
     def keeps_released(self) -> bool:
         """Return whether every version that the applier may have applied accepts the login that applications have."""
-        record, released = self._record, self._record.released()
+        record = self._record
+        released = self._record.released()
         newer = [each for each in (*record.history, record.content()) if each.version > released.version]
         if not released.version or len(newer) < record.version - released.version:
             return False
-        in_use, names = self._open(released.content()), set(record.attributes.patterns)
+        in_use = self._open(released.content())
+        names = set(record.attributes.patterns)
         others = in_use.keys() - names - record.attributes.reserved
         return bool(in_use) and all(
             _accepts(fields, in_use, names) and all(fields.get(name) == in_use[name] for name in others)

@@ -74,7 +74,8 @@ class Metrics(Collector):
 
     def _cluster(self) -> Iterable[Metric]:
         """Yield the state of Raft and of this node."""
-        status, (correction_ms, _) = self._services.raft.status(), self._services.clock_status()
+        status = self._services.raft.status()
+        (correction_ms, _) = self._services.clock_status()
         for name, help_, value in (
             ("leader", "whether this node is the leader", status.state == "leader"),
             ("quorum", "whether this node is in contact with a majority", status.quorum),
@@ -161,7 +162,8 @@ class Metrics(Collector):
 
     def _rotations(self) -> Metric:
         """Count the generated secrets in each rotation state."""
-        counts, wall_ms = dict.fromkeys(("idle", "running", "overdue", "failed"), 0), self._services.clock.wall_ms()
+        counts = dict.fromkeys(("idle", "running", "overdue", "failed"), 0)
+        wall_ms = self._services.clock.wall_ms()
         for record in self._services.store.generated():
             if (rotation := record.rotation) is not None and not record.deleted:
                 if rotation.failure:
@@ -174,7 +176,8 @@ class Metrics(Collector):
         return _gauge("rotations", help_, ("state",), (((state,), float(count)) for state, count in counts.items()))
 
     def _logins_at_risk(self) -> Metric:
-        logins, help_ = self._services.logins, "on the leader, secrets whose rotation will break a login"
+        logins = self._services.logins
+        help_ = "on the leader, secrets whose rotation will break a login"
         return _unlabeled_gauge("logins_at_risk", help_, len(logins.at_risk) if logins else 0)
 
     def _appliers_failing(self) -> Metric:
@@ -196,7 +199,8 @@ class Metrics(Collector):
 
     def _namespaces(self) -> Iterable[Metric]:
         """Yield the usage and the limits of the largest and the fullest namespaces."""
-        store, labels = self._services.store, ("secret_namespace", "resource")
+        store = self._services.store
+        labels = ("secret_namespace", "resource")
         shown = quotas.notable(store.quotas, store.usage)
         used = [((namespace, resource), float(used)) for namespace, resource, used, _ in shown]
         limits = [((namespace, resource), float(limit)) for namespace, resource, _, limit in shown if limit is not None]

@@ -48,7 +48,9 @@ def router(api: AdminApi) -> web.UrlDispatcher:
 
 def middleware(api: AdminApi) -> Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]:
     """Return the handler for all requests, for aiohttp's low-level server. An Application would only add overhead."""
-    services, limits, routes = api.services, api.limits, router(api)
+    services = api.services
+    limits = api.limits
+    routes = router(api)
     audit = AdminAudit(services.settings.name, clock := services.clock)
     deadlines = Deadlines(services.deadline)
 
@@ -63,7 +65,8 @@ def middleware(api: AdminApi) -> Callable[[web.BaseRequest], Awaitable[web.Strea
         ctx = RequestContext(request_id, route.action, request.remote or "", started + services.deadline, clock, match)
         enter(ctx)
         try:
-            response, result = await _admit_and_serve(request, match, route, api, deadlines), "ok"
+            response = await _admit_and_serve(request, match, route, api, deadlines)
+            result = "ok"
         except Exception as error:
             if isinstance(error, Retry) and error.subcode == LEVEL_TOO_LOW:
                 # The feature needs a higher storage level, so say what keeps the store from reaching it.

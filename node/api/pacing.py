@@ -86,7 +86,9 @@ class Pacer:
         node's pods.
         """
         # `_rate` is the share of one namespace, in cost units per second.
-        self._clock, self._rate, self._delivery_cost = clock, rate / SHARE_DIVISOR, delivery_cost
+        self._clock = clock
+        self._rate = rate / SHARE_DIVISOR
+        self._delivery_cost = delivery_cost
         self._queues: dict[QueueKey, PacingQueue] = {}
         """The queues, with the least recently used first."""
         self._calm_at: dict[str, float] = {}
@@ -104,7 +106,8 @@ class Pacer:
 
     def record_changes(self, changes: Sequence[Change]) -> None:
         """Record changes applied through any node, in log order, and charge paced namespaces for their delivery."""
-        now, counts = self._clock.now(), per_namespace(changes)
+        now = self._clock.now()
+        counts = per_namespace(changes)
         for namespace, count in counts.items():
             self._count_changes(namespace, count, now)
         if paced := set(filter(self.is_paced, counts)):
@@ -200,7 +203,8 @@ class Pacer:
         Up to BURST_SECONDS of unused share count as credit. Only a paced namespace goes into debt, by at most
         MAX_DEBT_SECONDS; for any other, the excess is forgiven.
         """
-        now, queue = self._clock.now(), self._queue(key)
+        now = self._clock.now()
+        queue = self._queue(key)
         queue.free_at = max(queue.free_at, now - BURST_SECONDS) + cost / self._rate
         if queue.free_at > now:
             self._loaded_at = now

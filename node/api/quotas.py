@@ -39,7 +39,8 @@ def _store_quota(store: Store) -> Quota:
 
 async def list_quotas(api: AdminApi, call: Call[Nothing, QuotaQuery]) -> Quotas:
     """Return the quota of one namespace, or a page of all quotas. The latter needs permission to get the cluster."""
-    namespace, store = call.query.namespace, api.services.store
+    namespace = call.query.namespace
+    store = api.services.store
     await auth.require(api.services, routes.LIST if namespace else routes.GET_CLUSTER, namespace=namespace)
     await api.admit_to_namespace(namespace)
     await api.prepare_read(call.query)
@@ -62,7 +63,8 @@ async def list_quotas(api: AdminApi, call: Call[Nothing, QuotaQuery]) -> Quotas:
 
 async def set_quota(api: AdminApi, call: Call[QuotaChange, Nothing]) -> Quota:
     """Set or remove the limits that the request names, and return the resulting quota."""
-    namespace, ctx = call.body.namespace, context.current()
+    namespace = call.body.namespace
+    ctx = context.current()
     given = {resource: limit for resource in RESOURCES if (limit := getattr(call.body, resource)) is not UNSET}
     ctx.details |= {"namespace": namespace, "limits": given}
     limits = tuple((namespace, resource, limit) for resource, limit in given.items())

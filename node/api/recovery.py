@@ -34,7 +34,8 @@ PROBE_SECONDS: Final = 0.25
 
 async def inspect_survivor(api: AdminApi, call: Call[Nothing, Nothing]) -> Survivor:
     """Report where this node's log ends, and which later changes may be missing or unconfirmed."""
-    status, store = await _status_after_probing(api.services.raft), api.services.store
+    status = await _status_after_probing(api.services.raft)
+    store = api.services.store
     # These commands are in this node's log but not applied, so they may never have been committed.
     unsure = [decode(data) for data in api.services.raft.unapplied_commands()]
     change_times_ms = [command.t for command in unsure]
@@ -94,7 +95,8 @@ async def recover(api: AdminApi, call: Call[Recover, Nothing]) -> Recovering:
 
     Raises Rejected or Retry unless the store is lost and this is the inspected node and log.
     """
-    body, status = call.body, await _status_after_probing(api.services.raft)
+    body = call.body
+    status = await _status_after_probing(api.services.raft)
     # Take the names from the voters, so that the audit line never repeats input from the request.
     gone = [name for name in status.voters if name in {*status.emptied, *body.gone}]
     context.current().details |= {"survivor": status.member, "voters_before": status.voters, "gone": gone}

@@ -70,8 +70,11 @@ _T = TypeVar("_T")
 
 async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     """Restore the backup in the request body, or predict the result for a dry run. Raises Rejected or Retry."""
-    request, query = call.request, call.query
-    selection, dry, partial = RestoreSelection.parse(query.only), query.dry_run or query.verify_only, query.partial
+    request = call.request
+    query = call.query
+    selection = RestoreSelection.parse(query.only)
+    dry = query.dry_run or query.verify_only
+    partial = query.partial
     details = context.current().details
     details |= {"dry_run": dry, "replace": query.replace}
     if query.verify_only:
@@ -81,7 +84,8 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
         reader = BackupReader(lambda header: _backup_key(api, header, query.key))
         # Secrets that were changed after this log index are left as they are. A dry run tells the caller its index.
         as_of = api.services.store.index if query.as_of is None else query.as_of
-        verifier, tally = BackupVerifier(reader), RestoreTally(planned=partial)
+        verifier = BackupVerifier(reader)
+        tally = RestoreTally(planned=partial)
         # Below the newest level, only the plan shows whether the store can hold what the backup has.
         skips_plan = query.verify_only and api.services.store.level == NEWEST
         restorer = Restorer(api, reader, tally, selection, as_of, replace=query.replace and not skips_plan, dry=dry)
@@ -161,7 +165,9 @@ class Restorer:
         replace: bool,
         dry: bool,
     ) -> None:
-        self._api, self._reader, self._store = api, reader, api.services.store
+        self._api = api
+        self._reader = reader
+        self._store = api.services.store
         self._dry = dry
         self._comparison = comparison = Comparison(api, reader)
         self._plan = RestorePlan(
@@ -197,7 +203,8 @@ class Restorer:
 
     def select(self, records: list[Record]) -> list[BackupEntry]:
         """Return the selected secrets among `records`, and remember that the backup has them."""
-        made_ms, part = self._reader.made_ms, self._plan.part
+        made_ms = self._reader.made_ms
+        part = self._plan.part
         candidates = [prepare_entry(record, made_ms) for record in records if part.has(record.name)]
         entries = [saved for saved in candidates if saved is not None]
         self._in_backup.update(saved.name for saved in entries)
@@ -233,7 +240,9 @@ class Restorer:
 
         Raises Rejected if a selected name is in neither the backup nor the store.
         """
-        after, part, known = "", self._plan.part, set(self._in_backup)
+        after = ""
+        part = self._plan.part
+        known = set(self._in_backup)
         while self._plan.replace and (page := self._store.list(after=after, limit=MAX_CONCURRENT_COMMANDS)):
             surplus = [(record.name, None) for record in page if part.has(record.name) and record.name not in known]
             for step in (await self._restore_each(surplus)).values():
@@ -285,7 +294,8 @@ class Restorer:
 
         The installed default comes from the nodes' settings.
         """
-        saved, store = self._reader.quotas.items(), self._store
+        saved = self._reader.quotas.items()
+        store = self._store
         # Each key is (scope, resource).
         limits = tuple((*key, limit) for key, limit in saved if key not in store.quotas and key[0] != INSTALLED)
         if not limits or store.level < Level.QUOTAS:
@@ -301,7 +311,8 @@ class Restorer:
         secrets that were written together, as by one `safe apply`. Near the store's limits there are no groups, so that
         the same secrets are skipped as in the dry run.
         """
-        store, limits = self._store, self._store.limits
+        store = self._store
+        limits = self._store.limits
         room_needed = 2 * sum(saved.saved.weight for saved in entries)  # generated fields may be added
         has_room = store.stored_bytes + room_needed <= limits.stored_bytes
         if self._dry or not has_room or store.stored_secrets + len(entries) > limits.secrets:
@@ -346,7 +357,8 @@ class Restorer:
         Returns the step, which is "skipped" if it failed, or None if the plan has no step for it.
         """
         for _ in range(MAX_ATTEMPTS):
-            existing, step = self._store.get(name), RestoreStep(name, "skipped")
+            existing = self._store.get(name)
+            step = RestoreStep(name, "skipped")
             try:
                 planned = self._plan.step(name, saved, existing)
                 if planned is None or planned.done or planned.action in ("same", "kept"):
@@ -388,7 +400,8 @@ class Restorer:
 
     async def _inherit(self) -> None:
         """Inherit from the backup's store by importing its keys, unless it is this store or that was done before."""
-        header, keyring = self._reader.header, self._reader.keyring
+        header = self._reader.header
+        keyring = self._reader.keyring
         assert header is not None and keyring is not None, "the whole backup was read"
         for generation, wrapped in self._api.services.key_transfer.keys_to_import(keyring).items():
             result = await self._writer.propose(

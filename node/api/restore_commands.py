@@ -57,7 +57,9 @@ def new_origin(api: AdminApi) -> Origin:
 
 class RestoreCommands:
     def __init__(self, api: AdminApi, reader: BackupReader) -> None:
-        self._api, self._reader, self._store = api, reader, api.services.store
+        self._api = api
+        self._reader = reader
+        self._store = api.services.store
         self.decrypted: Decrypted = {}
         """The values that the verification of the current records has decrypted, and that no command has used yet."""
 
@@ -124,7 +126,8 @@ class RestoreCommands:
         if saved.released is None:
             return _SettledPuts((), (), (put,), notes)
         # If applications have no version from this store, they get one at once. Anything else waits for the applier.
-        at_once, recreated = step.at_once, existing if step.generated_only else None
+        at_once = step.at_once
+        recreated = existing if step.generated_only else None
         had, access = self._what_applications_had(saved, recreated, content, put)
         notes += _describe_declared(recreated, at_once, self._open(saved.released), had, content)
         is_same = (had.fields, access.attributes) == (content.fields, put.attributes)
@@ -158,7 +161,8 @@ class RestoreCommands:
         """
         released = saved.released
         assert released is not None
-        grants, fields = put.grants or (), self._open(released)
+        grants = put.grants or ()
+        fields = self._open(released)
         # Applications cannot have had a recreated version that is not valid yet, or whose values a user has replaced.
         starts_later = put.attributes.starts_after(self._api.services.clock.wall_ms())
         is_new = recreated is not None and (starts_later or _has_own_values(recreated))
@@ -179,7 +183,8 @@ class RestoreCommands:
         put: commands.Put,
     ) -> bool:
         """Return whether a user has replaced the login of `had` without overlap, in the lost store or in this one."""
-        kept, released = saved.saved.kept, saved.released
+        kept = saved.saved.kept
+        released = saved.released
         assert released is not None
         if saved.is_released_withdrawn:
             return True
@@ -240,7 +245,8 @@ class RestoreCommands:
         settled = None if recreated is None else settled_version(recreated)
         if settled is None:
             return generated.Content(saved_fields, saved.rotation)
-        attributes, stored = settled.attributes, decrypt_version(self._api, settled.name, settled.content())
+        attributes = settled.attributes
+        stored = decrypt_version(self._api, settled.name, settled.content())
         if recreated is not None and not recreated.provisional:
             return generated.Content(dict(stored), settled.rotation)
         # Keep the fields that are neither generated nor reserved for overlap.

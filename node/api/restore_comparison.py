@@ -19,7 +19,9 @@ class Comparison:
     """Answers the questions of a RestorePlan that need values or the state of the store."""
 
     def __init__(self, api: AdminApi, reader: BackupReader) -> None:
-        self._api, self._reader, self._store = api, reader, api.services.store
+        self._api = api
+        self._reader = reader
+        self._store = api.services.store
 
     def has_same_values(self, saved: Record, existing: Record) -> bool:
         if saved.fields != existing.fields:
@@ -39,7 +41,8 @@ class Comparison:
         restored = saved.settled if saved.is_released_withdrawn else saved.released or saved.settled
         if restored is None or not password_fields(existing):
             return ()
-        fields, logins = self._reader.open(saved.name, restored.content()), logins_of(self._api, existing)
+        fields = self._reader.open(saved.name, restored.content())
+        logins = logins_of(self._api, existing)
         names = logins.brought_back(fields)
         # The backup may be older than the whole history.
         is_first_from_git = existing.provisional and self.is_from_lost_store()
@@ -54,7 +57,8 @@ class Comparison:
     def is_from_lost_store(self) -> bool:
         """Return whether the backup is from another store, from which this one has not inherited yet."""
         assert self._reader.header is not None, "the header precedes the first record"
-        keys, store = self._api.services.key_metadata, self._reader.header.store
+        keys = self._api.services.key_metadata
+        store = self._reader.header.store
         return store != keys.store and not keys.inherits(store)
 
     def is_standby(self, existing: Record) -> bool:

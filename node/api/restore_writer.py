@@ -62,7 +62,8 @@ class RestoreWriter:
         Retries use the same ID, so it is applied once. Raises Retry after PROPOSE_TIMEOUT_SECONDS, or sooner if the
         volume stays full.
         """
-        services, ctx = self._api.services, context.current()
+        services = self._api.services
+        ctx = context.current()
         ctx.proposed = True
         data = encode(command, services.store.level)
         began = services.clock.now()
@@ -112,8 +113,13 @@ class RestoreWriter:
     def _start_line(self, step: RestoreStep, version: int | None, index: int | None) -> RequestContext:
         """Reset the audit line for a step, and return it."""
         line = self._line
-        line.name, line.version, line.index, line.reason = step.name, version, index, step.reason or None
-        line.details, line.changes, line.grants = {"restore": step.action}, {}, {}
+        line.name = step.name
+        line.version = version
+        line.index = index
+        line.reason = step.reason or None
+        line.details = {"restore": step.action}
+        line.changes = {}
+        line.grants = {}
         return line
 
     def _finish_line(self, step: RestoreStep, outcome: str) -> None:

@@ -21,8 +21,12 @@ from node.store.rules import Action, Fate, state_of
 
 async def rotate(api: AdminApi, call: Call[Rotate, Nothing]) -> Written:
     """Start a rotation. With `force`, stop waiting for pods or the applier; with `now`, replace the values at once."""
-    name, body, ctx = call.name, call.body, context.current()
-    encryptor, decryptor, clock = api.services.encryptor, api.services.decryptor, api.services.clock
+    name = call.name
+    body = call.body
+    ctx = context.current()
+    encryptor = api.services.encryptor
+    decryptor = api.services.decryptor
+    clock = api.services.clock
     ctx.details |= {"force": body.force, "now": body.now}
     action = Action.ROTATE_NOW if body.now else Action.ROTATE_FORCE if body.force else Action.ROTATE
     seen_versions: set[int] = set()
@@ -85,7 +89,8 @@ def _check_possible(record: Record, action: Action, version_changed: bool) -> No
 
     `version_changed` is set if another version was written during this request.
     """
-    name, state = record.name, state_of(record)
+    name = record.name
+    state = state_of(record)
     if all(version.rotation is None for version in state.versions):
         hint = (
             f"`safe put {name}` stores a new value; to have the store generate values, add a pattern: "

@@ -89,7 +89,8 @@ def history_of(api: AdminApi, record: Record) -> History:
 
 async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:
     """Return one page of the metadata of the secrets that match the query, sorted by name."""
-    query, store = call.query, api.services.store
+    query = call.query
+    store = api.services.store
     prefix = f"{query.namespace}/{query.prefix}" if query.namespace else query.prefix
     # One rate limit unit pays for ten secrets of a page.
     api.limits.charge(query.limit // 10)
@@ -103,7 +104,8 @@ async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:
     else:
         page = store.list(query.namespace or None, prefix, query.after, query.limit)
     # The metadata can name pods of other namespaces. The filter hides those that the caller may not see.
-    pod_filter, wall_ms = await privacy.filter_for(api.services, page), api.services.clock.wall_ms()
+    pod_filter = await privacy.filter_for(api.services, page)
+    wall_ms = api.services.clock.wall_ms()
     secrets = tuple([pod_filter.secret(record, wall_ms) for record in page])
     if query.expiring:
         secrets = tuple(replace(secret, expiring=due[secret.name]) for secret in secrets)

@@ -35,7 +35,9 @@ from sidecar.wire import _sentences
 
 async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     """Create a secret, or replace all its fields with a new version. The value is encrypted before it is proposed."""
-    name, body, origin = call.name, call.body, api.origin(call)
+    name = call.name
+    body = call.body
+    origin = api.origin(call)
     await _require_update_unless_new(api, name, body.if_version, origin["rid"])
     if body.grants is not None:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
@@ -49,7 +51,8 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
         blank_fields.check(api.services.store.get(name), body, functools.partial(values.decrypt_version, api, name))
     if body.canary:  # a comparison with an outdated version must not undo it
         await api.wait_until_current()
-    attributes, is_retry = _attributes_to_write(body), api.services.store.answered(origin["rid"]) is not None
+    attributes = _attributes_to_write(body)
+    is_retry = api.services.store.answered(origin["rid"]) is not None
     findings = await values.check_write(api, name, body.fields, attributes, commands.time_ms(origin))
     findings += values.check_passwords(api, name, body.fields)
     if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
@@ -112,7 +115,8 @@ async def _put_with_overlap(
     A plain put would drop those values. This one goes through the editor (node/editor.py), which decrypts the stored
     version and keeps them in the `.previous` and `.next` fields, so that the applier goes on accepting them.
     """
-    name, body = call.name, call.body
+    name = call.name
+    body = call.body
     requests.check_grants(body.grants)
     new_contents = Edited(
         fields=_fields_with_generated(api, name, body) if body.generate else body.fields,
@@ -224,7 +228,8 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
 
     The response names any retired generated values that become valid again.
     """
-    name, origin = call.name, api.origin(call)
+    name = call.name
+    origin = api.origin(call)
     if call.body.with_grants:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
     await api.wait_until_current()
@@ -275,7 +280,9 @@ def _with_brought_back(answer: Written, fields: Iterable[str]) -> Written:
 
 def _build_rollback(api: AdminApi, name: str, body: _Rollback, origin: Origin) -> commands.Rollback:
     """Build a rollback that keeps its target in the history, or the last different value if the target has the same."""
-    record, is_same, keeps = api.services.store.get(name), values.comparer(api, name), body.to
+    record = api.services.store.get(name)
+    is_same = values.comparer(api, name)
+    keeps = body.to
     if record is not None and (target := record.find(body.to)) and is_same(target, record.settled()):
         keeps = repeats.way_back(record, is_same)
     return commands.Rollback(
@@ -332,8 +339,10 @@ async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     """End a canary, and go back to the version before it."""
     origin = api.origin(call)
     why = call.body.why or f"{_sentences.UNDONE_BY}{origin['actor']}"
-    name, has_applier = call.name, await _has_applier(api, call.name)
-    before, if_version = api.services.store.get(name), call.body.if_version
+    name = call.name
+    has_applier = await _has_applier(api, call.name)
+    before = api.services.store.get(name)
+    if_version = call.body.if_version
 
     def build_undo(attempt: Origin) -> commands.Undo:
         command = api.editor(attempt, name).undo(api.get_record(name), why)
@@ -352,8 +361,10 @@ async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted
     Additions are committed first, so that swapping one workload for another never leaves the secret with neither. The
     response does not list what was revoked, because a retried request could not know that.
     """
-    name, body = call.name, call.body
-    add_origin, remove_origin = api.origin(call, "add"), api.origin(call, "remove")
+    name = call.name
+    body = call.body
+    add_origin = api.origin(call, "add")
+    remove_origin = api.origin(call, "remove")
     context.current().grants[name] = {"added": body.add, "removed": body.remove}
     changes: list[commands.Command] = []
     if body.add:

@@ -128,7 +128,8 @@ class AdminServer:
             await next_tick(HEARTBEAT_SECONDS)
 
     def _has_connections(self) -> bool:
-        server, acceptor = self._runner.server, self._acceptor
+        server = self._runner.server
+        acceptor = self._acceptor
         return bool((server and server.connections) or (acceptor and acceptor.pending_handshakes))
 
     async def stop(self) -> None:

@@ -62,7 +62,8 @@ def prepare_directory(path: Path) -> None:
         is_private = stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid() and not status.st_mode & 0o077
         reason = f"{directory} is not a directory that this user owns with mode 0700"
     except OSError as error:
-        is_private, reason = False, (f"{directory} cannot be created: {error.strerror}")
+        is_private = False
+        reason = f"{directory} cannot be created: {error.strerror}"
     if not is_private:
         raise Fatal(
             f"SAFE_ADMIN_SOCKET: {reason}",

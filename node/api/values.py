@@ -65,7 +65,9 @@ class RepeatGuard:
     """Adjusts the commands of one put or patch for a value that it repeats (repeats.py)."""
 
     def __init__(self, api: AdminApi, name: str) -> None:
-        self._store, self._name, self._is_same = api.services.store, name, comparer(api, name)
+        self._store = api.services.store
+        self._name = name
+        self._is_same = comparer(api, name)
         self._has_dropped_canary = False
 
     def needs_edit(self, put: commands.Put) -> bool:
@@ -85,7 +87,8 @@ class RepeatGuard:
             return None
         put = self.keeping_way_back(put)
         if plain := repeats.without_needless_canary(record, put, self._is_same):
-            put, self._has_dropped_canary = plain, True
+            put = plain
+            self._has_dropped_canary = True
         return replace(command, changes=(put,)) if isinstance(command, commands.Batch) else put
 
     def keeping_way_back(self, put: commands.Put) -> commands.Put:
@@ -152,7 +155,8 @@ def revived_fields(api: AdminApi, record: Record, version: int, before: Record |
     }
     if before is not None and before.is_held:
         accepted_digests &= set(map(_digest, decrypt_version(api, record.name, before.settled().content()).values()))
-    settings, values = restored.recipe.over(NONE), decrypt_version(api, record.name, restored)
+    settings = restored.recipe.over(NONE)
+    values = decrypt_version(api, record.name, restored)
     generated_fields = values.keys() & {*settings.patterns, *settings.companions}
     return tuple(sorted(field for field in generated_fields if _digest(values[field]) not in accepted_digests))
 
@@ -195,7 +199,9 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         return await api.commit(commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version))
     await require_right_for_applier(api, call.name, call.body)
     api.check_pause(call.body.pause)
-    name, body, guard = call.name, call.body, RepeatGuard(api, call.name)
+    name = call.name
+    body = call.body
+    guard = RepeatGuard(api, call.name)
     findings: list[checks.Finding] | None = None
 
     async def build_command(origin: Origin) -> commands.Command | None:
@@ -238,7 +244,8 @@ async def check_stored(api: AdminApi, name: str, version: int, change: Attribute
         return []
     earlier = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
     before = _fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
-    fields, not_before_ms = _fields_to_compare(api, name, content), change.over(record.attributes).start_ms
+    fields = _fields_to_compare(api, name, content)
+    not_before_ms = change.over(record.attributes).start_ms
     return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
 
 
@@ -347,7 +354,8 @@ def _edit_version(editor: Editor, body: Patch, candidates: Fields, now_ms: int, 
     `candidates` has values for the generated fields that it lacks. Raises Rejected.
     """
     assert version is not None
-    change, stored = _attribute_change(version, body), editor.decrypt(version)
+    change = _attribute_change(version, body)
+    stored = editor.decrypt(version)
     if version.rotation is None and not body.generate:
         return Edited(merge_fields(version.name, stored, body.fields), change, None)
     attributes = merge(version.attributes, change)
@@ -362,7 +370,8 @@ def _attribute_change(record: Record, body: Patch) -> Attributes:
     A removed field is no longer generated, and removing the last generated field also clears the rotation settings.
     """
     # `body.over(KEPT)` extracts the attributes from the request. In `body.fields`, None removes a field.
-    change, current_patterns = body.over(KEPT), record.attributes.patterns
+    change = body.over(KEPT)
+    current_patterns = record.attributes.patterns
     if not current_patterns and not body.generate:
         return change
     remaining_patterns = {
@@ -398,7 +407,8 @@ async def get_value(api: AdminApi, call: Call[Nothing, ValueQuery]) -> Value:
 
     The validity window restricts only workloads, so it does not apply here.
     """
-    name, version = call.name, call.query.version
+    name = call.name
+    version = call.query.version
     await api.prepare_read(call.query)
     record = api.get_record(name)
     content = record.content() if version in (None, record.version) else record.find(version or 0)

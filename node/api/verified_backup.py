@@ -58,7 +58,8 @@ async def record(api: AdminApi, call: Call[bytes, Nothing], contents: Contents) 
     Returns None on success. Otherwise returns the error code, for example for no quorum or a full store, or "conflict"
     for another store's backup.
     """
-    services, ctx = api.services, context.current()
+    services = api.services
+    ctx = context.current()
     if contents.store != services.key_metadata.store:
         return "conflict"
     ctx.deadline = services.clock.now() + services.deadline  # the first deadline may have passed during the upload
@@ -68,7 +69,8 @@ async def record(api: AdminApi, call: Call[bytes, Nothing], contents: Contents) 
         recorded = newest(services)
         if recorded is not None and recorded.made_ms >= contents.made_ms:
             return None
-        size, now = call.request.content.total_bytes, services.clock.wall_ms()
+        size = call.request.content.total_bytes
+        now = services.clock.wall_ms()
         proven = ProvenBackup(made_ms=contents.made_ms, proved_ms=now, bytes=size, secrets=contents.secrets)
         text = json.dumps(asdict(proven) | {"store": contents.store})
         ctx.name = RECORD_NAME
@@ -91,7 +93,8 @@ async def record(api: AdminApi, call: Call[bytes, Nothing], contents: Contents) 
         ctx.name = None
         return "unavailable" if result is None else str(result["code"])
     # The index is 0 if nothing had to be written.
-    ctx.version, ctx.index = result.get("version"), result["index"] or None
+    ctx.version = result.get("version")
+    ctx.index = result["index"] or None
     return None
 
 

@@ -121,7 +121,8 @@ def rotation(record: Record, wall_ms: int) -> answers.Rotation | None:
     """Return the secret's rotation, if any. It names pods of any namespace, so responses must use node.api.privacy."""
     if (stored := record.rotation) is None:
         return None
-    name, attributes = record.name, record.attributes
+    name = record.name
+    attributes = record.attributes
     next_ms = stored.next_ms(name, attributes)
     # The old value's remaining time starts only when every pod has confirmed the new version.
     until_ms = stored.due_ms(name, attributes) if stored.confirmed_ms else None

@@ -35,8 +35,10 @@ async def explain(api: AdminApi, call: Call[Nothing, ExplainQuery]) -> Explained
     The response covers only secrets that the caller may get or list.
     """
     path = context.current().path_params
-    namespace, account = path["namespace"], path["serviceaccount"]
-    query, explainer = call.query, api.services.explainer
+    namespace = path["namespace"]
+    account = path["serviceaccount"]
+    query = call.query
+    explainer = api.services.explainer
     if not names.is_secret(f"{namespace}/{account}"):  # service accounts are named like secrets
         raise Rejected("the path does not contain a valid namespace/serviceaccount", hint="for example, payments/api")
     if query.secret:
@@ -102,7 +104,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     standings = _with_window_detail(record, standings, api.services.clock.wall_ms())
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
-    waiting, pause = api.services.canary_waits(record), api.services.canary_pause(record)
+    waiting = api.services.canary_waits(record)
+    pause = api.services.canary_pause(record)
     # The filter hides the names of the pods that the caller may not see.
     pod_filter = await privacy.filter_for(
         api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values())), pause
@@ -136,7 +139,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
 
 async def consumers(api: AdminApi, call: Call[Nothing, Nothing]) -> Consumers:
     """Report how the workloads that use the secret are configured, without the names that the caller may not see."""
-    record, find = api.get_record(call.name), api.services.find_consumers
+    record = api.get_record(call.name)
+    find = api.services.find_consumers
     found = await find(record) if find else Consumers()
     pod_filter = await privacy.filter_for(api.services, [record], found.consumers)
     return replace(found, consumers=tuple(pod_filter.consumer(call.name, consumer) for consumer in found.consumers))
@@ -144,7 +148,8 @@ async def consumers(api: AdminApi, call: Call[Nothing, Nothing]) -> Consumers:
 
 async def sidecars(api: AdminApi, call: Call[Nothing, Nothing]) -> web.Response:
     """List the sidecars that this node knows, with what each has reported."""
-    receipts, parts = await api.services.sidecars.receipts(), []
+    receipts = await api.services.sidecars.receipts()
+    parts = []
     api.report_staleness()
     for first in range(0, len(receipts), SIDECARS_PER_SLICE):
         parts += [json_line.encode(receipt.view()) for receipt in receipts[first : first + SIDECARS_PER_SLICE]]

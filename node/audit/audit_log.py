@@ -89,7 +89,8 @@ def uninstall(timeout: float) -> bool:
     global _sinks
     for audit_log in tuple(_logs_with_counts):
         audit_log.write_refusal_counts(math.inf)
-    sinks, _sinks = _sinks, ()
+    sinks = _sinks
+    _sinks = ()
     closed = [sink.close(timeout) for sink in sinks]  # a list, so that all are closed even if one fails
     return all(closed)
 
@@ -144,7 +145,8 @@ class AuditLog:
         self._node = node
         self._clock = clock
         # The quotas on refusal lines: one for authenticated callers, and one for the addresses of all others.
-        self._subjects, self._anonymous = RefusalQuota(MAX_SUBJECTS), RefusalQuota(MAX_ANONYMOUS_PEERS)
+        self._subjects = RefusalQuota(MAX_SUBJECTS)
+        self._anonymous = RefusalQuota(MAX_ANONYMOUS_PEERS)
         self.refusals: Counter[str] = Counter()
         """Refusals by event and code, "delivery.refused token_expired", whether or not they got a line."""
 

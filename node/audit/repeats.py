@@ -53,7 +53,8 @@ class Repeats(Generic[Client]):
         window = self._windows.setdefault(hash(client), ClientWindow(now))
         window.streams += 1
         if window.streams == MAX_LOGGED_STREAMS:
-            window.facts, window.client = set(), client
+            window.facts = set()
+            window.client = client
             self._looping[client] = window
         return window.streams <= MAX_LOGGED_STREAMS
 

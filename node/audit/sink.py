@@ -137,7 +137,8 @@ class AppendFile(Output):
     def _was_moved(self) -> bool:
         """Return whether the path no longer refers to the open file."""
         try:
-            at_path, opened = os.lstat(self._path), os.fstat(self._handle)
+            at_path = os.lstat(self._path)
+            opened = os.fstat(self._handle)
         except FileNotFoundError:
             return True
         return (at_path.st_dev, at_path.st_ino) != (opened.st_dev, opened.st_ino)
@@ -157,7 +158,10 @@ class Sink:
         name: str = "standard output",
         wall_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
     ) -> None:
-        self._stream, self._chain, self.name, self._wall_ms = stream, chain, name, wall_ms
+        self._stream = stream
+        self._chain = chain
+        self.name = name
+        self._wall_ms = wall_ms
         self._lines: collections.deque[str] = collections.deque()
         """The lines that the writer thread has not taken yet."""
         self._size = 0
@@ -205,11 +209,15 @@ class Sink:
         namespace counts because service accounts are easy to create. This way, any number of them together still leave
         a third of the queue free.
         """
-        waiting, writing, namespace = self._waiting, self._writing, owner[0]
-        own, shared = waiting.get(owner, 0), waiting.get(namespace, 0)
+        waiting = self._waiting
+        writing = self._writing
+        namespace = owner[0]
+        own = waiting.get(owner, 0)
+        shared = waiting.get(namespace, 0)
         if own + shared + writing.get(owner, 0) + writing.get(namespace, 0) >= 2 * (MAX_QUEUED_CHARS - self._size):
             return False
-        waiting[owner], waiting[namespace] = own + size, shared + size
+        waiting[owner] = own + size
+        waiting[namespace] = shared + size
         return True
 
     def close(self, timeout: float) -> bool:
@@ -253,8 +261,10 @@ class Sink:
     def _write_queued(self, ending: bool) -> None:
         """Chain and write all queued lines, then an overflow line if any were dropped, and a final line if `ending`."""
         with self._lock:
-            lines, self._lines = self._lines, collections.deque()
-            self._writing, self._waiting = self._waiting, {}
+            lines = self._lines
+            self._lines = collections.deque()
+            self._writing = self._waiting
+            self._waiting = {}
             if self._unreported_drops:
                 lines.append(self._overflow_line())
         if ending:
@@ -265,11 +275,13 @@ class Sink:
             self._write_started_at = 0.0
         # Free the space only now: what the stream has not taken still counts as queued.
         with self._lock:
-            self._size, self._writing = sum(map(len, self._lines)), {}
+            self._size = sum(map(len, self._lines))
+            self._writing = {}
 
     def _overflow_line(self) -> str:
         """Return the line that says whose lines were dropped and since when, and reset those counts."""
-        left_out, self._unreported_drops = self._unreported_drops, collections.Counter()
+        left_out = self._unreported_drops
+        self._unreported_drops = collections.Counter()
         owners = {"/".join(filter(None, owner)): count for owner, count in left_out.items() if owner is not None}
         times = {"at_ms": self._wall_ms(), "since_ms": self._first_drop_ms}
         return json.dumps({"event": OVERFLOW, **times, "lines_left_out": left_out.total(), "left_out_of": owners})

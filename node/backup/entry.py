@@ -47,7 +47,8 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
     """Prepare a record of a backup that was taken at `made_ms`. Return None if the secret was deleted at that time."""
     if record.deleted:
         return None
-    settled, notes = settled_version(record), []
+    settled = settled_version(record)
+    notes = []
     if record.trying is not None:
         pods = "leaves the secret deleted" if settled is None else f"gives pods the value of version {settled.version}"
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")

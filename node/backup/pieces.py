@@ -91,5 +91,6 @@ class Opener:
                 what += ", or in its header"
             raise Rejected(f"the backup is damaged: {what}", hint=DAMAGED_HINT)
         del self._buffer[:size]
-        self._pieces_done, self._file_offset = self._pieces_done + 1, self._file_offset + size
+        self._pieces_done += 1
+        self._file_offset += size
         return plaintext

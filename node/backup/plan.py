@@ -167,10 +167,12 @@ class RestorePlan:
 
         The store's record is kept, unless it is deleted and selected by name, `replace` is set, or it was recreated.
         """
-        name, stored_settled = entry.name, settled_version(stored)
+        name = entry.name
+        stored_settled = settled_version(stored)
         # Whether pods have a value that the backup does not. A running canary counts as one.
         other_value = stored_settled is None or stored.trying is not None or not self.equal(saved, stored_settled)
-        before, at_once = None if stored.deleted else stored.access, self._releases_at_once(entry, stored)
+        before = None if stored.deleted else stored.access
+        at_once = self._releases_at_once(entry, stored)
         kept = RestoreStep(name, "kept", before, saved.access, other_value, at_once=at_once)
         # The user has named this deleted secret, and it has not changed since the restore was planned (`as_of`).
         if stored.deleted and name in self.part.names and stored.edited <= self.as_of:
@@ -266,7 +268,8 @@ class RestorePlan:
 
     def _has_withheld_waiting_version(self, entry: BackupEntry, stored: Record) -> bool:
         """Return whether the store has the backup's released version, and the one that waited only in its history."""
-        released, waiting = entry.released, entry.settled
+        released = entry.released
+        waiting = entry.settled
         if released is None or waiting is None or released is waiting or entry.is_released_withdrawn:
             return False
         return self._version_matches(released, stored) and self.has_in_history(waiting, stored)

@@ -23,8 +23,10 @@ class PausedWave:
 
     def __init__(self, record: Record, listing: Listing, readers: Readers, able: Set[str]) -> None:
         assert record.trying is not None
-        self._secret, self._admitted = record.name, record.trying.first
-        self._has_list, self._readers = not listing.error, readers
+        self._secret = record.name
+        self._admitted = record.trying.first
+        self._has_list = not listing.error
+        self._readers = readers
         self._pods = {pod.full_name: pod for pod in listing.pods if not is_leaving(pod)}
         sizes = Counter(pod.group for pod in self._pods.values())
         alone = {name for name, pod in self._pods.items() if sizes[pod.group] == 1}

@@ -58,7 +58,10 @@ class ConsumerFinder:
     def __init__(
         self, api: KubeApi, namespace: str, clock: Clock, level: Callable[[], int] = lambda: Level.FIRST_PODS
     ) -> None:
-        self._api, self._namespace, self._clock, self._level = api, namespace, clock, level
+        self._api = api
+        self._namespace = namespace
+        self._clock = clock
+        self._level = level
         self._census = Census(api, namespace, clock, keeps_lists=False)
         """Not shared with canaries and rotations, so that requests cannot delay them."""
         self._replicas = ReplicaReader(
@@ -149,7 +152,8 @@ class ConsumerFinder:
     def _why_no_first_pod(self, restarted: Sequence[Pod], found: Mapping[str, Replicas]) -> dict[str, NoFirstPod]:
         """Return the reason for each of these pods' workloads in which one pod could not go first at the moment."""
         ready = Counter(pod.group for pod in restarted if pod.status and pod.status.ready and not pod.status.leaving)
-        workloads, reasons = {pod.group for pod in restarted}, {}
+        workloads = {pod.group for pod in restarted}
+        reasons = {}
         for name in workloads:
             if (replicas := found.get(name)) is None:
                 is_crowded = len(workloads) > MAX_WORKLOADS
@@ -180,7 +184,8 @@ class ConsumerFinder:
         is_wanting = kind != "CronJob" and wants_pods(kind, workload)
         if is_wanting and f"{metadata['namespace']}/{kind}/{metadata['name']}" in with_pods:
             return None
-        namespace, template = metadata["namespace"], template_of(kind, workload)
+        namespace = metadata["namespace"]
+        template = template_of(kind, workload)
         account = template["spec"].get("serviceAccountName") or "default"
         is_granted = policy.is_granted(record.grants, namespace, account)
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):

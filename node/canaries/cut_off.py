@@ -73,7 +73,8 @@ class CutOffPods:
 
     def update(self, secret: str, listing: Listing, connected: Set[bytes] | None, now: float) -> None:
         """Compare the pods that exist with those that are `connected`. While that is unknown, nothing changes."""
-        self._now, self._has_list_error = now, bool(listing.error)
+        self._now = now
+        self._has_list_error = bool(listing.error)
         if connected is None:
             return
         self._awaits_list = listing.is_pending

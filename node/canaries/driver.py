@@ -126,9 +126,14 @@ class CanaryDriver:
         """Finds unusable certificates and changed fields in the versions that canaries are trying, or is None."""
         self._changes: dict[str, FieldChanges] = {}
         """On the leader, the fields that each active canary changes, by secret name."""
-        self._departed, self._receipts, self._observer = departed, receipts, observer
-        self._raft, self._store, self._connected = raft, store, connected
-        self._clock, self._name = clock, name
+        self._departed = departed
+        self._receipts = receipts
+        self._observer = observer
+        self._raft = raft
+        self._store = store
+        self._connected = connected
+        self._clock = clock
+        self._name = name
         self._committer = committer
         self._trials: dict[str, Trial] = {}
         """On the leader, what it has seen of each active canary, by secret name."""
@@ -145,7 +150,8 @@ class CanaryDriver:
         self._first_report_at = self._clock.now() + FIRST_REPORT_DELAY_SECONDS
         try:
             while True:
-                began, active = self._clock.now(), self._active_canaries()
+                began = self._clock.now()
+                active = self._active_canaries()
                 await self._report(active)
                 report_seconds = self._clock.now() - began
                 await self._lead(active)
@@ -204,7 +210,8 @@ class CanaryDriver:
     async def _report(self, active: list[Record]) -> None:
         """Announce a report on each active canary. After the last canary ends, announce that once."""
         if self._clock.now() >= self._first_report_at and (active or self._last_reports):
-            reports, digests = {}, {}
+            reports = {}
+            digests = {}
             for record in active:
                 standings = await self._connected(record)
                 digests[record.name] = digests_of(standings)
@@ -236,7 +243,9 @@ class CanaryDriver:
         self._track_only(active)
         defects = await self._checker.defects(active) if self._checker else {}
         self._changes = self._checker.changes(active) if self._checker else {}
-        announced, digests, away = self._announced("canaries"), self._announced("canary_pods"), self._away_nodes()
+        announced = self._announced("canaries")
+        digests = self._announced("canary_pods")
+        away = self._away_nodes()
         for record in active:
             reports = {node: parse_report(by_secret.get(record.name)) for node, by_secret in announced.items()}
             # A stale node that has this change of the secret still counts, since it may serve an unhealthy pod.
@@ -256,7 +265,8 @@ class CanaryDriver:
 
     def _away_nodes(self) -> set[str]:
         """Return the members that have been disconnected or stale for so long that their pods have moved."""
-        now, current = self._clock.now(), current_members(self._raft, self._name)
+        now = self._clock.now()
+        current = current_members(self._raft, self._name)
         self._away_since = {
             node: self._away_since.get(node, now) for node in self._raft.announcements() if node not in current
         }
@@ -274,7 +284,8 @@ class CanaryDriver:
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        restarts, together = self._store.level >= Level.APPLICATIONS, self._store.level >= Level.EVIDENCE
+        restarts = self._store.level >= Level.APPLICATIONS
+        together = self._store.level >= Level.EVIDENCE
         has_first_pods = self._store.level >= Level.FIRST_PODS
         replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
         step = trial.decide(

@@ -119,7 +119,8 @@ class FirstPodWatch:
 
     def advance(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod | Rollback:
         """Return the workload's FirstPod after the next step, which is the same one if there is none yet."""
-        pod, idle_seconds = view.pod(first.uid), self._idle_seconds(first, view, now)
+        pod = view.pod(first.uid)
+        idle_seconds = self._idle_seconds(first, view, now)
         if first.steps > MAX_STEPS:
             return _give_up(first, "its first pods were deleted again and again before one had passed")
         if not first.uid:
@@ -130,7 +131,8 @@ class FirstPodWatch:
 
     def advance_paused(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod:
         """Do `advance` for a paused canary."""
-        pod, idle_seconds = view.pod(first.uid), self._idle_seconds(first, view, now)
+        pod = view.pod(first.uid)
+        idle_seconds = self._idle_seconds(first, view, now)
         if pod is not None and not is_leaving(pod):
             result = first if first.outcome else self._observe(first, pod, view, idle_seconds)
         elif first.steps > MAX_STEPS:
@@ -138,7 +140,8 @@ class FirstPodWatch:
         elif first.uid:  # steps are counted since the last pass, so that any number of deployments can follow
             result = self._fill(first._replace(uid="", outcome="", steps=0 if first.outcome else first.steps), view, 0)
         elif first.awaits_restart and not _has_new_pod(first, view):
-            self.phase, result = Phase.NOT_RESTARTED, first
+            self.phase = Phase.NOT_RESTARTED
+            result = first
         elif first.awaits_restart and not _candidates(first, view):  # its new pods did not wait for their admission
             result = first._replace(evict="", outcome="waived")
         else:
@@ -149,7 +152,8 @@ class FirstPodWatch:
         pods = {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
         progress = first, pods, bool(first.is_vacant and view.blocking)
         if progress != self._progress:
-            self._progress, self._progress_at = progress, now
+            self._progress = progress
+            self._progress_at = now
         return now - self._progress_at
 
     def _observe(self, first: FirstPod, pod: Pod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:

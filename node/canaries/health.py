@@ -74,7 +74,8 @@ class Listing(NamedTuple):
 
 def facts_of(secret: str, pod: Pod) -> PodFacts:
     """Return what its spec says about how a pod uses a secret while it runs."""
-    pinned, init = pod.restarts or secret in pod.variables, mode_for(pod.sidecars, secret) == "init"
+    pinned = pod.restarts or secret in pod.variables
+    init = mode_for(pod.sidecars, secret) == "init"
     return PodFacts(pod.notify_kind, pod.verifies, pinned, init, kind=pod.kind)
 
 
@@ -108,7 +109,8 @@ class _Baseline:
 
     def reset(self, status: Health) -> None:
         """Start again from the present status, because the version has not caused it."""
-        self.was_ready, self.crashes = False, status.crashes
+        self.was_ready = False
+        self.crashes = status.crashes
         self.running_since = self.ready_since = None
 
 
@@ -182,7 +184,10 @@ class PodHealth:
             )
             if holder.confirmed and held.confirmed_at is None:
                 held.confirmed_at = now
-        self._listing, self._excused, self.states, self._is_paused = listing, excused, {}, canary.is_paused
+        self._listing = listing
+        self._excused = excused
+        self.states = {}
+        self._is_paused = canary.is_paused
         listed = [(pod, pod.status) for pod in listing.pods if pod.status is not None]
         # Remember the longest time that a pod of each workload has needed to start.
         for pod, status in listed:
@@ -210,7 +215,8 @@ class PodHealth:
         A pod that became Ready in this wave counts too, because it may have done so just before this leader was
         elected.
         """
-        previous, self._starting_at = self._starting_at, {}
+        previous = self._starting_at
+        self._starting_at = {}
         for pod, status in listed:
             if status.is_starting:
                 self._starting_at[pod.full_name] = now
@@ -287,7 +293,8 @@ class PodHealth:
 
     def _is_settled(self, uid: str, now: float) -> bool:
         """Whether a wave need not wait for this holder. Without the API server, only its sidecar counts."""
-        held, state = self._held[uid], self.states.get(uid)
+        held = self._held[uid]
+        state = self.states.get(uid)
         if uid in self._excused or (state is HolderState.OBSERVED and self._is_latecomer(uid)):
             return True
         if self._listing.error:
@@ -314,7 +321,8 @@ class PodHealth:
         a leader change, the baseline is reconstructed from the timestamps in its status.
         """
         baseline = self._baselines.get(pod.uid)
-        held, is_younger = self._held[pod.uid], pod.created_ms > wave_began_ms
+        held = self._held[pod.uid]
+        is_younger = pod.created_ms > wave_began_ms
         wave_began_ms -= wave_began_ms % 1000  # Kubernetes' timestamps have whole seconds
         # Keep the baseline, unless it is from before the pod was known to have started with the version.
         if baseline is not None and (baseline.started_with_it or not held.at_startup):
@@ -362,7 +370,8 @@ class PodHealth:
         """Judge a holder that is Ready. It is healthy once its sidecar has confirmed and its probes have had time to
         fail.
         """
-        held, listed_at = self._held[pod.uid], self._listing.began
+        held = self._held[pod.uid]
+        listed_at = self._listing.began
         if baseline.ready_since is None:
             baseline.ready_since = listed_at
         if held.confirmed_at is not None:

@@ -54,7 +54,10 @@ def holdings(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> Holdi
     `receipts` must include pods that have disconnected, because an init container exits before the application starts,
     and the sidecar of a failed Job exits with it.
     """
-    holders, candidates, restartable, failing = [], set(), [], []
+    holders = []
+    candidates = set()
+    restartable = []
+    failing = []
     for receipt in receipts:
         if not receipt.pod_uid or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
             continue

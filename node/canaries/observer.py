@@ -74,7 +74,9 @@ class PodObserver:
     """Keeps the latest Listing of each canary. `namespace` is the store's own, or "" outside Kubernetes."""
 
     def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
-        self._api, self._namespace, self._clock = api, namespace or DEFAULT_NAMESPACE, clock
+        self._api = api
+        self._namespace = namespace or DEFAULT_NAMESPACE
+        self._clock = clock
         self._new_podless = functools.partial(PodlessWorkloads, api, namespace)
         self._census = Census(api, namespace, clock, with_finished=True)
         """Lists the pods that use a secret."""
@@ -114,8 +116,10 @@ class PodObserver:
 
         On a failure, the previous listing is kept together with the error.
         """
-        began, may_restart = self._clock.now(), dict(watch.listing.may_restart)
-        wall_ms, pods_before = self._clock.wall_ms(), watch.listing.pods
+        began = self._clock.now()
+        may_restart = dict(watch.listing.may_restart)
+        wall_ms = self._clock.wall_ms()
+        pods_before = watch.listing.pods
         listing_seconds_before = self._census.turns.listing_seconds
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):

@@ -26,7 +26,8 @@ class PodlessWorkloads:
     """Remembers the workloads that one canary may restart. `store` is the store's own namespace, or ""."""
 
     def __init__(self, api: KubeApi, store: str, record: Record) -> None:
-        self._api, self._store = api, store
+        self._api = api
+        self._store = store
         self._accounts: dict[str, str] = {}
         """The service account (namespace/name) of each workload, by namespace/Kind/name."""
         self._has_missed_restarts = bool(record.trying and record.trying.has_restarts)
@@ -54,7 +55,8 @@ class PodlessWorkloads:
                 self._accounts.update(found)
 
     def _parse_restarted(self, record: Record, kind: str, workload: Mapping[str, Any]) -> tuple[str, str] | None:
-        namespace, template = workload["metadata"]["namespace"], workload["spec"].get("template") or {}
+        namespace = workload["metadata"]["namespace"]
+        template = workload["spec"].get("template") or {}
         if not (restarted_at(template) and template.get("spec") and wants_pods(kind, workload)):
             return None
         account = f"{namespace}/{template['spec'].get('serviceAccountName') or 'default'}"

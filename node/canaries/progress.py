@@ -153,7 +153,8 @@ class CanaryProgress:
     def _begin_wave(self, canary: Canary, now: float) -> None:
         """Restart the timers of the wave. If another version is on trial, also forget what the last one has shown."""
         if self._canary is None or self._canary.index != canary.index:
-            self._has_passed_wave, self._departures = False, {}
+            self._has_passed_wave = False
+            self._departures = {}
         self._canary = canary
         self._wave_began_at = self._progress_at = now
         self._most_healthy = 0
@@ -171,7 +172,8 @@ class CanaryProgress:
         self._was_tried |= any(report.admitted_count for report in reports)
         healthy_count = sum(report.admitted_count - report.waiting_count for report in reports)
         if healthy_count > self._most_healthy:
-            self._most_healthy, self._progress_at = healthy_count, now
+            self._most_healthy = healthy_count
+            self._progress_at = now
         if all_reported:
             awaited = (report.oldest_waiting.pod for report in reports if report.oldest_waiting)
             self._waiting_since = {pod: self._waiting_since.get(pod, now) for pod in awaited}

@@ -13,7 +13,8 @@ class Readers:
     """Decides which pods can prove one version on trial."""
 
     def __init__(self, record: Record, changes: FieldChanges) -> None:
-        self._secret, self._written_ms = record.name, record.written_ms
+        self._secret = record.name
+        self._written_ms = record.written_ms
         # The store writes the fields for overlap by itself, and most applications have no use for them.
         self._by_user = changes.without(record.attributes.reserved | record.settled().attributes.reserved)
         self._changes = FieldChanges() if self._by_user == FieldChanges() else changes

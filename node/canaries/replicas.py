@@ -59,7 +59,9 @@ class ReplicaReader:
     def __init__(
         self, api: KubeApi, namespace: str, account: str, clock: Clock, turns: Turns, *, keeps_lists: bool = True
     ) -> None:
-        self._api, self._namespace, self._account = api, namespace, account
+        self._api = api
+        self._namespace = namespace
+        self._account = account
         self._budgets = SharedLists(self._new_list, clock, turns, keeps_lists=keeps_lists)
 
     async def of(
@@ -128,5 +130,6 @@ def _parse_budget(budget: Mapping[str, Any]) -> _Budget | None:
         selector = {}
     status = budget.get("status") or {}
     allows_now = status.get("disruptionsAllowed", 0) > 0
-    expected, required = status.get("expectedPods", 0), status.get("desiredHealthy", 0)
+    expected = status.get("expectedPods", 0)
+    required = status.get("desiredHealthy", 0)
     return _Budget(budget["metadata"]["namespace"], selector, allows_now, expected, required)

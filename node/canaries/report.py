@@ -197,7 +197,8 @@ def build_report(
     """
     canary = record.trying
     assert canary is not None
-    applications, held = _application_pods(record, standings), held or Holdings()
+    applications = _application_pods(record, standings)
+    held = held or Holdings()
     # The `able` pods can try the version while they run.
     able = {pod: standing for pod, standing in applications.items() if standing.counts and not standing.pinned}
     unable = {pod: standing for pod, standing in applications.items() if pod not in able}
@@ -206,7 +207,8 @@ def build_report(
     dropped_out = [*departed, *_unable_departures(canary, unable)]
     numbers = {pod: pod_number(record.name, canary, pod) for pod in able}
     pinned = (pod_number(record.name, canary, pod) for pod, standing in applications.items() if standing.pinned)
-    waiting, eligible = _waiting_pods(admitted), _eligible_pods(able, numbers)
+    waiting = _waiting_pods(admitted)
+    eligible = _eligible_pods(able, numbers)
     failures = _failures(admitted | started_with_it, dropped_out)
     return CanaryReport(
         index=record.index,

@@ -189,7 +189,8 @@ class StartupStage:
 
     def advance_first_pods(self, canary: Canary, excused: Set[str], now: float) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
-        advanced, excused = [], excused | self._giving_way()
+        advanced = []
+        excused = excused | self._giving_way()
         for first in canary.first_pods:
             if canary.is_paused and first.outcome in ("", "passed"):
                 advanced.append(self._advance_paused(first, excused, now))
@@ -226,7 +227,8 @@ class StartupStage:
             return step
         if not (name := self._last_resort(canary, excused, has_wave_pod)):
             return None
-        known, update = {first.workload: first for first in canary.first_pods}, self.updates[name]
+        known = {first.workload: first for first in canary.first_pods}
+        update = self.updates[name]
         vacancy = open_vacancy(name, update.account, update.pods, (known[name].steps if name in known else 0) + 1)
         known[name] = vacancy._replace(evict=max(update.pods, key=lambda pod: (pod.created_ms, pod.name)).name)
         return WorkloadStep(Admission(canary.wave), tuple(known.values())[-MAX_FIRST_PODS:])
@@ -264,7 +266,8 @@ class StartupStage:
 
     def _due_for_vacancy(self, canary: Canary, excused: Set[str]) -> list[str]:
         """Return the workloads that can have a first pod and have had none, best first."""
-        known, excused = {first.workload: first for first in canary.first_pods}, excused | self._giving_way()
+        known = {first.workload: first for first in canary.first_pods}
+        excused = excused | self._giving_way()
         names = [
             name
             for name, view in self._views.items()
@@ -277,10 +280,12 @@ class StartupStage:
 
     def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
         """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
-        known, names = {first.workload: first for first in canary.first_pods}, self._due_for_vacancy(canary, excused)
+        known = {first.workload: first for first in canary.first_pods}
+        names = self._due_for_vacancy(canary, excused)
         for name in names if _has_passed_first_pod(canary) else names[:1]:
             if name in known or len(known) < MAX_FIRST_PODS:
-                update, steps = self.updates[name], known[name].steps if name in known else 0
+                update = self.updates[name]
+                steps = known[name].steps if name in known else 0
                 known[name] = open_vacancy(name, update.account, update.pods, steps)
         first_pods = tuple(known.values())
         return None if first_pods == canary.first_pods else WorkloadStep(Admission(canary.wave), first_pods)
@@ -320,7 +325,8 @@ class StartupStage:
         blocked = self.blocking_pods(canary).keys()
         progress = canary.accounts, canary.restart_stage, canary.first_pods, bool(error), admitted, blocked
         if progress != self._progress:
-            self._progress, self._progress_at = progress, now
+            self._progress = progress
+            self._progress_at = now
         is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS
         if error:
             return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None

@@ -62,9 +62,14 @@ class Trial:
 
     def _begin_version(self, put_index: int, skipped: Skipped, now: float) -> None:
         """Forget what was observed of the previous version. `put_index` is the log index of the write on trial."""
-        self._put_index, self._began = put_index, now
-        self._health, self._startup, self._unhealthy = PodHealth(), StartupStage(), AlreadyUnhealthy(skipped)
-        self._cut_off, self._bystanders, self._suspects = CutOffPods(), Bystanders(), Suspects()
+        self._put_index = put_index
+        self._began = now
+        self._health = PodHealth()
+        self._startup = StartupStage()
+        self._unhealthy = AlreadyUnhealthy(skipped)
+        self._cut_off = CutOffPods()
+        self._bystanders = Bystanders()
+        self._suspects = Suspects()
         self._unawaited: list[Pod] = []
         """The bystanders that the canary does not wait for."""
         self._tried = self._excuses = False
@@ -140,7 +145,8 @@ class Trial:
         self._pause = record.index, (), Pause(pods=(), complete=False)
         if not is_complete or pods.is_pending or self._awaits_list(pods, now):
             return None
-        wave, excused = self._paused_wave(record, pods), self._excused_workloads
+        wave = self._paused_wave(record, pods)
+        excused = self._excused_workloads
         if not pods.error and (first := self._startup.advance_first_pods(canary, excused, now)):
             return self._with_findings(record, pods, first)
         if step is not None and step.pod and wave.may_admit(step.pod, self._progress):
@@ -157,7 +163,8 @@ class Trial:
         self, record: Record, reports: Sequence[CanaryReport], pods: Listing, wave: PausedWave
     ) -> Step | None:
         """Ask for more first pods, or else record that the version has been tried, for a promotion or a new leader."""
-        canary, excused = record.trying, self._excused_workloads
+        canary = record.trying
+        excused = self._excused_workloads
         assert canary is not None
         if any(report.admitted_count for report in reports):
             self._take_proof(record, reports, pods)

@@ -73,7 +73,8 @@ class Update:
         """
         if self._is_complete:
             return
-        self.pods, self._exists = pods, bool(pods or next_account)
+        self.pods = pods
+        self._exists = bool(pods or next_account)
         if self._exists:
             self.account = next_account or max(pods, key=lambda pod: pod.created_ms).account
         new = {pod.uid: states[pod.uid] for pod in pods if pod.uid in states}
@@ -87,7 +88,8 @@ class Update:
         stage = canary.restart_stage, canary.last
         progress = phase, is_running, stage, {pod.uid for pod in old if not is_pending(pod)}
         if progress != self._progress:
-            self._progress, self._progress_at = progress, now
+            self._progress = progress
+            self._progress_at = now
         self._conclude(phase, is_running, is_overdue=now - self._progress_at >= self._patience(is_running))
 
     def _running_phase(self, new: Mapping[str, HolderState], old: Sequence[Pod]) -> Phase:

@@ -85,7 +85,9 @@ class WorkloadLists:
     """Reads workloads for callers that ask again and again, from lists that only need to catch up."""
 
     def __init__(self, api: KubeApi, clock: Clock, turns: Turns) -> None:
-        self._api, self._clock, self._turns = api, clock, turns
+        self._api = api
+        self._clock = clock
+        self._turns = turns
         self._lists = SharedLists(self._new_list, clock, turns)
 
     async def of(self, pods: Sequence[Pod]) -> Workloads:

@@ -50,5 +50,6 @@ class Paths:
 
     def issuers(self, certificate: Certificate) -> list[Certificate]:
         """Return the certificates in the secret that can have signed this one."""
-        named, key_id = self._by_subject.get(certificate.issuer, [])[:MAX_ISSUERS], certificate.issuer_key_id
+        named = self._by_subject.get(certificate.issuer, [])[:MAX_ISSUERS]
+        key_id = certificate.issuer_key_id
         return [issuer for issuer in named if not key_id or issuer.key_id in (b"", key_id)]

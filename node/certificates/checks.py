@@ -41,11 +41,13 @@ async def check(
     `before` has the fields of the version that it replaces. No pod gets the new one until `not_before_ms`.
     """
     before = before or {}
-    parts, old_parts = await contents.read(fields), await contents.read(before) if before else []
+    parts = await contents.read(fields)
+    old_parts = await contents.read(before) if before else []
     found = list(comparison.broken_json(before, fields)) if before else []
     if not parts and not old_parts:
         return found
-    new, old = Inventory(fields, parts), Inventory(before, old_parts)
+    new = Inventory(fields, parts)
+    old = Inventory(before, old_parts)
     times = comparison.Times(now_ms, max(now_ms, not_before_ms or 0))
     harmless = {finding.topic for finding in (*_own_defects(old), *comparison.harmless_truncations(old, new))}
     await asyncio.sleep(0)

@@ -52,7 +52,8 @@ def changes(old: Inventory, new: Inventory, times: Times) -> Iterator[list[Findi
 
 def _successors(former: Pair, new: Inventory, added: list[Pair]) -> tuple[Part | None, Part | None]:
     """Return the parts that replace a pair: those in its places, or one of the `added` pairs if it has moved."""
-    certificate, key = new.at(former.certificate), new.at(former.key)
+    certificate = new.at(former.certificate)
+    key = new.at(former.key)
     if certificate and key:
         has_own_fields = certificate.place != key.place and pairs.are_named_alike(certificate, key)
         if has_own_fields or Pair(certificate, key).matches:
@@ -87,7 +88,8 @@ def _moved_without_key(former: Pair, old: Inventory, new: Inventory) -> Iterator
 
 def _validity_lost(old: Inventory, former: Part, new: Inventory, part: Part, times: Times) -> Iterator[Finding]:
     """Yield the dates and names for which clients reject `part`. They are defects if clients accept `former`."""
-    old_start_ms, old_end_ms = old.start(former).certificate.not_before_ms, old.end(former).certificate.not_after_ms
+    old_start_ms = old.start(former).certificate.not_before_ms
+    old_end_ms = old.end(former).certificate.not_after_ms
     was_valid = old_start_ms <= times.delivery_ms + CLOCK_TOLERANCE_MS and times.now_ms <= old_end_ms
     if was_valid:
         yield from invalid_dates(new, part, times, former_end_ms=old_end_ms)
@@ -99,8 +101,10 @@ def invalid_dates(version: Inventory, part: Part, times: Times, former_end_ms: i
 
     `former_end_ms` is when the valid certificate that it replaces expires. Without one, the finding is no defect.
     """
-    end, start = version.end(part), version.start(part)
-    end_ms, start_ms = end.certificate.not_after_ms, start.certificate.not_before_ms
+    end = version.end(part)
+    start = version.start(part)
+    end_ms = end.certificate.not_after_ms
+    start_ms = start.certificate.not_before_ms
     if end_ms < times.delivery_ms:
         is_defect = end.is_certain and former_end_ms is not None and end_ms < former_end_ms
         yield findings.expired(part.field, end.issuer_field, end_ms, times.now_ms, is_defect=is_defect)
@@ -114,7 +118,8 @@ def _names_lost(old: Inventory, former: Part, new: Inventory, part: Part, was_va
 
     Whole fields are compared, because the items of a JSON list can change places.
     """
-    servers, leaves = [leaf for leaf in old.leaves(former.field) if leaf.is_for_servers], new.leaves(part.field)
+    servers = [leaf for leaf in old.leaves(former.field) if leaf.is_for_servers]
+    leaves = new.leaves(part.field)
     before = {name for leaf in servers for name in leaf.dns_names}
     after = {name for leaf in leaves for name in leaf.dns_names}
     is_certain = was_valid and bool(before) and not pairs.is_named_for_client(part) and not part.is_opaque
@@ -154,7 +159,8 @@ def broken_json(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[
         before = old.get(field, b"")
         # An application that accepted a byte order mark still does.
         mark = codecs.BOM_UTF8 if before.startswith(codecs.BOM_UTF8) else b""
-        before, after = before.removeprefix(mark), value.removeprefix(mark)
+        before = before.removeprefix(mark)
+        after = value.removeprefix(mark)
         if _JSON_START.match(before) and not _is_json(after) and _is_json(before):
             yield findings.invalid_json(field)
 

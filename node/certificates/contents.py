@@ -137,7 +137,8 @@ class Part:
 
 async def read(fields: Mapping[str, bytes]) -> list[Part]:
     """Decode the parts that have PEM or DER content. Other tasks run in between, and never wait for long."""
-    parts, decoded = [], 0
+    parts = []
+    decoded = 0
     for field, value in fields.items():
         if not pem.may_have_blocks(value):
             continue
@@ -208,7 +209,8 @@ def _add_block(part: Part, block: pem.Block) -> bytes | None:
     part.is_truncated |= block.is_truncated
     part.is_embedded |= block.is_embedded
     part.is_binary = block.label == pem.BINARY
-    halves, public_key = _halves(part, block), None
+    halves = _halves(part, block)
+    public_key = None
     if Half.CERTIFICATE in halves and (certificate := _parse_certificate(block.der)):
         public_key = certificate.public_key
         part.certificates.append(certificate)

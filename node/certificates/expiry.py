@@ -37,7 +37,8 @@ class ExpiryIndex:
     """Caches when the certificates and the validity window of each secret end."""
 
     def __init__(self, store: Store, decryptor: Decryptor) -> None:
-        self._store, self._decryptor = store, decryptor
+        self._store = store
+        self._decryptor = decryptor
         self._certificates: dict[bytes, tuple[Expiry, ...]] = {}  # by write ID
         self._by_secret: dict[str, tuple[Expiry, ...]] = {}  # only secrets that have something that ends
         self._refreshed_index = 0
@@ -56,7 +57,9 @@ class ExpiryIndex:
             index = self._store.index
             if index == self._refreshed_index:
                 return
-            by_secret, certificates_to_keep, after = {}, {}, ""
+            by_secret = {}
+            certificates_to_keep = {}
+            after = ""
             while page := self._store.list(after=after, limit=RECORDS_PER_TURN):
                 for record in filter(_may_end, page):
                     released = record.released()
@@ -67,7 +70,9 @@ class ExpiryIndex:
                         certificates_to_keep[write_id] = self._certificates[write_id]
                 after = page[-1].name
                 await asyncio.sleep(0)
-            self._by_secret, self._certificates, self._refreshed_index = by_secret, certificates_to_keep, index
+            self._by_secret = by_secret
+            self._certificates = certificates_to_keep
+            self._refreshed_index = index
 
     def due(self, now_ms: int) -> Iterator[tuple[str, tuple[Expiry, ...]]]:
         """Yield each secret of which something has ended or ends soon, as of the last refresh.

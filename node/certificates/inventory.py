@@ -27,11 +27,13 @@ class Inventory:
     """The public facts of one version. It holds no value."""
 
     def __init__(self, fields: Collection[str], parts: Sequence[Part]) -> None:
-        self.fields, self.parts = frozenset(fields), parts
+        self.fields = frozenset(fields)
+        self.parts = parts
         self.held = {key for part in parts for key in part.public_keys}
         """The public keys whose private keys it has."""
         self._by_place = {part.place: part for part in parts}
-        self._ends, self._starts = chains.Paths(parts, chains.by_end), chains.Paths(parts, chains.by_start)
+        self._ends = chains.Paths(parts, chains.by_end)
+        self._starts = chains.Paths(parts, chains.by_start)
         self._field_of = {certificate: part.field for part in parts for certificate in part.certificates}
 
     def at(self, other: Part) -> Part | None:

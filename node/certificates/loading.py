@@ -63,7 +63,8 @@ def _half_problems(half: Half, part: Part, former: Part, may_have_passphrase: bo
 def _mismatch(pair: Pair, *, needs_order: bool) -> Iterator[Finding]:
     """Yield a finding if the key is not the certificate's. With `needs_order`, both must be the first of their kind."""
     certificate, key = pair
-    first_certificate, first_key = certificate.first_loaded.get(Half.CERTIFICATE), key.first_loaded.get(Half.KEY)
+    first_certificate = certificate.first_loaded.get(Half.CERTIFICATE)
+    first_key = key.first_loaded.get(Half.KEY)
     if needs_order and first_certificate and first_key and first_certificate != first_key:
         if first_key == certificate.certificates[0].public_key:  # OpenSSL skips the right certificate
             yield findings.malformed(certificate.field, is_defect=not certificate.may_be_unescaped)

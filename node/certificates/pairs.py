@@ -161,7 +161,8 @@ def _guess_mismatch(
 
 def limiting_certificates(parts: Sequence[Part]) -> dict[str, Certificate]:
     """Return, by field, the certificate whose expiry makes the field unusable."""
-    held, paths = _held_keys(parts), chains.Paths(parts, chains.by_end)
+    held = _held_keys(parts)
+    paths = chains.Paths(parts, chains.by_end)
     by_field: dict[str, list[Certificate]] = {}
     for part in parts:
         if part.certificates:

@@ -35,7 +35,8 @@ def blocks(value: bytes) -> Iterator[pem.Block | None]:
     if pem.is_binary(value):
         yield pem.Block(pem.BINARY, value)
         return
-    value, position = _LONG_LINE.sub(_split_line, value), 0
+    value = _LONG_LINE.sub(_split_line, value)
+    position = 0
     while begin := _FIRST_BEGIN_LINE.match(value, position) or _LATER_BEGIN_LINE.search(value, position):
         end = _END_LINE.search(value, begin.end())
         if end is None:
@@ -61,7 +62,8 @@ def _decode(label: str, text: bytes) -> pem.Block | None:
     has_cipher_headers = lines[0] == _ENCRYPTED_HEADER
     needs_der = label in pem.CERTIFICATES | pem.PRIVATE_KEYS and not has_cipher_headers
     if b"" in lines:  # an empty line ends the headers
-        headers, lines = lines[: lines.index(b"")], lines[lines.index(b"") + 1 :]
+        headers = lines[: lines.index(b"")]
+        lines = lines[lines.index(b"") + 1 :]
         if (headers and needs_der) or not _has_standard_width(lines):
             return None
     elif b":" in text:  # headers without an end

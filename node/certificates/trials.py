@@ -27,7 +27,9 @@ class TrialChecker:
 
     def changes(self, records: Iterable[Record]) -> dict[str, FieldChanges]:
         """Return the names of the fields that each version on trial changes, by secret."""
-        known, self._changes, by_name = self._changes, {}, {}
+        known = self._changes
+        self._changes = {}
+        by_name = {}
         for record in records:
             key = record.write_id, record.settled().write_id
             by_name[record.name] = self._changes[key] = known.get(key) or self._compare(record)
@@ -37,17 +39,21 @@ class TrialChecker:
         settled = record.settled()
         if settled.deleted:  # pods have no fields to compare with
             return FieldChanges(changed=frozenset(dict(record.fields)))
-        old, new = dict(settled.fields).keys(), dict(record.fields).keys()
+        old = dict(settled.fields).keys()
+        new = dict(record.fields).keys()
         changed = frozenset(old & new)
         with contextlib.suppress(NotAuthentic):  # a damaged version counts as different in every field
-            before, trial = self._decrypt(settled), self._decrypt(record)
+            before = self._decrypt(settled)
+            trial = self._decrypt(record)
             changed = frozenset(field for field in changed if not hmac.compare_digest(before[field], trial[field]))
         return FieldChanges(frozenset(new - old), changed, frozenset(old - new))
 
     async def defects(self, records: Iterable[Record]) -> dict[str, str]:
         """Return the reason to undo the canary, by name, for those of `records` that have one."""
         # The cache is rebuilt on each call, which drops the canaries that have ended.
-        known, self._defects, by_name = self._defects, {}, {}
+        known = self._defects
+        self._defects = {}
+        by_name = {}
         for record in records:
             key = record.write_id, record.attributes.start_ms
             try:
@@ -64,7 +70,8 @@ class TrialChecker:
 
         A defect that all pods have already is no reason.
         """
-        trial, settled = self._decrypt(record), record.settled()
+        trial = self._decrypt(record)
+        settled = record.settled()
         before = {} if settled.deleted else self._decrypt(settled)
         found = await checks.check(trial, record.updated_ms, before, record.attributes.start_ms)
         return checks.defect(found, trial)

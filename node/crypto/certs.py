@@ -131,7 +131,8 @@ def extended_authority(key_pem: bytes, cert_pem: bytes, now_ms: int) -> bytes:
     Both certificates verify the same leaves, so nobody has to switch at the same moment (RFC 4210, 4.4, is needed only
     for a new key). The start stays as it was, so that a clock that is ahead cannot make the CA invalid for others.
     """
-    old, now = x509.load_pem_x509_certificate(cert_pem), datetime.datetime.fromtimestamp(now_ms / 1000, datetime.UTC)
+    old = x509.load_pem_x509_certificate(cert_pem)
+    now = datetime.datetime.fromtimestamp(now_ms / 1000, datetime.UTC)
     if old.not_valid_after_utc - now > _EXTEND_BEFORE or old.issuer != old.subject:
         return cert_pem  # Only its issuer can extend an intermediate CA.
     key = serialization.load_pem_private_key(key_pem, None)
@@ -153,7 +154,8 @@ def extended_authority(key_pem: bytes, cert_pem: bytes, now_ms: int) -> bytes:
 
 def authority_created_ms(authority: x509.Certificate) -> int:
     """Return when a CA was created, by undoing the backdating of the release that created it."""
-    begins, ends = authority.not_valid_before_utc, authority.not_valid_after_utc
+    begins = authority.not_valid_before_utc
+    ends = authority.not_valid_after_utc
     backdate = BACKDATE if ends - begins == AUTHORITY_LIFETIME + BACKDATE else _LEGACY_BACKDATE
     return int((begins + backdate).timestamp() * 1000)
 
@@ -168,7 +170,9 @@ class Authority:
 
     def __init__(self, role: str, key_pem: bytes, cert_pem: bytes, former: Authority | None = None) -> None:
         """Raises Fatal if the key does not match the certificate, and ValueError if either cannot be parsed."""
-        self.role, self.cert_pem, self._former = role, cert_pem, former
+        self.role = role
+        self.cert_pem = cert_pem
+        self._former = former
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise Fatal(f"the {role} CA's key is not an EC key")
@@ -184,7 +188,8 @@ class Authority:
     def load(cls, folder: Path, role: str) -> Authority:
         """Read a CA from `<folder>/<role>-ca.key` and `.crt`. Raises Fatal if they are missing or invalid."""
         try:
-            key, certificate = (folder / f"{role}-ca.key").read_bytes(), (folder / f"{role}-ca.crt").read_bytes()
+            key = (folder / f"{role}-ca.key").read_bytes()
+            certificate = (folder / f"{role}-ca.crt").read_bytes()
         except OSError as error:
             raise Fatal(
                 f"the {role} CA in {folder} cannot be read: {error.strerror}",
@@ -295,7 +300,8 @@ def serving_certificate(request: Mapping[str, Any]) -> dict[str, Any]:
     certificate is extended if that is due. Raises Rejected for an invalid request, and Fatal if the CA's key does not
     match its certificate.
     """
-    names, ca_pems = request.get("names"), request.get("authority")
+    names = request.get("names")
+    ca_pems = request.get("authority")
     if not isinstance(names, list) or not names or not all(isinstance(name, str) and name for name in names):
         raise Rejected("names is not a list of at least one name")
     if ca_pems is None:

@@ -36,7 +36,8 @@ class FileKeys:
     """Creates and unwraps the file keys of one cluster. `purpose` names the kind of file that a key is bound to."""
 
     def __init__(self, root: RootKey, cluster: str) -> None:
-        self._root, self._cluster = root, cluster
+        self._root = root
+        self._cluster = cluster
 
     def _aad(self, purpose: str) -> bytes:
         """Return the authenticated data that binds a file key to this cluster and to one kind of file."""

@@ -42,7 +42,8 @@ class Keyring:
     """All data keys of one store. Most callers get only KeyMetadata, Encryptor, Decryptor or KeyTransfer."""
 
     def __init__(self, root: RootKey, cluster: str, key_date_ms: Callable[[], int] = lambda: 0) -> None:
-        self._root, self._cluster = root, cluster
+        self._root = root
+        self._cluster = cluster
         self._key_date_ms = key_date_ms
         """Returns the creation time for a new key in ms, or 0 if the storage level has no dates and no retired keys."""
         self._wrapped: dict[int, bytes] = {}
@@ -134,7 +135,8 @@ class Keyring:
         if not keys:
             return {}
         if 0 in keys:
-            new_generation, key = max(keys) + 1, self._keys.get(0, keys[0])
+            new_generation = max(keys) + 1
+            key = self._keys.get(0, keys[0])
             keys[new_generation] = (
                 self._store_id_of(key)
                 # Retire the key if it is still live and the storage level has retired keys.

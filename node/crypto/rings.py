@@ -163,13 +163,15 @@ class Rings:
 
         The keys and their dates stay. A CA that was rotated and is not retired yet is left to end.
         """
-        rings, new_ids = dict(self.rings), {}
+        rings = dict(self.rings)
+        new_ids = {}
         for kind in (PEER_CA, SERVER_CA):
             old = self[kind].current
             certificate = certs.extended_authority(old.private, old.certificate, now_ms)
             if certificate != old.certificate:
                 new = _validated_key(kind, old.private, certificate, old.made_ms, old.since_ms)
-                rings[kind], new_ids[old.id] = dataclasses.replace(self[kind], current=new), new.id
+                rings[kind] = dataclasses.replace(self[kind], current=new)
+                new_ids[old.id] = new.id
         if not new_ids:
             return self
         # A CA's ID is that of its certificate, and its key is as exposed as before.
@@ -192,10 +194,12 @@ class Rings:
     # Serialization.
     def files(self) -> dict[str, bytes]:
         """Return the content of each file of the identity, by file name."""
-        root, seal = self[ROOT].current.private, self[SEALING].current.private
+        root = self[ROOT].current.private
+        seal = self[SEALING].current.private
         files = {rootkey.FILE: root, sealing.FILE: seal}
         for kind in (PEER_CA, SERVER_CA):
-            files[f"{kind}.key"], files[f"{kind}.crt"] = self[kind].current.private, self[kind].certificates
+            files[f"{kind}.key"] = self[kind].current.private
+            files[f"{kind}.crt"] = self[kind].certificates
         # Revision 0 is the identity as it was created, which has no keys.json.
         if self.revision:
             files[FILE] = self._keys_json()
@@ -247,7 +251,8 @@ def _decode_ring(kind: str, body: Any) -> Ring:
 
 
 def _decode_key(kind: str, body: Any) -> Key:
-    private, certificate = base64.b64decode(body["key"], validate=True), body["certificate"].encode()
+    private = base64.b64decode(body["key"], validate=True)
+    certificate = body["certificate"].encode()
     return _validated_key(kind, private, certificate, int(body["made_ms"]), int(body["since_ms"]))
 
 

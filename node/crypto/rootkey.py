@@ -84,14 +84,16 @@ class RootKey:
         Random nonces are safe here: there are a few wraps for each file and rotation, far below the 2^32 that NIST SP
         800-38D allows for one key.
         """
-        (current_id, ciphers), nonce = self._id_and_ciphers, os.urandom(NONCE_BYTES)
+        (current_id, ciphers) = self._id_and_ciphers
+        nonce = os.urandom(NONCE_BYTES)
         return bytes.fromhex(current_id) + nonce + ciphers[current_id].seal(nonce, key, aad)
 
     def unwrap(self, wrapped: bytes, aad: bytes) -> bytes:
         """Decrypt a wrapped key. Raises Fatal if its root key is not loaded, or if it was modified."""
         if len(wrapped) != WRAPPED_KEY_BYTES:
             raise Fatal(f"a wrapped key has {len(wrapped)} bytes, not {WRAPPED_KEY_BYTES}", hint=_DAMAGED_HINT)
-        needed_id, ciphers = wrapped_by(wrapped), self._id_and_ciphers[1]
+        needed_id = wrapped_by(wrapped)
+        ciphers = self._id_and_ciphers[1]
         if needed_id not in ciphers:
             raise Fatal(
                 f"the data was encrypted with root key {needed_id}, but the mounted key is {' and '.join(ciphers)}",

@@ -89,7 +89,9 @@ class Balancer:
     def _track_members(self, members: frozenset[str], now: float) -> None:
         """Start over if the members have changed."""
         if members != self._members:
-            self._members, self._is_moving, self._retry_at = members, False, 0.0
+            self._members = members
+            self._is_moving = False
+            self._retry_at = 0.0
             self._settled_at = now + SETTLE_SECONDS if members else math.inf
 
     def _track_progress(self, lowest: int, highest: int, average: float, now: float) -> None:
@@ -99,11 +101,14 @@ class Balancer:
             self._is_moving = False
         elif not self._is_moving:
             self._is_moving = gap > max(START_GAP_SHARE * average, START_GAP_DEVIATIONS * math.sqrt(average))
-            self._best_lowest, self._progress_at = lowest, now
+            self._best_lowest = lowest
+            self._progress_at = now
         elif lowest > self._best_lowest:
-            self._best_lowest, self._progress_at = lowest, now
+            self._best_lowest = lowest
+            self._progress_at = now
         elif now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS:
-            self._is_moving, self._retry_at = False, now + RETRY_SECONDS
+            self._is_moving = False
+            self._retry_at = now + RETRY_SECONDS
 
 
 def may_move(subscriber: Subscriber, lookup: Callable[[str], Record | None]) -> bool:

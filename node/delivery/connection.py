@@ -263,7 +263,8 @@ class Connection(asyncio.Protocol):
 
     def parse_postponed(self) -> None:
         """Handle the postponed receipt, if there still is one."""
-        data, self._postponed = self._postponed, b""
+        data = self._postponed
+        self._postponed = b""
         if data:
             self._parse(data, is_receipt=True)
 

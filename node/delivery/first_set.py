@@ -54,8 +54,11 @@ class FirstSet:
         `stale()` returns whether it has no quorum or is lagging. `is_applier` takes a namespace and a service account,
         and `awaits_first_pod` also the name and the UID of a pod.
         """
-        self._is_applier, self._awaits_first_pod = is_applier, awaits_first_pod
-        self._confirm, self._stale, self._clock = confirm, stale, clock
+        self._is_applier = is_applier
+        self._awaits_first_pod = awaits_first_pod
+        self._confirm = confirm
+        self._stale = stale
+        self._clock = clock
         self._refused: dict[tuple[str, str], Attempts] = {}  # by namespace and pod UID, oldest first
         self._unadmitted: dict[tuple[str, str], Attempts] = {}  # the same for pods that wait for a canary
         self._latest_check: asyncio.Task[bool] | None = None

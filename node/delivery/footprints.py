@@ -72,14 +72,16 @@ def footprint_of(record: Record | None, wall_ms: int) -> Footprint | None:
     if record is None or not record.grants:
         return None
     size, inodes = _bytes_and_inodes(record)
-    is_valid, before_canary = policy.is_valid(record, wall_ms), None
+    is_valid = policy.is_valid(record, wall_ms)
+    before_canary = None
     if record.differs_by_pod:
         released = record.released()
         is_valid = is_valid or policy.is_valid(released, wall_ms)
         old_size, old_inodes = _bytes_and_inodes(released)
         if size > old_size or inodes > old_inodes:
             before_canary = old_size, old_inodes
-        size, inodes = max(size, old_size), max(inodes, old_inodes)
+        size = max(size, old_size)
+        inodes = max(inodes, old_inodes)
     return Footprint(record.created_ms, record.name, size, inodes, record.grants, before_canary) if is_valid else None
 
 

@@ -61,7 +61,8 @@ class HelloCheck:
         store: Callable[[], str],
         inherits: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        self._node, self._cluster = node, cluster
+        self._node = node
+        self._cluster = cluster
         self._verify = verify
         """Verifies a token. Raises Rejected with a token_* code, or Retry."""
         self._index = index
@@ -184,7 +185,8 @@ class Greeter:
     ) -> None:
         self._node = node
         self._is_large_store = is_large_store
-        self._check, self._first_set = check, first_set
+        self._check = check
+        self._first_set = first_set
         self._runner = runner
         self._roster = roster
         self._refusals = refusals
@@ -334,7 +336,8 @@ class Greeter:
             self._refusals.refuse(connection, reasons.TOKEN_SUBJECT, "the new token belongs to another workload or pod")
             return
         if identity.expires >= connection.expires:
-            connection.expires, connection.token = identity.expires, renewal.token
+            connection.expires = identity.expires
+            connection.token = renewal.token
             self._roster.wake(connection)
             self._runner.trail.renewed(connection, identity)
         self.counters["renewed"] += 1

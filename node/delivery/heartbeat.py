@@ -101,7 +101,8 @@ class Heartbeat:
         If the delays of a busy loop added up, PINGs would be late, and sidecars would leave a healthy node just when it
         is taking over those of a failed one.
         """
-        loop, beat_seconds = asyncio.get_running_loop(), self._limits.heartbeat / BUCKETS
+        loop = asyncio.get_running_loop()
+        beat_seconds = self._limits.heartbeat / BUCKETS
         tick_seconds = BEATS_PER_HUB_TICK * beat_seconds
 
         def latest_tick() -> float:
@@ -123,7 +124,8 @@ class Heartbeat:
     def tick(self, beats: int) -> None:
         """Refuse the connections whose HELLO is overdue, and handle the next `beats` beats."""
         interval = self._limits.heartbeat / BUCKETS * beats
-        previous_tick, self.now = self.now, self._clock.now()
+        previous_tick = self.now
+        self.now = self._clock.now()
         if self.now - previous_tick > interval + self._limits.heartbeat / 2:
             # This process was stalled (suspended, starved): it is not the sidecars that were silent.
             self._resumed_at = self.now
@@ -159,7 +161,9 @@ class Heartbeat:
 
         The slow streams of a bucket take turns, which evens out the work.
         """
-        ping, pong, turn = m.pack(m.Ping(self._beats)), m.pack(m.Pong(self._beats)), self.turn
+        ping = m.pack(m.Ping(self._beats))
+        pong = m.pack(m.Pong(self._beats))
+        turn = self.turn
         expired_at = wall_ms / 1000 - self._limits.leeway
         to_ping = []
         for connection in bucket:

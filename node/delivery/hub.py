@@ -181,7 +181,8 @@ class Hub(SubscriberRegistry):
     def record_refusal(self, subscription: Subscription, index: int, code: str, wall_ms: int) -> None:
         """Remember a sidecar that was refused because of the state in its HELLO, and list it as if it had left."""
         refused = Subscriber(0, subscription, self._with_shared_names(subscription.have), wall_ms, self._stale)
-        refused.index, refused.error = index, code
+        refused.index = index
+        refused.error = code
         self._departed.put(refused.receipt(self._node), wall_ms)
 
     def rebuild(self, after: str = "") -> str:
@@ -232,7 +233,8 @@ class Hub(SubscriberRegistry):
         """Index the changes that `collect_changes` has postponed. Call it before reading the grant index or
         `shares`.
         """
-        names, self._unindexed = self._unindexed, {}
+        names = self._unindexed
+        self._unindexed = {}
         for name in names:
             if name not in self._changed:
                 self._index_change(name, self._source.get(name))
@@ -246,7 +248,8 @@ class Hub(SubscriberRegistry):
             self._changed[name] = None
         for name in (*self._frames.tick(wall_ms), *self._former_frames.tick(wall_ms)):
             self._changed[name] = None
-        deferred, self._deferred = self._deferred, set()
+        deferred = self._deferred
+        self._deferred = set()
         for subscriber_id in self._planner.pop_due(wall_ms) | deferred:
             if (subscriber := self._subscribers.get(subscriber_id)) is not None:
                 self._enqueue(subscriber)
@@ -300,14 +303,17 @@ class Hub(SubscriberRegistry):
         """
         subscriber = self._subscribers.get(subscriber_id)
         if subscriber is not None:
-            held, placed_before = subscriber.held, subscriber.placed
+            held = subscriber.held
+            placed_before = subscriber.placed
             if receipt.placed == held:  # the usual case, which needs no lookups
                 subscriber.placed = held.copy()
             else:
                 known = {name: at for name, at in receipt.placed.items() if name in held or name in placed_before}
                 subscriber.placed = self._with_shared_names(known)
-            subscriber.index, subscriber.error = receipt.index, receipt.error
-            subscriber.report, subscriber.at_ms = receipt.report, wall_ms
+            subscriber.index = receipt.index
+            subscriber.error = receipt.error
+            subscriber.report = receipt.report
+            subscriber.at_ms = wall_ms
             if receipt.report is not None and receipt.report.omitted:
                 subscriber.report = replace(receipt.report, omitted=self._with_shared_names(receipt.report.omitted))
             if self._planner.apply_receipt(subscriber, wall_ms):
@@ -367,9 +373,11 @@ class Hub(SubscriberRegistry):
         Rounds and subscribers alternate, so that changes recorded together become one SYNC and neither starves.
         """
         if not self._round and self._changed:
-            self._round, self._changed = deque(self._changed), {}
+            self._round = deque(self._changed)
+            self._changed = {}
             self._rounds += 1
-            self._round_ms, self._changed_ms = self._changed_ms, 0
+            self._round_ms = self._changed_ms
+            self._changed_ms = 0
         while self._round and budget > 0:
             name = self._round.popleft()
             # Indexing a secret costs one unit, plus one for every four subscribers that it queues.

@@ -111,7 +111,8 @@ class HubRunner:
         """
         threshold = FLOOD_CHANGES_PER_SECOND * max(now - self._last_tick_at, 1 / 8)
         flooding = frozenset(namespace for namespace, count in self._changes.items() if count >= threshold)
-        self._changes, self._last_tick_at = Counter(), now
+        self._changes = Counter()
+        self._last_tick_at = now
         return flooding
 
     # -- connections -----------------------------------------------------------------------------------------------

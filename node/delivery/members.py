@@ -37,8 +37,12 @@ class Members:
     """Runs the exchange on one node."""
 
     def __init__(self, raft: RaftNode, store: Store, hub: Hub, server: DeliveryServer, clock: Clock, name: str) -> None:
-        self._raft, self._store, self._hub, self._server = raft, store, hub, server
-        self._clock, self._name = clock, name
+        self._raft = raft
+        self._store = store
+        self._hub = hub
+        self._server = server
+        self._clock = clock
+        self._name = name
         self._balancer = Balancer(name)
         # The state of this node, and the hub's turnover, at the last announcement.
         self._announced: object = None
@@ -66,14 +70,17 @@ class Members:
 
     async def run_round(self) -> None:
         """Announce this node's streams if they have changed, read the other members' announcements, and act on them."""
-        now, connected = self._clock.now(), self._raft.connected
+        now = self._clock.now()
+        connected = self._raft.connected
         own = Load(len(self._hub), not self._raft.stale, self._server.has_slow_streams)
         self._announce(own, connected, now)
-        announced, present = self._raft.announcements(), {self._name, *connected}
+        announced = self._raft.announcements()
+        present = {self._name, *connected}
         lists = {name: parts.get("pods") for name, parts in announced.items()}
         self._server.orphans.update(lists, present, self._clock.wall_ms())
         if lists != self._lists:
-            self._lists, limit = lists, self._server.limits.large_store_pods
+            self._lists = lists
+            limit = self._server.limits.large_store_pods
             # A node that has too many pods by itself need not unpack the lists, which are long then.
             self._server.is_large_store = self._server.pod_count > limit or orphans.has_more_pods(lists.values(), limit)
         if self._server.is_large_store:
@@ -85,9 +92,11 @@ class Members:
     def _announce(self, own: Load, connected: frozenset[str], now: float) -> None:
         """Announce this node's pods and load. A change of only its pods may have to wait."""
         # `turnover` changes whenever the list of this node's pods does. A newly connected member needs the list too.
-        state, turnover = (connected, own.is_current, own.has_slow_streams), self._hub.turnover
+        state = (connected, own.is_current, own.has_slow_streams)
+        turnover = self._hub.turnover
         if state != self._announced or (turnover != self._announced_turnover and now >= self._next_list_at):
-            self._announced, self._announced_turnover = state, turnover
+            self._announced = state
+            self._announced_turnover = turnover
             self._next_list_at = now + own.streams / PODS_PER_INTERVAL_SECOND
             self._raft.announce(pods=orphans.pack(self._hub.served_pods()), load=tuple(own))
 
@@ -95,9 +104,11 @@ class Members:
         """Give up a few streams to even out the load, or to give them the short heartbeat interval again."""
         is_small_again = self._server.has_slow_streams and now - self._large_at >= SETTLE_SECONDS
         if count := self._balancer.streams_to_move(loads, now):
-            chosen, reason = self._choose(count, only_slow=False), "other nodes have fewer streams"
+            chosen = self._choose(count, only_slow=False)
+            reason = "other nodes have fewer streams"
         elif is_small_again and self._balancer.is_settled(now):
-            chosen, reason = self._choose(SLOW_STREAMS_PER_ROUND, only_slow=True), "the heartbeat interval has changed"
+            chosen = self._choose(SLOW_STREAMS_PER_ROUND, only_slow=True)
+            reason = "the heartbeat interval has changed"
         else:
             return
         await asyncio.gather(*(self._move(subscriber_id, reason) for subscriber_id in chosen))

@@ -167,7 +167,9 @@ class Offers:
 
         `missed` is why the pod must not keep its version. Return the cost, or None if the subscriber's queue is full.
         """
-        context, name, volume = self._context, due.name, subscriber.volume
+        context = self._context
+        name = due.name
+        volume = subscriber.volume
         held_version = subscriber.held.get(name, 0)
         is_foreign = volume is not None and volume.is_foreign(name)
         if volume is not None and is_foreign and not volume.share.has_space_for(due):
@@ -258,7 +260,8 @@ class Offers:
         A named secret evicts one that is not named. An older sidecar counts a removed secret until the next SYNC, so
         that SYNC is sent first if necessary. The first set after a restore must be one batch.
         """
-        held, volume = subscriber.held, subscriber.volume
+        held = subscriber.held
+        volume = subscriber.volume
         if len(held) >= names.MAX_SECRETS and volume is not None and name in volume.named:
             self.evict(subscriber, max(held.keys() - volume.named), reasons.TOO_LARGE)
             subscriber.overflow = True

@@ -25,14 +25,16 @@ def follow(subscriber: Subscriber, name: str, withdrawal: Withdrawal) -> None:
         return
     followed = subscriber.unconfirmed = subscriber.unconfirmed or {}
     if earlier := followed.get(name):
-        earlier.index, earlier.is_whole = withdrawal.index, earlier.is_whole or withdrawal.is_whole
+        earlier.index = withdrawal.index
+        earlier.is_whole = earlier.is_whole or withdrawal.is_whole
     elif len(followed) < 2 * names.MAX_SECRETS:  # those in the files, and those of a write in progress
         followed[name] = withdrawal
 
 
 def apply_receipt(subscriber: Subscriber) -> bool:
     """Compare the unconfirmed withdrawals with the latest receipt, and return whether the subscriber needs a pass."""
-    followed, needs_pass = subscriber.unconfirmed or {}, False
+    followed = subscriber.unconfirmed or {}
+    needs_pass = False
     for name, withdrawal in list(followed.items()):
         if name not in subscriber.held:
             is_done = name not in subscriber.placed

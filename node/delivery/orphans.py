@@ -70,7 +70,8 @@ class Orphans:
 
         `announced` has every member's packed list. `present` is this node and the members that it is connected to.
         """
-        previous, self._lists = self._lists, {name: announced[name] for name in announced if name in present}
+        previous = self._lists
+        self._lists = {name: announced[name] for name in announced if name in present}
         if len(self._lists) < 2:  # this node is the isolated one, so its lists of the others are becoming outdated
             self._lost = {}
             return

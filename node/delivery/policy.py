@@ -171,7 +171,8 @@ def removed_fields(newest: Record, passed: Sequence[Version]) -> set[str]:
 
     The fields of an overlap do not count, because their values move to other fields.
     """
-    in_pod, *later_versions = *passed, newest.content()
+    versions = [*passed, newest.content()]
+    in_pod, *later_versions = versions
     fields = {field for field, _ in in_pod.fields if not field.endswith((NEXT_SUFFIX, PREVIOUS_SUFFIX))}
     released = newest.released().version
     removed: set[str] = set()
@@ -213,7 +214,8 @@ def starts_on_trial(
 
 def awaits_first_pod(record: Record, namespace: str, serviceaccount: str, pod: str, pod_uid: str) -> bool:
     """Return whether the leader may be about to admit this new pod as the first of its workload."""
-    canary, account = record.trying, f"{namespace}/{serviceaccount}"
+    canary = record.trying
+    account = f"{namespace}/{serviceaccount}"
     if canary is None or record.deleted or record.is_held or not is_granted(record.grants, namespace, serviceaccount):
         return False
     has_vacancy = any(first.may_be_filled_by(namespace, pod) for first in canary.first_pods)

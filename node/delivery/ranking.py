@@ -72,7 +72,8 @@ class Ranking:
         size from before the canary.
         """
         # `_total` counts all the secrets, including those that are too far back to be ranked.
-        queues, self._total = [], 0
+        queues = []
+        self._total = 0
         for lists in by_namespace:
             oldest_first = (
                 footprint.outside_canary() if footprint.name in outside_canaries else footprint
@@ -99,7 +100,9 @@ class Ranking:
             return cached, 0
         admitted: dict[str, Allotment] = {}
         examples: list[str] = []
-        size, inodes, first_reason = 0, 0, ""
+        size = 0
+        inodes = 0
+        first_reason = ""
         for rank, footprint in enumerate(self._footprints):
             if footprint.name in named:
                 continue
@@ -111,7 +114,8 @@ class Ranking:
                 reason = BUFFER_FULL
             else:
                 admitted[footprint.name] = Allotment(rank, footprint.bytes)
-                size, inodes = size + footprint.bytes, inodes + footprint.inodes
+                size += footprint.bytes
+                inodes += footprint.inodes
                 continue
             first_reason = first_reason or reason
             if len(examples) < m.MAX_EXAMPLES:

@@ -63,7 +63,8 @@ async def standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], 
 
     This covers connected pods, recently disconnected ones, and pods that got the secret through an init container.
     """
-    subscriber_ids, departed = hub.subscriber_ids(), hub.departed_receipts()
+    subscriber_ids = hub.subscriber_ids()
+    departed = hub.departed_receipts()
     evaluate = _evaluator(record, clock, stale, hub.index, is_listed)
     by_pod = await _standings_by_pod(hub, subscriber_ids, evaluate)
     # Read the departed pods both before and after, so that one that moved meanwhile is not missed.
@@ -136,7 +137,8 @@ def _evaluator(
     """Return a function that yields the standing of each receipt that `selects` accepts, as of the time of its call."""
 
     def evaluate(receipts: Iterable[Receipt]) -> Iterator[tuple[PodKey, Standing]]:
-        wall_ms, is_stale = clock.wall_ms(), stale()
+        wall_ms = clock.wall_ms()
+        is_stale = stale()
         for receipt in receipts:
             if selects(record, receipt):
                 yield receipt.key, standing_of(record, receipt, wall_ms, is_stale, applied)
@@ -210,15 +212,19 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         else admission_index(due.name, admitting_canary, f"{receipt.namespace}/{receipt.pod}")
     )
     waited_for = reason not in reasons.NOT_WAITED_FOR
-    is_healthy, problem = None, ""
+    is_healthy = None
+    problem = ""
     # A pod without space for the secret has no health to report, unless the version on trial is what does not fit.
     if reason != reasons.LEFT_OUT:
         is_healthy, problem = application_health(due, receipt, wall_ms, in_canary_since)
     elif admitting_canary is not None and _lost_to_canary(due, receipt, admitting_canary.before):
-        waited_for, is_healthy = True, False
+        waited_for = True
+        is_healthy = False
         problem = f"it had the previous version, but has no room for this one: {detail}"
     if is_applier and _waits_for_room(newest, problem):
-        is_healthy, problem, detail = None, "", "waits for room for a third password"
+        is_healthy = None
+        problem = ""
+        detail = "waits for room for a third password"
     if on_trial and is_healthy:
         is_healthy = None  # its sidecar cannot see whether the application has started
     # An application that has not started has not read any version yet.
@@ -343,7 +349,8 @@ def application_health(record: Record, receipt: Receipt, wall_ms: int, since: in
     if since and receipt.trial_indexes:
         since = max(since, receipt.trial_indexes.get(record.name, 0))
     unknown = None, ""
-    report, report_age_ms = receipt.report, wall_ms - receipt.at_ms
+    report = receipt.report
+    report_age_ms = wall_ms - receipt.at_ms
     if not receipt.connected or not receipt.at_ms or receipt.error not in ("", reasons.RENDER_FAILED):
         return unknown
     if receipt.placed.get(record.name, 0) < record.version:

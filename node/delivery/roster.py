@@ -123,7 +123,8 @@ class Roster:
 
     def unsubscribe(self, connection: Connection) -> int:
         """Record that a connection is no longer subscribed, and return the subscriber ID that it had, or 0."""
-        subscriber_id, connection.subscriber = connection.subscriber, 0
+        subscriber_id = connection.subscriber
+        connection.subscriber = 0
         if subscriber_id:
             self.wake(connection)  # closing has a timeout
             self.subscribed.pop(subscriber_id, None)

@@ -107,7 +107,8 @@ class DeliveryServer:
         - `inherits(store)` returns whether this store was restored from that one.
         - `confirm(timeout)` returns whether this node has applied everything that was committed.
         """
-        self._host, self._wanted_port = host, port
+        self._host = host
+        self._wanted_port = port
         self._hub = hub
         self._clock = clock
         self._node = node
@@ -351,7 +352,8 @@ class DeliveryServer:
         exceeds it is refused.
         """
         if connection.effort_turn != (turn := self._heartbeat.turn):
-            connection.effort, connection.effort_turn = 0, turn
+            connection.effort = 0
+            connection.effort_turn = turn
         connection.effort += size // BYTES_PER_EFFORT
         if connection not in self._roster.greeting:
             return True

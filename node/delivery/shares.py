@@ -86,7 +86,8 @@ class Shares:
     """An index of the sizes of all shared secrets, and of the own secrets of the pods that get any."""
 
     def __init__(self, source: Store, grants: GrantIndex) -> None:
-        self._source, self._grants = source, grants
+        self._source = source
+        self._grants = grants
         self._shared: dict[str, Footprint] = {}
         """The shared secrets that are valid now, by name."""
         self._shapes: dict[str, object] = {}
@@ -114,7 +115,8 @@ class Shares:
 
     def take_effort(self) -> int:
         """Return the number of entries visited since the last call."""
-        effort, self._effort = self._effort, 0
+        effort = self._effort
+        self._effort = 0
         return effort
 
     def update(self, name: str, record: Record | None, wall_ms: int) -> bool:

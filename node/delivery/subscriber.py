@@ -361,7 +361,8 @@ class Subscriber:
             elif len(self.pending) < MAX_PENDING_NAMES:
                 self.pending.add(name)
             else:
-                self.pending, self.pending_full = None, True
+                self.pending = None
+                self.pending_full = True
 
     def record_delivery(self, name: str, version: int) -> None:
         """Record that a version was sent, which ends any denial, withdrawal or kept file of that secret."""
@@ -397,7 +398,8 @@ class Subscriber:
         self.batch_removals = self.batch_replaced_bytes = self.batch_foreign_bytes = 0
         self.unanswered_syncs = min(self.unanswered_syncs + 1, MAX_UNANSWERED_SYNCS)
         if completes_set:
-            self.is_new, self.is_resumed = False, True
+            self.is_new = False
+            self.is_resumed = True
             self.from_other_store = self.inherited = NOTHING
 
     def withdraw(self, name: str, record: Record | None) -> bool:

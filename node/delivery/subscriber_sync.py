@@ -60,7 +60,8 @@ class SubscriberSync:
 
         A subscriber that is up to date is also told if this node has lost or regained its quorum.
         """
-        context, spent = self._context, 1
+        context = self._context
+        spent = 1
         while subscriber.remaining is not None or self._begin_pass(subscriber):
             assert subscriber.remaining is not None
             spent += context.planner.take_effort()
@@ -101,8 +102,10 @@ class SubscriberSync:
         if not has_changes and not self._context.planner.needs_pass(subscriber, self._now.wall_ms):
             return False
         own_names = subscriber.pending or set()
-        subscriber.is_full_pass, subscriber.needs_sync = is_full, False
-        subscriber.pending, subscriber.pending_full = None, False
+        subscriber.is_full_pass = is_full
+        subscriber.needs_sync = False
+        subscriber.pending = None
+        subscriber.pending_full = False
         if subscriber.kept or subscriber.kept_changed or subscriber.inherited:
             self._withdraw_kept(subscriber)
         if is_full:
@@ -226,7 +229,8 @@ def _stack_by_priority(subscriber: Subscriber, own_names: set[str]) -> list[str]
     """
     if len(own_names) <= 1:
         return list(own_names)
-    held, volume = subscriber.held, subscriber.volume
+    held = subscriber.held
+    volume = subscriber.volume
     stack = sorted(own_names, reverse=True) if len(own_names) <= 2 * names.MAX_SECRETS else list(own_names)
     if volume is not None and volume.named:
         stack.sort(key=lambda name: (name in held, name in volume.named))

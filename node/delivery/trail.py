@@ -49,7 +49,8 @@ class Trail:
     """Audits the streams of this node, which it tracks by subscriber ID. Use it from one event loop."""
 
     def __init__(self, node: str, clock: Clock) -> None:
-        self._node, self._clock = json.dumps(node), clock
+        self._node = json.dumps(node)
+        self._clock = clock
         self._streams: dict[int, _Stream] = {}
         """What the lines of each open stream have in common, by subscriber ID."""
         self._repeats = Repeats[audit.Recipient]()

@@ -148,9 +148,11 @@ class VolumeBudget:
 
     def begin_plan(self, wall_ms: int, index: int) -> set[str]:
         """Start the planning of a pass, and return the foreign secrets that have changed since the last one."""
-        changed, self._changed = self._changed or set(), None
+        changed = self._changed or set()
+        self._changed = None
         self.is_outdated = self.has_unwritten = False
-        self.planned_at_ms, self.index = wall_ms, index
+        self.planned_at_ms = wall_ms
+        self.index = index
         return changed
 
     def compute_share(
@@ -170,7 +172,9 @@ class VolumeBudget:
         """
         namespace = self._prefix.removesuffix("/")
         self._initial_foreign_bytes = max(self._initial_foreign_bytes, initial_foreign_bytes)
-        self.share, self.is_outdated, self.outgrown = NO_SHARE, False, ()
+        self.share = NO_SHARE
+        self.is_outdated = False
+        self.outgrown = ()
         growing = shares.growing_canaries(namespace, serviceaccount)
         on_trial = frozenset(filter(is_in_canary, growing))
         ranking = shares.ranking(namespace, serviceaccount, outside_canaries=growing - on_trial)
@@ -196,7 +200,8 @@ class VolumeBudget:
 
     def postpone(self, foreign_names: set[str]) -> None:
         """Leave these foreign secrets for the next pass. Call it at the end of planning."""
-        self._changed, self.is_outdated = foreign_names, True
+        self._changed = foreign_names
+        self.is_outdated = True
 
     def close(self) -> None:
         """Make the current share final, because the stream has ended and no further pass will come."""
@@ -221,7 +226,8 @@ class VolumeBudget:
 
     def end_swap(self) -> None:
         """Release the space of the old versions. If secrets were left out, some of them may fit now."""
-        self.unconfirmed_swaps, self.is_swapping = NO_SWAP, False
+        self.unconfirmed_swaps = NO_SWAP
+        self.is_swapping = False
         self.is_outdated = self.is_outdated or self.is_crowded
 
     # -- the assumed size ------------------------------------------------------------------------------------------
@@ -239,7 +245,8 @@ class VolumeBudget:
             return False
         self._assumed_bytes = self._estimate_size(placed_bytes, wanted_bytes)
         self._min_foreign_bytes = 0 if self._stated_bytes else min(MIN_FOREIGN_BYTES, self.share.bytes // 4)
-        self._shrunk_at_ms, self._is_failing = wall_ms, True
+        self._shrunk_at_ms = wall_ms
+        self._is_failing = True
         self.is_outdated = self.has_unwritten = True
         return True
 
@@ -260,5 +267,6 @@ class VolumeBudget:
         """Go back to the stated size if RECOVER_AFTER_MS have passed, and return whether that happened."""
         if not self.may_recover or 0 <= wall_ms - self._shrunk_at_ms < RECOVER_AFTER_MS:
             return False
-        self._assumed_bytes, self.is_outdated = 0, True
+        self._assumed_bytes = 0
+        self.is_outdated = True
         return True

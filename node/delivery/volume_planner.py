@@ -83,7 +83,8 @@ class VolumePlanner:
         recovered = {subscriber_id for subscriber_id, volume in self._shrunk.items() if volume.recover(wall_ms)}
         for subscriber_id in recovered:
             del self._shrunk[subscriber_id]
-        throttled, self._throttled = self._throttled, set()
+        throttled = self._throttled
+        self._throttled = set()
         return throttled | recovered
 
     def plan(self, subscriber: Subscriber, own_names: set[str], wall_ms: int, index: int) -> VolumePlan:
@@ -94,7 +95,8 @@ class VolumePlanner:
         volume = subscriber.volume
         assert volume is not None
         # `has_unwritten` means that the sidecar failed to write an update. begin_plan() resets it.
-        previous_share, has_unwritten = volume.share, volume.has_unwritten
+        previous_share = volume.share
+        has_unwritten = volume.has_unwritten
         changed = volume.begin_plan(wall_ms, index)
         if subscriber.is_full_pass:  # it does not rely on recorded changes, and checks every foreign secret of the pod
             changed = set(filter(volume.is_foreign, subscriber.held))
@@ -141,7 +143,8 @@ class VolumePlanner:
         """Return the size of the held version of each of these secrets that is about to be replaced or removed."""
         sizes = {}
         for name in changed:
-            held_version, record = subscriber.held.get(name, 0), self._source.get(name)
+            held_version = subscriber.held.get(name, 0)
+            record = self._source.get(name)
             if not held_version or record is None:
                 continue
             due = subscriber.version_due(record, wall_ms)
@@ -201,7 +204,9 @@ class VolumePlanner:
 
     def apply_receipt(self, subscriber: Subscriber, wall_ms: int) -> bool:
         """Update a pod's budget from its latest receipt, and return whether its share must be computed again."""
-        volume, held, placed = subscriber.volume, subscriber.held, subscriber.placed
+        volume = subscriber.volume
+        held = subscriber.held
+        placed = subscriber.placed
         if volume is None or volume.share is NO_SHARE:
             return False
         if subscriber.error == reasons.NO_SPACE:

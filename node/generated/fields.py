@@ -71,7 +71,8 @@ def after_write(
         raise Rejected(f"the field {clash[0]} is reserved for overlap", hint=hint)
     if not all(map(names.is_field, attributes.companions)):
         raise Rejected("the name of a generated field is too long for overlap", hint="use a shorter name")
-    fields, old_companions = dict(given), set() if old is None else old.attributes.companions
+    fields = dict(given)
+    old_companions = set() if old is None else old.attributes.companions
     # `kept` has the generated fields that keep their stored values.
     kept = {field for field in attributes.patterns if field in stored and field not in given}
     for field in attributes.patterns:
@@ -98,12 +99,11 @@ def after_step(record: Record, stored: Fields, fresh: Fields, t: int) -> Content
     Without overlap, the only step replaces the values. With overlap, "stage" puts the fresh value in `.next`, "promote"
     makes it current, and "retire" removes the old value from `.previous`.
     """
-    rotation, attributes = record.rotation, record.attributes
+    rotation = record.rotation
+    attributes = record.attributes
     assert rotation is not None
-    canary, rotation_after = (
-        bool(attributes.rotate_canary),
-        Rotation(rotation.rotated_ms, provisional=rotation.provisional),
-    )
+    canary = bool(attributes.rotate_canary)
+    rotation_after = Rotation(rotation.rotated_ms, provisional=rotation.provisional)
     if not attributes.overlap:
         fields = without_companions({**stored, **fresh}, attributes)
         return Content(fields, replace(rotation_after, rotated_ms=t), "replace", canary)

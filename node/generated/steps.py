@@ -62,7 +62,9 @@ def next_step(
     With `starts`, a new rotation begins without waiting for the cleanup after an earlier change. `forced` means that
     a user skips the pods that the step waits for.
     Raises Rejected, and Retry while this node has no data key."""
-    name, rotation, t = record.name, record.rotation, commands.time_ms(origin)
+    name = record.name
+    rotation = record.rotation
+    t = commands.time_ms(origin)
     assert rotation is not None and record.trying is None
     forced = forced and bool(record.attributes.applier)
     # First record that all pods have the version, which starts the overlap time. 0 would mean "not confirmed".
@@ -84,7 +86,8 @@ def next_step(
 
 def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record) -> Step:
     """Build the step that is due at `Rotation.timed_ms`. Raises as `next_step` does."""
-    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    released = record.released()
+    editor = Editor(encryptor, decryptor, clock, origin, record.name)
     if not record.is_held and (record.rotation is None or not record.rotation.spare_unused_ms):
         return next_step(encryptor, decryptor, clock, origin, record)
     content = _retired(released, editor.decrypt(released), commands.time_ms(origin))
@@ -108,7 +111,8 @@ def reissue_step(
     encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: commands.Origin, record: Record
 ) -> Step:
     """Build the step that writes the released version again, for the applier. Raises as `next_step` does."""
-    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    released = record.released()
+    editor = Editor(encryptor, decryptor, clock, origin, record.name)
     return Step(editor.reissue(record, released.rotation, editor.decrypt(released)), {"step": "reissue"})
 
 
@@ -119,7 +123,8 @@ def make_room(
 
     No pod uses a staged login, so that is dropped at once (node/rotations/_crowded.py).
     """
-    released, editor = record.released(), Editor(encryptor, decryptor, clock, origin, record.name)
+    released = record.released()
+    editor = Editor(encryptor, decryptor, clock, origin, record.name)
     rotation = released.rotation
     if rotation is not None and rotation.step == NEXT:
         rotation = replace(rotation.unblocked(), step=CLEANUP, since_ms=commands.time_ms(origin))
@@ -128,7 +133,8 @@ def make_room(
 
 def _retired(version: Record, stored: Fields, t: int) -> fields.Content:
     """Return the version without the login whose overlap ends first."""
-    rotation, names = version.rotation, version.attributes.patterns
+    rotation = version.rotation
+    names = version.attributes.patterns
     assert rotation is not None
     if not rotation.spare_unused_ms:
         return fields.after_step(version, stored, {name: stored[name] for name in names}, t)
@@ -140,7 +146,8 @@ def _with_older_login(
     record: Record, stored: Fields, content: fields.Content, t: int, *, forced: bool
 ) -> fields.Content:
     """Keep a login from before this rotation in the spare slot until its overlap ends. Raises without room for it."""
-    names, rotation = record.attributes.patterns, content.rotation
+    names = record.attributes.patterns
+    rotation = content.rotation
     assert rotation is not None
     older = overlap.other_logins(stored, names, overlap.uses_of(record, stored, t))
     if sum(not unused_ms for unused_ms in older.values()) > 1:

@@ -64,8 +64,12 @@ class IdentityKeeper:
         audit: NodeAudit,
         kms: KmsMonitor | None = None,
     ) -> None:
-        self._objects, self._namespace, self._clock = stored.IdentityObjects(api, namespace), namespace, clock
-        self._keys, self._audit, self._kms = keys, audit, kms
+        self._objects = stored.IdentityObjects(api, namespace)
+        self._namespace = namespace
+        self._clock = clock
+        self._keys = keys
+        self._audit = audit
+        self._kms = kms
         self._seen: EncryptedIdentity | None = None
         """The last encrypted identity of this store that was in the Secret."""
         self._verified: EncryptedIdentity | None = None
@@ -82,7 +86,8 @@ class IdentityKeeper:
     @property
     def encrypted(self) -> EncryptedIdentity | None:
         """The encrypted identity that a starting pod would have to decrypt, or None if this node knows of none."""
-        seen, own = self._seen, self._keys.rings
+        seen = self._seen
+        own = self._keys.rings
         # If this node's revision is in plaintext, only a later one can be encrypted.
         oldest_relevant = own.revision + 1 if own.kms is None else own.revision
         return seen if seen is not None and seen.label.revision >= oldest_relevant else None
@@ -128,7 +133,8 @@ class IdentityKeeper:
         with _as_retry():
             secret = await self._objects.get("secrets")
             await self._load(data_of(secret))
-            own, content = self._keys.rings, self._classify(data_of(secret))
+            own = self._keys.rings
+            content = self._classify(data_of(secret))
             if content is SecretContent.NEWER or self._member_ahead():
                 hint = f"the Secret is newer than this node's keys. If no node can decrypt it, retry after: {delete}"
                 raise Retry(self._decryption_problem() or CONCURRENT_CHANGE_MESSAGE, hint=hint)
@@ -178,7 +184,8 @@ class IdentityKeeper:
 
     def _expected_data(self) -> Data | None:
         """Return the data that the Secret should have, or None if producing it needs the KMS."""
-        own, verified = self._keys.rings, self._verified
+        own = self._keys.rings
+        verified = self._verified
         if own.kms is None:
             return secret_data(own)
         return secret_data(verified) if verified and verified.label.revision == own.revision else None
@@ -197,7 +204,8 @@ class IdentityKeeper:
 
     def _classify(self, data: Data) -> SecretContent:
         """Compare the Secret's data with the identity that this node uses."""
-        own, encrypted = self._keys.rings, self._own_encrypted(data)
+        own = self._keys.rings
+        encrypted = self._own_encrypted(data)
         if encrypted is not None and encrypted.label.revision > own.revision:
             return SecretContent.NEWER
         if encrypted is not None and encrypted.label.revision == own.revision and own.kms is not None:
@@ -225,7 +233,8 @@ class IdentityKeeper:
     # Writing the Secret.
     async def _repair_objects(self) -> str | None:
         """Load a newer identity, and then restore the Secret and the ConfigMap. Return any problem that remains."""
-        secret, configmap = await self._objects.get("secrets"), await self._objects.get("configmaps")
+        secret = await self._objects.get("secrets")
+        configmap = await self._objects.get("configmaps")
         await self._load(data_of(secret))
         observation = self._observe(data_of(secret))
         problem = await self._repair(secret, configmap, observation)
@@ -239,7 +248,8 @@ class IdentityKeeper:
     ) -> str | None:
         """Write whichever of the two objects needs it. Return any problem that remains."""
         own = self._keys.rings
-        action, expected = decide(observation), stored.configmap_data(own)
+        action = decide(observation)
+        expected = stored.configmap_data(own)
         configmap_is_due = data_of(configmap) != expected and not observation.behind
         if action is SecretAction.NOTHING and not configmap_is_due:
             return None
@@ -293,7 +303,9 @@ class IdentityKeeper:
 
     def _observe(self, data: Data) -> Observation:
         """Collect the facts for deciding what to do about the Secret."""
-        monitor, encrypted = self._kms, self.encrypted  # the monitor is None if this node has no KMS plugin
+        # The monitor is None if this node has no KMS plugin.
+        monitor = self._kms
+        encrypted = self.encrypted
         content = self._classify(data)
         # If this node's identity is from a time when the KMS was off, `encrypted` can only be a later revision.
         has_missed_encryption = self._keys.rings.kms is None and encrypted is not None
@@ -317,7 +329,9 @@ class IdentityKeeper:
 
         Return the problem if it fails. Raises KmsError.
         """
-        own, data, encrypted = self._keys.rings, self._expected_data(), None
+        own = self._keys.rings
+        data = self._expected_data()
+        encrypted = None
         if action is SecretAction.ENCRYPT or data is None:
             encrypted = await self._encrypt(own.files(), Label.of(own))
             data = secret_data(encrypted)
@@ -355,7 +369,8 @@ class IdentityKeeper:
 
         That is everything except this store's identity, in this or an earlier revision.
         """
-        own, rest = self._keys.rings, dict(data)
+        own = self._keys.rings
+        rest = dict(data)
         if self._is_earlier_revision(stored.plaintext_part(data)) or stored.plaintext_part(data) == secret_data(own):
             # The plaintext files are this store's, so only an encrypted file can be foreign.
             rest = {name: text for name, text in data.items() if name == encrypted_identity.FILE}

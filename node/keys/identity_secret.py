@@ -42,7 +42,8 @@ class IdentityObjects:
     """The identity's Secret and ConfigMap in one namespace. Every method may raise ApiUnavailable."""
 
     def __init__(self, api: KubeApi, namespace: str) -> None:
-        self._api, self._path = api, kube_paths.NAMESPACES.named(namespace)
+        self._api = api
+        self._path = kube_paths.NAMESPACES.named(namespace)
 
     async def get(self, plural: Plural) -> Document | None:
         """Return the Secret or the ConfigMap, or None if it does not exist."""

@@ -48,8 +48,12 @@ class KeyStatus:
     def __init__(
         self, keys: NodeKeys, raft: RaftNode, store: Store, data_keys: KeyMetadata, clock: Clock, retire_after: float
     ) -> None:
-        self._keys, self._raft, self._store, self._data_keys = keys, raft, store, data_keys
-        self._clock, self._retire_after = clock, retire_after
+        self._keys = keys
+        self._raft = raft
+        self._store = store
+        self._data_keys = data_keys
+        self._clock = clock
+        self._retire_after = retire_after
         self.backlog = NOT_COUNTED
         """Only the rotator writes this."""
         # By kind: the ID of the current key, and when this process first saw it, in monotonic seconds.
@@ -71,12 +75,10 @@ class KeyStatus:
             next_key = None
         else:
             ring = self._keys.rings[kind]
-            current, older, values_left, blockers = (
-                _describe_key(ring.current),
-                list(map(_describe_key, ring.older)),
-                0,
-                self._blockers(kind),
-            )
+            current = _describe_key(ring.current)
+            older = list(map(_describe_key, ring.older))
+            values_left = 0
+            blockers = self._blockers(kind)
             next_key = _describe_key(ring.next) if ring.next else None
         return shown.KeyRing(
             **asdict(current),
@@ -105,7 +107,8 @@ class KeyStatus:
         """
         retirement: str | int
         if kind == DATA:
-            retirement, retired = self._store.key_erased, self._data_keys.retired > 0
+            retirement = self._store.key_erased
+            retired = self._data_keys.retired > 0
         else:
             ring = self._keys.rings[kind]
             retirement = ring.current.id
@@ -114,7 +117,8 @@ class KeyStatus:
         if not retired or self._confirmed.get(kind) == retirement:
             return []
         status = self._raft.status()
-        members, connected = self._raft.announcements() or {status.name: {}}, {status.name, *status.connected}
+        members = self._raft.announcements() or {status.name: {}}
+        connected = {status.name, *status.connected}
         if kind == DATA:
             leftovers = data_key_leftovers(members, connected, self._store.key_erased)
         else:
@@ -133,7 +137,8 @@ class KeyStatus:
         live = self._data_keys.live() or {0: 0}
         *older, newest = [shown.Key(id=str(number), made_ms=made, since_ms=made) for number, made in live.items()]
         generation, values_left = self.backlog
-        is_counted, blockers = generation == self._data_keys.generation, []
+        is_counted = generation == self._data_keys.generation
+        blockers = []
         if older and not is_counted:
             blockers = ["values are being re-encrypted"]
         elif older:
@@ -164,7 +169,8 @@ class KeyStatus:
         A member too old to erase its log does not block the retirement: once its file headers are rewrapped, the old
         root key decrypts none of its files.
         """
-        index, members = self._store.key_erased, self._raft.announcements()
+        index = self._store.key_erased
+        members = self._raft.announcements()
         return [
             name
             for name, announced in members.items()

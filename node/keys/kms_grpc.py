@@ -40,7 +40,8 @@ FIELDS: Final[dict[str, dict[str, type]]] = {
 
 def _message_types() -> dict[str, Any]:
     """Build the protobuf message classes from FIELDS, so that no generated code has to match the protobuf version."""
-    file, field = descriptor_pb2.FileDescriptorProto(name="kms", syntax="proto3"), descriptor_pb2.FieldDescriptorProto
+    file = descriptor_pb2.FileDescriptorProto(name="kms", syntax="proto3")
+    field = descriptor_pb2.FieldDescriptorProto
     types: dict[type, dict[str, Any]] = {
         str: {"type": field.TYPE_STRING, "label": field.LABEL_OPTIONAL},
         bytes: {"type": field.TYPE_BYTES, "label": field.LABEL_OPTIONAL},
@@ -62,7 +63,8 @@ class GrpcPlugin:
     """Implements kms.Plugin. Each call opens its own connection, because calls are rare and the plugin may restart."""
 
     def __init__(self, socket: Path, timeout: float = CALL_TIMEOUT_SECONDS) -> None:
-        self._socket, self._timeout = socket, timeout
+        self._socket = socket
+        self._timeout = timeout
 
     async def status(self) -> str:
         """Verify the plugin's API version and health, and return the ID of its current KMS key."""
@@ -91,7 +93,8 @@ class GrpcPlugin:
 
     async def _call(self, method: str, **fields: Any) -> Any:
         """Make one gRPC call and return its response. Every failure is raised as a KmsError that describes it."""
-        request, response = MESSAGES[f"{method}Request"], MESSAGES[f"{method}Response"]
+        request = MESSAGES[f"{method}Request"]
+        response = MESSAGES[f"{method}Response"]
         try:
             async with asyncio.timeout(self._timeout), Channel(path=str(self._socket)) as channel:
                 call = UnaryUnaryMethod(channel, f"/v2.KeyManagementService/{method}", request, response)

@@ -36,7 +36,10 @@ class KmsMonitor:
     """Makes this node's calls to the KMS plugin, and keeps the report about it up to date."""
 
     def __init__(self, plugin: Plugin, raft: RaftNode, clock: Clock, name: str) -> None:
-        self._plugin, self._raft, self._clock, self._name = plugin, raft, clock, name
+        self._plugin = plugin
+        self._raft = raft
+        self._clock = clock
+        self._name = name
         self.report = PluginReport()
         """What this node announces about its plugin."""
         self._next_check_at = -math.inf
@@ -71,7 +74,8 @@ class KmsMonitor:
         plugins too.
         """
         try:
-            key_id, probe = await self._plugin.status(), self.report.probe
+            key_id = await self._plugin.status()
+            probe = self.report.probe
             # `_test_probe` returns the cause of a failure, so a probe that no longer decrypts is replaced too.
             if new_probe or probe is None or probe.key.key_id != key_id or await self._test_probe(probe):
                 key, wrapped = await kms.new_key(self._plugin)
@@ -173,7 +177,8 @@ class KmsMonitor:
         """Change fields of the report. If that makes a difference, log a failure or recovery, and announce the
         report.
         """
-        before, self.report = self.report, replace(self.report, **changes)
+        before = self.report
+        self.report = replace(self.report, **changes)
         if self.report == before:
             return
         if self.report.failure and self.report.failure != before.failure:

@@ -44,14 +44,21 @@ class KmsSwitch:
         clock: Clock,
         announce: Callable[[], None],
     ) -> None:
-        self._keys, self._keeper, self._monitor, self._raft = keys, keeper, monitor, raft
-        self._store, self._data_keys, self._clock, self._announce = store, data_keys, clock, announce
+        self._keys = keys
+        self._keeper = keeper
+        self._monitor = monitor
+        self._raft = raft
+        self._store = store
+        self._data_keys = data_keys
+        self._clock = clock
+        self._announce = announce
         self._test_deadline = -math.inf
         """Until this monotonic time, a repeated request continues the running test of the plugins."""
 
     def view(self) -> Kms | None:
         """Return the state of the KMS, or None if the store has neither a plugin nor an encrypted identity."""
-        rings, stored = self._keys.rings, self._keeper.encrypted
+        rings = self._keys.rings
+        stored = self._keeper.encrypted
         if self._monitor is None and rings.kms is None and stored is None:
             return None
         report = self._monitor.report if self._monitor else None
@@ -122,7 +129,8 @@ class KmsSwitch:
 
     def _lagging_members(self) -> list[str]:
         """Return the connected members that have not loaded this node's revision of the identity."""
-        connected, announcements = self._raft.status().connected, self._raft.announcements()
+        connected = self._raft.status().connected
+        announcements = self._raft.announcements()
         revision = self._keys.rings.revision
         return sorted(
             name

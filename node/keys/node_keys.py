@@ -38,7 +38,8 @@ class TlsContexts:
 
     def __init__(self, rings: Rings, node: str, names: Sequence[str], wall_ms: Callable[[], int]) -> None:
         self._wall_ms = wall_ms
-        self._peer_names, self._server_names = (node,), (node, *names)
+        self._peer_names = (node,)
+        self._server_names = (node, *names)
         self._server_ca = _authority("server", rings[SERVER_CA])
         self.server = server_context(self._server_ca.issue(self._server_names, now_ms=self._wall_ms()))
         self._create_peer_contexts(rings[PEER_CA])
@@ -86,7 +87,8 @@ class NodeKeys:
         """The revision of the identity that this node uses."""
         self.root = RootKey(*self.rings.private(ROOT))
         """The root key, which protects the data keys and this node's files. `activate` updates it in place."""
-        self.root.audit_key, self.root.request_key = self.rings.audit_key, self.rings.request_key
+        self.root.audit_key = self.rings.audit_key
+        self.root.request_key = self.rings.request_key
         self.sealing = SealKey(*self.rings.private(SEALING))
         """The key that decrypts values from `safe seal`. `activate` updates it in place."""
         self.tls = TlsContexts(self.rings, node, server_names, wall_ms)
@@ -151,7 +153,8 @@ class FolderKeeper:
     """
 
     def __init__(self, keys: NodeKeys, clock: Clock) -> None:
-        self._keys, self._clock = keys, clock
+        self._keys = keys
+        self._clock = clock
         self._loaded_file = b""
         """The content of keys.json when it was last loaded."""
 

@@ -47,9 +47,13 @@ class Resealer:
         propose: Propose,
         origin: Callable[[], commands.Origin],
     ) -> None:
-        self._store, self._clock = store, clock
-        self._data_keys, self._encryptor, self._decryptor = data_keys, encryptor, decryptor
-        self._propose, self._origin = propose, origin
+        self._store = store
+        self._clock = clock
+        self._data_keys = data_keys
+        self._encryptor = encryptor
+        self._decryptor = decryptor
+        self._propose = propose
+        self._origin = origin
 
     async def count_remaining(self) -> int:
         """Count the values that are encrypted with an older data key."""
@@ -67,7 +71,8 @@ class Resealer:
         NotAuthentic for a value that cannot be decrypted; that value and its data key are kept.
         """
         has_sent_batch = False
-        newest, batch_started = self._data_keys.generation, self._clock.now()
+        newest = self._data_keys.generation
+        batch_started = self._clock.now()
         batch: list[ReencryptedValue] = []
         for scanned, record in enumerate(self._records(), start=1):
             for content in self._outdated_versions(record):
@@ -78,7 +83,9 @@ class Resealer:
                 if len(batch) >= MAX_BATCH_VALUES or sum(len(sealed) for *_, sealed in batch) >= MAX_BATCH_BYTES:
                     await self._propose_batch(newest, batch)
                     await asyncio.sleep((self._clock.now() - batch_started) * SLEEP_PER_WORK_SECOND)
-                    batch, batch_started, has_sent_batch = [], self._clock.now(), True
+                    batch = []
+                    batch_started = self._clock.now()
+                    has_sent_batch = True
                     if not should_continue():
                         return False
             if scanned % RECORDS_PER_YIELD == 0:

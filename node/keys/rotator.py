@@ -75,9 +75,14 @@ class KeyRotator:
         `keys` has this node's identity, and `keyring` the data keys. `retire_after` is the minimum time in seconds that
         a rotated key is kept. `kms` is None if this node has no KMS plugin.
         """
-        self._kms, self._committer = kms, committer
-        self._keys, self._keeper, self._raft, self._store = keys, keeper, raft, store
-        self._keyring, self._clock = keyring, clock
+        self._kms = kms
+        self._committer = committer
+        self._keys = keys
+        self._keeper = keeper
+        self._raft = raft
+        self._store = store
+        self._keyring = keyring
+        self._clock = clock
         self._origin = functools.partial(commands.node_origin, clock, name)
         self._audit = NodeAudit(name, clock)
         data_keys = KeyMetadata(keyring)
@@ -144,7 +149,9 @@ class KeyRotator:
         If the volume still contains a replaced data key, also ask Raft to erase it now.
         """
         # The log index at which a data key was last replaced, and the index up to which this node's volume is erased.
-        replaced_index, erased_index, keys = self._store.key_erased, self._raft.erased, self._keys
+        replaced_index = self._store.key_erased
+        erased_index = self._raft.erased
+        keys = self._keys
         if erased_index < replaced_index and (self._keyring.retired or keys.rings[ROOT].older):
             # A retired data key, or one that an old root key wraps, is still in the log.
             self._raft.erase_now(replaced_index)
@@ -225,7 +232,8 @@ class KeyRotator:
 
     def _audit_reseal(self) -> None:
         """Write the audit line for a finished re-encryption, once, if this node took part in it."""
-        generation, self._unaudited_reseal = self._unaudited_reseal, 0
+        generation = self._unaudited_reseal
+        self._unaudited_reseal = 0
         if generation:
             older = [str(old) for old in self._keyring.live() if old < generation]
             self._audit.write("keys.resealed", key=DATA, key_id=str(generation), old_key_ids=older)

@@ -28,7 +28,8 @@ def _converted(value: object, kind: Any) -> Any:
     """Return as much of the value as has this type, or None."""
     with contextlib.suppress(msgspec.ValidationError, UnicodeError):
         return msgspec.convert(value, kind)
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin is UnionType:  # with None
         return _converted(value, arguments[0])
     if origin is tuple and isinstance(value, list):

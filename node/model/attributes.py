@@ -17,7 +17,8 @@ from node.errors import Rejected
 from node.model.basic import END, Duration, FieldName, Millis, Workload, milliseconds, since
 from node.model.levels import Level
 
-PREVIOUS_SUFFIX, NEXT_SUFFIX = ".previous", ".next"
+PREVIOUS_SUFFIX = ".previous"
+NEXT_SUFFIX = ".next"
 MAX_GENERATED: Final = 16
 """With their .previous and .next fields, these take 48 of a secret's 64 fields."""
 MAX_PATTERN: Final = 256
@@ -77,7 +78,8 @@ class Attributes(Struct, frozen=True, kw_only=True):
     @property
     def window(self) -> tuple[int | None, int | None]:
         """Return the start and the end of the validity window, with None for an open bound."""
-        begin, end = self.not_before_ms, self.expires_ms
+        begin = self.not_before_ms
+        end = self.expires_ms
         return None if begin is UNSET else begin, None if end is UNSET else end
 
     @property

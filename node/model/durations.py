@@ -67,7 +67,8 @@ def spelled_like(change: AnyAttributes, current: Attributes) -> AnyAttributes:
     A request for 720h therefore does not count as a change of a stored 30d.
     """
     for name in ATTRIBUTES:
-        wanted, stored = getattr(change, name), getattr(current, name)
+        wanted = getattr(change, name)
+        stored = getattr(current, name)
         if wanted and stored and milliseconds(wanted) == milliseconds(stored):
             change = replace(change, **{name: stored})
     return change

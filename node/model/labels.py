@@ -17,7 +17,8 @@ def selects(selector: Document, labels: Mapping[str, str]) -> bool:
 
 def holds(requirement: Document, labels: Mapping[str, str]) -> bool:
     """Return whether labels meet one requirement of a selector."""
-    value, values = labels.get(requirement["key"]), requirement.get("values") or []
+    value = labels.get(requirement["key"])
+    values = requirement.get("values") or []
     operator = requirement.get("operator", "In")
     if operator in ("Gt", "Lt"):
         try:

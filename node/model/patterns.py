@@ -131,7 +131,8 @@ def _members(text: str) -> str:
         member = _MEMBER.match(text, position)
         assert member is not None
         position = member.end()
-        first, last = member.group(1), member.group(2) or member.group(1)
+        first = member.group(1)
+        last = member.group(2) or member.group(1)
         if last < first:
             raise Rejected("a range in the pattern is reversed", hint=_SYNTAX_HINT)
         characters |= {chr(code) for code in range(ord(first), ord(last) + 1)}
@@ -205,7 +206,8 @@ def _regex_symbol(item: re.Match[str]) -> str | None:
     inside, _, plain, count = item.groups()
     if inside is not None:
         return f"[{inside}]" if re.fullmatch(_POSIX_CLASS, inside) else None
-    before, after = item.string[: item.start()], item.string[item.end() :]
+    before = item.string[: item.start()]
+    after = item.string[item.end() :]
     is_anchor = (plain == "^" and not before) or (plain == "$" and not after)
     is_quantifier = plain in ("*", "+", "?") and before.endswith(("]", ")", "."))
     is_wildcard = plain == "." and count is not None

@@ -67,11 +67,14 @@ def is_observed(workload: Document) -> bool:
 
 def is_rolled_out(kind: str, workload: Document) -> bool:
     """Return whether every pod that an update replaces has the current template, and all pods are available."""
-    status, replicas = workload.get("status") or {}, _replicas(kind, workload)
+    status = workload.get("status") or {}
+    replicas = _replicas(kind, workload)
     if kind == "DaemonSet":
-        updated, surplus = status.get("updatedNumberScheduled", 0), 0
+        updated = status.get("updatedNumberScheduled", 0)
+        surplus = 0
     else:
-        updated, surplus = status.get("updatedReplicas", 0), status.get("replicas", 0) - replicas
+        updated = status.get("updatedReplicas", 0)
+        surplus = status.get("replicas", 0) - replicas
     is_updated = updated >= replicas - _partition(workload)
     return bool(is_observed(workload) and is_updated and available(kind, workload) >= replicas and surplus <= 0)
 

@@ -18,7 +18,9 @@ def default_version(history: History, *, with_grants: bool) -> Version:
     been retired long ago. While a canary runs or after its undo, the result is the version before it. `with_grants`
     affects only a hint.
     """
-    name, older, canary = history.name, history.versions[1:], history.canary
+    name = history.name
+    older = history.versions[1:]
+    canary = history.canary
     settled = [version for version in older if version.mark not in CANARY_ONLY_MARKS]
     if canary:
         settled = [version for version in settled if version.version == canary.before]

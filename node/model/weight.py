@@ -14,7 +14,8 @@ _BYTES_PER_VALUE: Final = 64
 
 def is_heavy(value: object) -> bool:
     """Return whether texts in nested collections take more than MAX_KEPT_BYTES of memory, by a rough estimate."""
-    left, waiting = MAX_KEPT_BYTES, [value]
+    left = MAX_KEPT_BYTES
+    waiting = [value]
     while waiting and left >= 0:
         each = waiting.pop()
         if isinstance(each, str):

@@ -73,7 +73,8 @@ RECOVERY_SEPARATOR: Final = "+"
 
 def unapplied_commands(core: Core) -> list[bytes]:
     """Return the commands in the log that are not applied, oldest first. They may or may not be committed."""
-    log, applied = core.log, core.state.last_applied
+    log = core.log
+    applied = core.state.last_applied
     # The first byte of an entry is its kind. Only a REGULAR entry holds a command, in the remaining bytes.
     return [data[1:] for data, _, _ in log.slice(applied + 1, log.last_index - applied) if data[:1] == REGULAR]
 
@@ -84,7 +85,8 @@ def prepare_recovery_snapshot(core: Core, rename: Callable[[], None]) -> Snapsho
     Every entry in the log is applied, since any of them may have been acknowledged. `rename` then gives the state its
     new identity. The core must not run another step afterward.
     """
-    log, own = core.log, core.member
+    log = core.log
+    own = core.member
     applied = core.state.last_applied
     for data, index, _ in log.slice(applied + 1, log.last_index - applied):
         if data[:1] == REGULAR:

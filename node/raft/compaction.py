@@ -36,7 +36,9 @@ class Compaction:
     """Requests snapshots as the log grows, and drops the entries that they cover."""
 
     def __init__(self, state: RaftState, membership: Membership, replication: Replication) -> None:
-        self._state, self._membership, self._replication = state, membership, replication
+        self._state = state
+        self._membership = membership
+        self._replication = replication
         self.snapshot_bytes = 64 << 20
         """The log size that triggers a snapshot. The driver sets it."""
         self.running = False
@@ -48,11 +50,13 @@ class Compaction:
 
     def tick(self) -> None:
         """Request a snapshot when the log has grown enough."""
-        state, latest = self._state, self._state.snapshots.latest()
+        state = self._state
+        latest = self._state.snapshots.latest()
         if self.running or state.last_applied == (latest.index if latest is not None else 0):
             return
         # Wait for at least half a snapshot's size, or large secrets would keep the disk busy all the time.
-        log_bytes, half_snapshot = state.log.bytes, latest.size // 2 if latest is not None else 0
+        log_bytes = state.log.bytes
+        half_snapshot = latest.size // 2 if latest is not None else 0
         if log_bytes < max(self.snapshot_bytes // QUIET_DIVISOR, half_snapshot):
             return
         limit = max(self.snapshot_bytes, half_snapshot)
@@ -66,7 +70,8 @@ class Compaction:
 
         That member would have to start over from the snapshot, and under load it would never catch up.
         """
-        state, progress = self._state, self._replication.progress
+        state = self._state
+        progress = self._replication.progress
         behind = {member for member, peer in progress.items() if peer.match < state.last_applied - TRAILING_ENTRIES}
         return state.leading and not behind.isdisjoint(state.connected)
 
@@ -92,7 +97,8 @@ class Compaction:
 
     def saved(self, meta: SnapshotMeta, trail: int) -> None:
         """Drop the entries that a saved snapshot covers, except the last `trail`, which let members catch up."""
-        self.running, log = False, self._state.log
+        self.running = False
+        log = self._state.log
         # Limit the kept entries to half of `snapshot_bytes`. Otherwise large entries could trigger a snapshot on every
         # write, and each snapshot would be replaced before a member had received it.
         first = max(log.base_index, meta.index - trail) + 1
@@ -123,7 +129,9 @@ class DiskRewrite:
     """
 
     def __init__(self, state: RaftState, compaction: Compaction, receiver: SnapshotReceiver) -> None:
-        self._state, self._compaction, self._receiver = state, compaction, receiver
+        self._state = state
+        self._compaction = compaction
+        self._receiver = receiver
         self.snapshot_ready = False
         """Whether the snapshot is durable or not needed, so that the log may be rewritten."""
         self._snapshot_requested = False
@@ -144,7 +152,8 @@ class DiskRewrite:
 
         No snapshot is requested while one from the leader is being installed.
         """
-        state, compaction = self._state, self._compaction
+        state = self._state
+        compaction = self._compaction
         # A damaged snapshot is repaired by writing a new one.
         if self.snapshot_damaged and not state.disk_unwritable and self._receiver.installing is None:
             compaction.request()
@@ -164,7 +173,8 @@ class DiskRewrite:
 
     def snapshot_saved(self) -> None:
         """Allow the log to be rewritten, if the saved snapshot is the one that this rewrite requested."""
-        self.snapshot_ready, self.snapshot_damaged = self._snapshot_requested, False
+        self.snapshot_ready = self._snapshot_requested
+        self.snapshot_damaged = False
 
     def snapshot_failed(self) -> None:
         """Let the next tick request the snapshot again, if it is still needed."""

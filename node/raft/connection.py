@@ -126,7 +126,8 @@ class Connection(asyncio.Protocol):
         """Write the queued frames, and close the connection if the peer has stopped reading."""
         if not self._out:
             return
-        out, self._out = self._out, []
+        out = self._out
+        self._out = []
         if self._stream is None or self._stream.is_closing():
             return
         self._stream.write(b"".join(out))
@@ -146,7 +147,9 @@ class Connection(asyncio.Protocol):
 
     def _process_frames(self) -> None:
         """Decode and dispatch every complete frame in the buffer. Raises CodecError for an invalid or refused peer."""
-        buffer, position, size = self._buffer, 0, len(self._buffer)
+        buffer = self._buffer
+        position = 0
+        size = len(self._buffer)
         while size - position >= _LENGTH.size and self._stream is not None:
             (length,) = _LENGTH.unpack_from(buffer, position)
             if length > codec.MAX_FRAME_BYTES:
@@ -178,7 +181,8 @@ class Connection(asyncio.Protocol):
         it.
         """
         member = str(message.get("member", ""))
-        name, handler = name_of(member), self.owner.handler
+        name = name_of(member)
+        handler = self.owner.handler
         self._verify_identity(name, message)
         decision = handler.decide_peer(name, message)
         if not isinstance(decision, Accepted):
@@ -206,7 +210,8 @@ class Connection(asyncio.Protocol):
     def _close_after(self, frame: bytes) -> None:
         """Send a last frame and close gracefully. `close` would discard the frame."""
         if self._stream is not None:
-            stream, self._stream = self._stream, None
+            stream = self._stream
+            self._stream = None
             stream.write(frame)
             stream.close()
 
@@ -232,5 +237,6 @@ class Connection(asyncio.Protocol):
     def close(self) -> None:
         """Close the connection immediately, and discard any unsent data."""
         if self._stream is not None:
-            stream, self._stream = self._stream, None
+            stream = self._stream
+            self._stream = None
             stream.abort()

@@ -70,7 +70,10 @@ class Core:
         self, member: str, log: Log, machine: StateMachine, snapshots: SnapshotFiles, clock: Clock, timing: Timing
     ) -> None:
         """Build the parts of the core, which the module docstring describes, and the table of message handlers."""
-        self.member, self.log, self.machine, self.clock = member, log, machine, clock
+        self.member = member
+        self.log = log
+        self.machine = machine
+        self.clock = clock
         self.state = state = RaftState(member, log, snapshots, clock, timing)
         self.membership = Membership(state)
         self.election = Election(state, self.membership)
@@ -90,7 +93,8 @@ class Core:
         """When the log last had operations to write."""
         self.tick_due = clock.now()
         """When the driver must call `tick` again if no event occurs earlier."""
-        from_leader, to_leader = self._on_leader_message, self._on_follower_response
+        from_leader = self._on_leader_message
+        to_leader = self._on_follower_response
         self._handlers: dict[str, Callable[[str, Message], None]] = {
             "heartbeat": partial(from_leader, self.follower.on_heartbeat),
             "append_entries": partial(from_leader, self.follower.on_append_entries),
@@ -112,10 +116,12 @@ class Core:
     # -- roles ---------------------------------------------------------------------------------------------------
     def become_follower(self, term: int, leader: str | None = None) -> None:
         """Become a follower in `term`, which must not be below the current term. `leader` is None if unknown."""
-        state, previous_role = self.state, self.state.role
+        state = self.state
+        previous_role = self.state.role
         if term > state.term:
             state.enter_term(term, None)
-        state.role, state.leader = FOLLOWER, leader
+        state.role = FOLLOWER
+        state.leader = leader
         if previous_role != FOLLOWER:
             self.election.reset_timer()
         self.election.stop_campaign()
@@ -130,7 +136,8 @@ class Core:
         Set `transfer` if the leader asked this member to take over.
         """
         state = self.state
-        state.role, state.leader = CANDIDATE, None
+        state.role = CANDIDATE
+        state.leader = None
         state.enter_term(state.term + self._term_step(), state.member)
         self.election.request_votes(transfer=transfer)
 
@@ -147,8 +154,10 @@ class Core:
 
     def become_leader(self) -> None:
         """Become the leader, and append a no-op: nothing can be committed without an entry of the new term."""
-        state, log = self.state, self.log
-        state.role, state.leader = LEADER, state.member
+        state = self.state
+        log = self.log
+        state.role = LEADER
+        state.leader = state.member
         self.election.stop_campaign()
         self.replication.begin()
         state.noop_index = log.last_index + 1
@@ -192,7 +201,8 @@ class Core:
 
         It steps down if it has lost the majority, or if its disk is unhealthy and no other member takes over.
         """
-        state, proposals = self.state, self.proposals
+        state = self.state
+        proposals = self.proposals
         # With an unhealthy disk, start a leadership transfer. Step down if there is no voter to transfer to.
         if not state.disk_ok and self.handover.target is None and not self.handover.begin():
             self.become_follower(state.term)
@@ -212,7 +222,8 @@ class Core:
 
     def _advance_commit(self) -> None:
         """Advance the commit index, and step down once this leader's own removal from the voters is committed."""
-        state, membership = self.state, self.membership
+        state = self.state
+        membership = self.membership
         advanced = self.replication.advance_commit()
         if advanced and not membership.is_voter and membership.config_index <= state.commit_index:
             self.become_follower(state.term)
@@ -242,7 +253,8 @@ class Core:
 
     def _on_leader_message(self, handler: Callable[[str, Message], None], sender: str, message: Message) -> None:
         """Accept the sender as the leader and call `handler`, or reply with the newer term if its term is over."""
-        state, term = self.state, message["term"]
+        state = self.state
+        term = message["term"]
         if term < state.term:
             state.outbox.send(sender, {"type": "newer_term", "term": state.term})
             return
@@ -384,7 +396,8 @@ class Core:
 
         The state is ignored if this member has already applied that far. In both cases, the leader is notified.
         """
-        state, log = self.state, self.log
+        state = self.state
+        log = self.log
         self.receiver.end_install()
         if meta.index > state.last_applied:
             self.machine.adopt(loaded)
@@ -411,7 +424,8 @@ class Core:
 
         Log operations are included only if `disk_free` is set, so that one batch is written at a time.
         """
-        log, now = self.log, self.clock.now()
+        log = self.log
+        now = self.clock.now()
         ops: list[Op] = []
         lsn = log.durable_lsn
         # The commit hint is written along with other operations. It gets its own record only after the log has been
@@ -429,9 +443,12 @@ class Core:
         ):
             ops, lsn = log.take_ops(now)
             self._log_active_at = now
-        capture, install = self.compaction.take_request(), self.receiver.take_install_request()
-        closes_segment, erase = bool(ops) and self.erasure.closes_segment(lsn), self.erasure.take_request()
-        messages, discard = self.state.outbox.take(), self.reclaim.take_request()
+        capture = self.compaction.take_request()
+        install = self.receiver.take_install_request()
+        closes_segment = bool(ops) and self.erasure.closes_segment(lsn)
+        erase = self.erasure.take_request()
+        messages = self.state.outbox.take()
+        discard = self.reclaim.take_request()
         return Ready(ops, lsn, messages, capture, install, rewrites_log, closes_segment, erase, discard)
 
     def apply(self) -> list[Completion]:
@@ -439,7 +456,8 @@ class Core:
         state = self.state
         if self.receiver.installing is None and state.last_applied < state.commit_index:
             apply_committed(state, self.machine, self.proposals)
-        completions, state.completions = state.completions, []
+        completions = state.completions
+        state.completions = []
         return completions
 
     @property

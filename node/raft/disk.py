@@ -67,11 +67,19 @@ class Disk:
         - `renewed()` is called when Raft has rewritten its files after a loss.
         - `erased()` is called when an erasure round has removed data (erasure.py).
         """
-        self._settings, self._machine, self._keys, self._clock = settings, machine, keys, clock
-        self._crash, self._kick, self._applied, self._renewed = crash, kick, applied, renewed
-        self._erased, self._hooks = erased, hooks
+        self._settings = settings
+        self._machine = machine
+        self._keys = keys
+        self._clock = clock
+        self._crash = crash
+        self._kick = kick
+        self._applied = applied
+        self._renewed = renewed
+        self._erased = erased
+        self._hooks = hooks
         self._loop = asyncio.get_running_loop()
-        self._wal_thread, self._snapshot_thread = Worker("wal"), Worker("snapshot")
+        self._wal_thread = Worker("wal")
+        self._snapshot_thread = Worker("snapshot")
         self._upkeep_thread = Worker("upkeep")
         self._workers = self._upkeep_thread, self._wal_thread, self._snapshot_thread
         threads = Threads(*(functools.partial(self._in_thread, worker) for worker in self._workers))
@@ -116,7 +124,8 @@ class Disk:
         """
         stored = wal_reader.read(files, self._keys)
         self._check_owner(stored.member)
-        self.wal, self.snapshots = Wal(files, self._keys), SnapshotFolder(self._settings.data_dir, self._keys)
+        self.wal = Wal(files, self._keys)
+        self.snapshots = SnapshotFolder(self._settings.data_dir, self._keys)
         try:
             self.snapshots.load(self._machine, stored.log.base_index, root_key_fits=bool(stored.segments))
         except Damage as damage:
@@ -214,7 +223,8 @@ class Disk:
 
     def _on_durable(self, lsn: int) -> None:
         """Report a finished write to the core, and notify the node if it completed a rewrite."""
-        was_rewriting, self.free = self.core.log.needs_rewrite, True
+        was_rewriting = self.core.log.needs_rewrite
+        self.free = True
         self.core.durable(lsn)
         if was_rewriting and not self.core.log.needs_rewrite:
             log.warning("restored the data on disk from memory: last log index %d", self.core.log.last_index)
@@ -258,7 +268,9 @@ class Disk:
     # -- snapshots -----------------------------------------------------------------------------------------------
     def capture(self, meta: SnapshotMeta) -> None:
         """Write a snapshot of the current state, and then delete the log segments that are no longer needed."""
-        chunks, size, began = self._machine.capture(), self._hooks.snapshot_bytes(), self._clock.now()
+        chunks = self._machine.capture()
+        size = self._hooks.snapshot_bytes()
+        began = self._clock.now()
 
         def saved(written: SnapshotMeta) -> None:
             """Report the snapshot to the core, and delete the partly received snapshot and the segments that it makes
@@ -311,7 +323,8 @@ class Disk:
         The files that were set aside are kept until this node has caught up, and so has all the data that they may
         hold.
         """
-        erasure, keep_set_aside = self.core.erasure, self.upkeep.has_set_aside and not self.core.follower.caught_up
+        erasure = self.core.erasure
+        keep_set_aside = self.upkeep.has_set_aside and not self.core.follower.caught_up
 
         def delete_snapshots() -> None:
             """Delete the older snapshots, and the files that were set aside if they are not needed. This runs first."""
@@ -404,7 +417,8 @@ class ThreadedSnapshotFiles:
     """Receives the next offset after a piece is written. The driver sets it to `Core.piece_written`."""
 
     def __init__(self, files: SnapshotFiles, work: Callable[..., None]) -> None:
-        self._files, self._work = files, work
+        self._files = files
+        self._work = work
         self._read: dict[tuple[SnapshotMeta, int], bytes | None] = {}
         """The requested pieces by (snapshot, offset), oldest first; None while a piece is being read."""
         self._writing = 0

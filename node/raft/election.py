@@ -20,16 +20,19 @@ from node.raft.state import RaftState
 
 # The range of the election delay after the leader's connection closes. It gives the other members time to notice, and
 # is random so that one candidate is first. In the prototype, the median from kill -9 to the next commit was 32 ms.
-FAST_ELECTION_MIN_SECONDS, FAST_ELECTION_MAX_SECONDS = 0.005, 0.06
+FAST_ELECTION_MIN_SECONDS = 0.005
+FAST_ELECTION_MAX_SECONDS = 0.06
 # The range of the delay before the next pre-vote, if the other members had not noticed the closed connection yet.
-PRE_VOTE_RETRY_MIN_SECONDS, PRE_VOTE_RETRY_MAX_SECONDS = 0.05, 0.15
+PRE_VOTE_RETRY_MIN_SECONDS = 0.05
+PRE_VOTE_RETRY_MAX_SECONDS = 0.15
 
 
 class Election:
     """The election timer, and this member's behavior as a candidate and as a voter."""
 
     def __init__(self, state: RaftState, membership: Membership) -> None:
-        self._state, self._membership = state, membership
+        self._state = state
+        self._membership = membership
         self.votes: set[str] = set()
         """The members that voted for this candidate. It is a set, so that a repeated response counts once."""
         self.pre_votes: set[str] | None = None
@@ -46,7 +49,8 @@ class Election:
 
     def reset_timer(self, low: float | None = None, high: float | None = None) -> None:
         """Set the election deadline to a random `low` to `high` seconds from now; by default, one election timeout."""
-        clock, timing = self._state.clock, self._state.timing
+        clock = self._state.clock
+        timing = self._state.timing
         wait = clock.uniform(timing.election_min if low is None else low, timing.election_max if high is None else high)
         self._state.election_deadline = clock.now() + wait
 
@@ -58,7 +62,8 @@ class Election:
 
         A request is used immediately or not at all, because the leader soon abandons the transfer.
         """
-        asked, self.asked_to_lead = self.asked_to_lead, False
+        asked = self.asked_to_lead
+        self.asked_to_lead = False
         return asked
 
     def stop_campaign(self) -> None:

@@ -73,7 +73,8 @@ class EndMark:
             self._open(mark)
             return
         self._files.write(self._handle, mark.packed(), 0)
-        self._written, synced = mark, self._synced
+        self._written = mark
+        synced = self._synced
         if synced is None or (synced.segment, synced.size) != (mark.segment, mark.size):
             self._sync()
 
@@ -81,7 +82,9 @@ class EndMark:
         """Open or create the mark file, and write `mark` to it durably."""
         self.close()
         name = NAME if NAME in self._files.names() else _TEMPORARY_NAME
-        self._handle, self._written, self._synced = self._files.reopen(name), mark, None
+        self._handle = self._files.reopen(name)
+        self._written = mark
+        self._synced = None
         try:
             data = mark.packed()
             self._files.write(self._handle, data, 0)
@@ -112,7 +115,8 @@ class EndMark:
             if error.errno != errno.EIO:
                 raise
             self._files.unlink(NAME)  # a write to a bad sector would have to read it first
-            same_file, damaged = False, True
+            same_file = False
+            damaged = True
         if damaged or not same_file:
             self._open(self._written)
         elif self._synced != self._written:

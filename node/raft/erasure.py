@@ -43,8 +43,10 @@ class Erasure:
     def __init__(
         self, state: RaftState, machine: StateMachine, compaction: Compaction, replication: Replication
     ) -> None:
-        self._state, self._machine = state, machine
-        self._compaction, self._replication = compaction, replication
+        self._state = state
+        self._machine = machine
+        self._compaction = compaction
+        self._replication = replication
         self.done = 0
         """Invariant: no file contains data that was erased up to this index. It never decreases."""
         self.pause = 60.0
@@ -55,7 +57,8 @@ class Erasure:
         self._urgent_index = 0
         """Erasures up to this index do not wait for the pause."""
         # When the last round ended, and how long its snapshot took. Together they determine when the pause ends.
-        self._ended_at, self._snapshot_seconds = state.clock.now(), 0.0
+        self._ended_at = state.clock.now()
+        self._snapshot_seconds = 0.0
         self._waiting_since = math.inf
         """Since when a due round has waited for a member to catch up; infinite if none is waiting."""
         self._due = False
@@ -85,7 +88,8 @@ class Erasure:
         if self._round is not None:
             self._advance_round(self._round)
         elif self._may_begin():
-            self._round, self._waiting_since = ErasureRound(self._machine.erased), math.inf
+            self._round = ErasureRound(self._machine.erased)
+            self._waiting_since = math.inf
             # A segment is closed only after a write, so force one.
             state.log.touch()
 
@@ -95,7 +99,8 @@ class Erasure:
         A volume that is short of space waits for nothing. Otherwise the pause must be over or skipped, and a leader
         waits a limited time for members that still need the entries.
         """
-        now, pause = self._state.clock.now(), self.pause
+        now = self._state.clock.now()
+        pause = self.pause
         if self.short_of_space:
             return True
         # Wait for the pause, unless `expedite` asked for data that is still on disk. A slow snapshot lengthens the
@@ -112,7 +117,8 @@ class Erasure:
 
         A member without room does not count: the smaller snapshot may be its only way to catch up.
         """
-        state, progress = self._state, self._replication.progress
+        state = self._state
+        progress = self._replication.progress
         return state.leading and any(
             peer.next <= index and peer.room > 0 for member, peer in progress.items() if member in state.connected
         )
@@ -121,7 +127,8 @@ class Erasure:
         """Advance a round once its segments are closed: request a snapshot that covers them, and then their
         deletion.
         """
-        state, now = self._state, self._state.clock.now()
+        state = self._state
+        now = self._state.clock.now()
         # Wait until the write that closes the segments is durable, and until no snapshot is in progress.
         if current.closed is None:
             return
@@ -142,7 +149,8 @@ class Erasure:
         elif state.log.last_index < last_closed_index:
             self._round = None  # a new leader truncated the log, so a snapshot may never reach that index
         elif state.last_applied >= last_closed_index and self._may_snapshot(current):
-            current.snapshot_at, current.erased_at_snapshot = now, self._machine.erased
+            current.snapshot_at = now
+            current.erased_at_snapshot = self._machine.erased
             self._compaction.request()
 
     def _may_snapshot(self, current: ErasureRound) -> bool:
@@ -163,7 +171,8 @@ class Erasure:
 
     def take_request(self) -> bool:
         """Return whether the driver must now delete the closed segments and all snapshots except the newest."""
-        due, self._due = self._due, False
+        due = self._due
+        self._due = False
         return due
 
     def removed(self, *, completely: bool) -> None:
@@ -172,7 +181,9 @@ class Erasure:
         """
         if completely and self._round is not None:
             self.done = self._round.index
-        self._round, self._removing, self._ended_at = None, False, self._state.clock.now()
+        self._round = None
+        self._removing = False
+        self._ended_at = self._state.clock.now()
         self.short_of_space = False
 
     def abandon(self) -> None:

@@ -121,7 +121,8 @@ class Folder:
         view = memoryview(data)
         while view:
             written = os.pwrite(handle, view, offset)
-            view, offset = view[written:], offset + written
+            view = view[written:]
+            offset += written
 
     def sync(self, handle: int) -> None:
         os.fdatasync(handle)
@@ -216,7 +217,8 @@ class Folder:
         Raises DiskTrouble if the path, or its nearest existing parent, is on another volume. Data written there would
         be gone at the next start, and an older state would return.
         """
-        opened, nearest_existing = os.fstat(self._directory_fd), self.path
+        opened = os.fstat(self._directory_fd)
+        nearest_existing = self.path
         while (stat := _stat(nearest_existing)) is None:
             nearest_existing = nearest_existing.parent
         if stat.st_dev != opened.st_dev:
@@ -294,7 +296,8 @@ async def wait_until_unlocked(folder: Path, clock: Clock, timeout: float = UNLOC
 
     https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-termination-forced
     """
-    deadline, warned = clock.now() + timeout, False
+    deadline = clock.now() + timeout
+    warned = False
     while _is_locked(folder):
         if clock.now() >= deadline:
             return False

@@ -25,7 +25,9 @@ class Follower:
     """Appends the leader's entries to the log, and tracks how far this member is behind."""
 
     def __init__(self, state: RaftState, membership: Membership, proposals: Proposals) -> None:
-        self._state, self._membership, self._proposals = state, membership, proposals
+        self._state = state
+        self._membership = membership
+        self._proposals = proposals
         self.first_leader_commit: int | None = None
         """The first commit index that a leader reported to this process; None until then."""
         self.leader_commit = 0
@@ -56,7 +58,8 @@ class Follower:
 
     def _record_leader_commit(self, committed: int) -> None:
         """Record the leader's commit index. If the previous target has been applied, this becomes the next one."""
-        self.leader_commit, self.leader_commit_at = committed, self._state.clock.now()
+        self.leader_commit = committed
+        self.leader_commit_at = self._state.clock.now()
         if self._catch_up_target[0] <= self._state.last_applied < committed:
             self._catch_up_target = committed, self.leader_commit_at
         if self.first_leader_commit is None:
@@ -64,7 +67,8 @@ class Follower:
 
     def on_heartbeat(self, sender: str, message: Message) -> None:
         """Advance the commit index, and respond with the end of this log without waiting for pending entries."""
-        state, log = self._state, self._state.log
+        state = self._state
+        log = self._state.log
         # Leaders of an older release do not send "committed".
         self._record_leader_commit(message["committed" if "committed" in message else "commit"])
         # "commit" covers only what this member has acknowledged. But a log that ends with an entry of this leader
@@ -85,7 +89,8 @@ class Follower:
         """Append the leader's entries if they continue this log. Otherwise, report where to resend from."""
         self._record_leader_commit(message["commit"])
         entries: tuple[LogEntry, ...] = message["entries"]
-        previous_index, log = message["prev_index"], self._state.log
+        previous_index = message["prev_index"]
+        log = self._state.log
         matched = previous_index + len(entries)
         # By log matching, it is enough to compare the message's last entry that is committed here.
         committed = entries[: max(0, self._state.commit_index - previous_index)]
@@ -141,10 +146,12 @@ class Follower:
 
         That is the index after the end of this log, or the first uncommitted entry of the conflicting term.
         """
-        log, commit_index = self._state.log, self._state.commit_index
+        log = self._state.log
+        commit_index = self._state.commit_index
         if previous > log.last_index:
             return log.last_index + 1
-        term, index = log.term_at(previous), previous
+        term = log.term_at(previous)
+        index = previous
         while index > max(log.base_index, commit_index) and log.term_at(index - 1) == term:
             index -= 1
         return max(index, commit_index + 1)

@@ -18,7 +18,9 @@ class Handover:
     """A leader's attempt to have another voter take over."""
 
     def __init__(self, state: RaftState, membership: Membership, replication: Replication) -> None:
-        self._state, self._membership, self._replication = state, membership, replication
+        self._state = state
+        self._membership = membership
+        self._replication = replication
         self.target: str | None = None
         """The member that should take over, or None. The leader refuses new proposals while it is set."""
         self._deadline = 0.0
@@ -34,7 +36,8 @@ class Handover:
         The best voter has the fewest failed transfers, and then the longest log. Return False if there is no candidate,
         or if this member is not the leader.
         """
-        state, progress = self._state, self._replication.progress
+        state = self._state
+        progress = self._replication.progress
         voters = self._membership.config.voters
         candidates = [
             member for member in voters if member in state.connected and member in progress and to in (None, member)
@@ -44,7 +47,8 @@ class Handover:
         self.target = max(
             candidates, key=lambda member: (-self._failed_transfers[member], progress[member].match, member)
         )
-        self._deadline, self._election_requested = state.clock.now() + state.timing.transfer, False
+        self._deadline = state.clock.now() + state.timing.transfer
+        self._election_requested = False
         return True
 
     def on_step_aside(self, sender: str, message: Message) -> None:
@@ -59,7 +63,8 @@ class Handover:
         """Tell the target to start an election once it has the entire log. Return False if the transfer just failed."""
         if self.target is None:
             return True
-        state, progress = self._state, self._replication.progress.get(self.target)
+        state = self._state
+        progress = self._replication.progress.get(self.target)
         # A target has no progress if it was removed from the cluster.
         if progress is None or state.clock.now() > self._deadline:
             self._failed_transfers[self.target] += 1

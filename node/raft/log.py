@@ -143,13 +143,15 @@ class Log:
 
     def set_term(self, term: int, vote: str | None) -> None:
         """Set the term and the vote (Raft's hard state), and queue their write."""
-        self.term, self.vote = term, vote
+        self.term = term
+        self.vote = vote
         self._queue((HARD, term, vote))
         self.hard_lsn = self.lsn
 
     def extend(self, entries: Sequence[LogEntry]) -> None:
         """Append one or more entries. Raises Fatal unless their indexes continue the log."""
-        first_index, last_index = entries[0][1], self.last_index
+        first_index = entries[0][1]
+        last_index = self.last_index
         if first_index != last_index + 1 or entries[-1][1] != last_index + len(entries):
             raise Fatal(f"log gap: {len(entries)} entries from {first_index} to {entries[-1][1]} after {last_index}")
         ops = _add_ops(entries)
@@ -215,12 +217,14 @@ class Log:
                 self.entries = [(b"", op[1] - 1, op[2])]
         elif kind == HARD:
             # The operation is (HARD, term, vote).
-            self.term, self.vote = op[1], op[2]
+            self.term = op[1]
+            self.vote = op[2]
         elif kind == COMMIT:
             self.commit_hint = max(self.commit_hint, op[1])
         elif kind == RESET:
             # The operation is (RESET, index, term) of a snapshot's last entry, which is committed.
-            self.entries, self.bytes = [(b"", op[1], op[2])], 0
+            self.entries = [(b"", op[1], op[2])]
+            self.bytes = 0
             self.commit_hint = max(self.commit_hint, op[1])
         else:
             raise Fatal(f"the WAL has an operation of unknown kind {kind}: written by a newer version?")
@@ -255,7 +259,8 @@ class Log:
 
     def take_ops(self, now: float) -> tuple[list[Op], int]:
         """Remove and return the operations for the next record, with the LSN to report once they are durable."""
-        ops, self._ops = self._ops, []
+        ops = self._ops
+        self._ops = []
         if self.hint_pending:
             self._hint_written = min(self.commit_hint, self.last_index)
             ops.append((COMMIT, self._hint_written))

@@ -19,7 +19,8 @@ class MemberLevels:
 
     def __init__(self, member: str, own_level: int, wait_seconds: float, now: float) -> None:
         """Start with this member's own level. All members must support a level for `wait_seconds` before it is used."""
-        self._own_level, self._wait_seconds = own_level, wait_seconds
+        self._own_level = own_level
+        self._wait_seconds = wait_seconds
         self._supported = {member: (own_level, now)}
         """For each member: (the highest level that it supports, since when)."""
 
@@ -49,7 +50,8 @@ class MemberLevels:
         """
         if level >= self._own_level:
             return []
-        reasons, all_support_since = [], 0.0
+        reasons = []
+        all_support_since = 0.0
         for member in sorted(members):
             supported, supported_since = self._supported.get(member, (0, 0.0))
             all_support_since = max(all_support_since, supported_since)

@@ -35,7 +35,8 @@ def is_older(member: str, other: str) -> bool:
 
     Clocks can be wrong, so no safety rule may depend on this.
     """
-    created_ms, other_created_ms = _created_ms(member), _created_ms(other)
+    created_ms = _created_ms(member)
+    other_created_ms = _created_ms(other)
     return created_ms is not None and other_created_ms is not None and created_ms < other_created_ms
 
 

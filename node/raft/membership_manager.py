@@ -22,7 +22,8 @@ class MembershipManager:
     """
 
     def __init__(self, pause: float) -> None:
-        self._interval, self._checked_at = pause, 0.0
+        self._interval = pause
+        self._checked_at = 0.0
         """When the last check ran."""
         self.changed = False
         """Whether the last check proposed a change."""
@@ -42,7 +43,8 @@ class MembershipManager:
         committed = self.changed and core.membership.config_index <= core.state.commit_index
         if not committed and now - self._checked_at < self._interval:
             return False
-        self._checked_at, self.changed = now, False
+        self._checked_at = now
+        self.changed = False
         return True
 
     def act(self, core: Core, configured: Set[str]) -> Config | None:
@@ -67,11 +69,13 @@ def act(core: Core, configured: Set[str], new: Set[str] = frozenset()) -> Config
     have never been members.
     """
     # Let a handover finish. If each check restarted it, it would never time out, and writes would stay blocked.
-    state, membership = core.state, core.membership
+    state = core.state
+    membership = core.membership
     if not state.leading or core.handover.target is not None or membership.config_index > state.commit_index:
         return None
     caught_up = core.replication.check_catch_up()
-    config, own = membership.config, core.member
+    config = membership.config
+    own = core.member
     connected = state.connected | {own}
     eligible = (connected & config.members) | newcomers(config, connected, new)
     change = next_step(config, eligible, caught_up, config.wanted(configured), own)
@@ -158,7 +162,8 @@ def replaced_by(core: Core, member: str, *, new: bool, peer_config_index: int) -
     `new` means that the peer has never been a member. If the peer's newest configuration is beyond the local commit
     index, only a leader can tell that it was replaced.
     """
-    state, membership = core.state, core.membership
+    state = core.state
+    membership = core.membership
     committed = membership.at(state.commit_index).members
     if (
         new
@@ -191,7 +196,9 @@ def leader_is_replaced(core: Core, new: Set[str]) -> bool:
 
     Pods with the same name never connect to each other, so the leader can neither see that disk nor replicate to it.
     """
-    leader, config, connected = core.state.leader, core.membership.config, core.state.connected
+    leader = core.state.leader
+    config = core.membership.config
+    connected = core.state.connected
     if leader is None or leader not in connected:
         return False
     return bool(_namesakes(leader, newcomers(config, connected, new) | (connected & set(config.learners))))

@@ -58,8 +58,11 @@ class RaftNode:
         - `on_renewed()` is called when Raft has rewritten its files after a loss.
         - `on_news()` is called when `erased` has advanced, or a peer's announcement has changed.
         """
-        self.settings, self.machine, self.clock = settings, machine, clock
-        self.on_applied, self._on_news = on_applied, on_news
+        self.settings = settings
+        self.machine = machine
+        self.clock = clock
+        self.on_applied = on_applied
+        self._on_news = on_news
         self.prepared = prepared
         self._contexts = contexts
         """Returns the current TLS contexts: (server, client)."""
@@ -114,7 +117,8 @@ class RaftNode:
         """Begin a graceful stop: transfer the leadership and report not ready. Requests are still forwarded."""
         self._stopping = True
         deadline = self.clock.now() + timeout
-        state, handover = self.core.state, self.core.handover
+        state = self.core.state
+        handover = self.core.handover
         if handover.begin():
             while state.leading and handover.target is not None and self.clock.now() < deadline:
                 self.kick()
@@ -295,7 +299,8 @@ class RaftNode:
 
         Entries that are no longer in the log, and those that hold no command for the state machine, are left out.
         """
-        raft_log, term = self.core.log, self.core.state.term
+        raft_log = self.core.log
+        term = self.core.state.term
         first = max(first, raft_log.base_index + 1)
         # Terms never decrease along the log, so if the first entry is of the current term, all of them are.
         if first > last or raft_log.term_at(first) == term:

@@ -14,7 +14,9 @@ class Pacing:
     """Schedules the ticks of one member, and detects that its process was stalled."""
 
     def __init__(self, state: RaftState, election: Election, replication: Replication) -> None:
-        self._state, self._election, self._replication = state, election, replication
+        self._state = state
+        self._election = election
+        self._replication = replication
         self._granted_grace: set[str | None] = set()
         """The members that got a grace period after a stall, and have sent nothing since."""
 
@@ -24,7 +26,9 @@ class Pacing:
         Normally that is in half a heartbeat interval, which bounds how late a heartbeat can be. An idle member sleeps
         longer.
         """
-        state, timing, now = self._state, self._state.timing, self._state.clock.now()
+        state = self._state
+        timing = self._state.timing
+        now = self._state.clock.now()
         soon = now + timing.heartbeat / 2
         if not state.leading:
             # Each message from the leader causes a tick anyway, so sleep until shortly before the earliest election
@@ -38,12 +42,15 @@ class Pacing:
 
         After CPU throttling, garbage collection or suspension, their messages may be waiting unread.
         """
-        state, timing, now = self._state, self._state.timing, self._state.clock.now()
+        state = self._state
+        timing = self._state.timing
+        now = self._state.clock.now()
         if now - tick_due <= STALL_HEARTBEATS * timing.heartbeat:
             return
         # Each member gets one grace period until its next message: by the next stall, its backlog has been read.
         # Otherwise a node that stalls repeatedly would wait forever, and a cluster of slow nodes would elect no leader.
-        grace, progress = timing.heartbeat * 2, self._replication.progress
+        grace = timing.heartbeat * 2
+        progress = self._replication.progress
         if state.leader not in self._granted_grace:
             self._election.delay_until(now + grace)
         # A follower counts as lost `election_max` after its last response, so this time leaves it `grace` seconds.

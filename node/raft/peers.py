@@ -45,14 +45,17 @@ class Peers:
     """Connects the transport with the membership of the Raft core."""
 
     def __init__(self, core: Core, transport: PeerTransport, settings: Settings) -> None:
-        machine, now = core.machine, core.clock.now()
+        machine = core.machine
+        now = core.clock.now()
         self._machine = machine
         self._levels = MemberLevels(core.member, machine.newest_level, settings.level_after, now)
         """The storage level that each member supports."""
         self.configured: Mapping[str, Address] = settings.peers
         """The addresses in SAFE_PEERS, by pod name."""
-        self._core, self._membership = core, core.membership
-        self._transport, self._settings = transport, settings
+        self._core = core
+        self._membership = core.membership
+        self._transport = transport
+        self._settings = settings
         self._greetings: dict[str, Message] = {}
         """The greeting of each connected peer, by member ID."""
         self._announcements: dict[str, Message] = {}
@@ -96,7 +99,8 @@ class Peers:
 
     def on_announcement(self, member: str, parts: Message) -> bool:
         """Store a peer's announcement, and return whether it differs from its previous one."""
-        before, self._announcements[member] = self._announcements.get(member), parts
+        before = self._announcements.get(member)
+        self._announcements[member] = parts
         return parts != before
 
     def announcements(self) -> dict[str, Message]:
@@ -183,7 +187,8 @@ class Peers:
 
     def _is_foreign(self, greeting: Message) -> bool:
         """Return whether the peer's volume belongs to a different store."""
-        peer_store, own_store = greeting.get("store"), self._membership.config.store
+        peer_store = greeting.get("store")
+        own_store = self._membership.config.store
         # A store from an earlier release has no identity. If this store was recovered from one surviving member, a peer
         # that has data but no identity belongs to the store before the recovery.
         predates_recovery = RECOVERY_SEPARATOR in own_store and greeting.get("blank") is not True
@@ -219,7 +224,9 @@ class Peers:
     # -- levels --------------------------------------------------------------------------------------------------
     def _level_mismatch(self, name: str, greeting: Message) -> Refused | None:
         """Return a refusal if one of the two nodes does not support the other's storage level."""
-        machine, reads, level = self._machine, greeting.get("reads", Level.FIRST), greeting.get("level", Level.FIRST)
+        machine = self._machine
+        reads = greeting.get("reads", Level.FIRST)
+        level = greeting.get("level", Level.FIRST)
         if type(reads) is int and reads < machine.level:
             needed = f"run {machine.release} or newer on that node"
             return Refused(f"{name} cannot read this store, which is at level {machine.level}: {needed}")
@@ -237,7 +244,8 @@ class Peers:
         A store without data has nothing to roll back to, so it moves immediately to the highest level that all members
         support. Any other store rises one level at a time, after a wait.
         """
-        config, now = self._membership.config, self._core.clock.now()
+        config = self._membership.config
+        now = self._core.clock.now()
         if unwritten:
             shared = self._levels.shared(config.members, self._present())
             return shared if shared > self._machine.level else None
@@ -245,7 +253,8 @@ class Peers:
 
     def level_waits_for(self) -> list[str]:
         """Return messages that explain why the storage level does not rise; empty if there is no higher one."""
-        config, now = self._membership.config, self._core.clock.now()
+        config = self._membership.config
+        now = self._core.clock.now()
         return self._levels.waits_for(config.members, self._present(), self._machine.level, now)
 
     def lowest_level(self) -> int:

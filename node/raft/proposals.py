@@ -47,18 +47,21 @@ class Proposals:
 
     def append_batch(self) -> None:
         """Move waiting proposals to the log: as many as fit into MAX_BATCH_BYTES, and at least one."""
-        batch, self.waiting = self.waiting, []
+        batch = self.waiting
+        self.waiting = []
         if self.waiting_bytes > MAX_BATCH_BYTES:
             sizes = itertools.accumulate(len(entry) for entry, _ in batch)
             # `sizes` has running totals, so the sum counts the proposals that fit.
             count = max(1, sum(size <= MAX_BATCH_BYTES for size in sizes))
-            batch, self.waiting = batch[:count], batch[count:]
+            self.waiting = batch[count:]
+            batch = batch[:count]
         self.waiting_bytes = sum(len(entry) for entry, _ in self.waiting)
         self.append(batch)
 
     def append(self, batch: Sequence[tuple[bytes, Any]]) -> None:
         """Append (entry, token) pairs to the log in the current term, and remember each token by its index."""
-        log, term = self._state.log, self._state.term
+        log = self._state.log
+        term = self._state.term
         first = log.last_index + 1
         log.extend([(entry, index, term) for index, (entry, _) in enumerate(batch, first)])
         for index, (_, token) in enumerate(batch, first):
@@ -78,7 +81,8 @@ class Proposals:
         self.mark_lost(0)
         for _, token in self.waiting:
             self._state.complete(token, REFUSED, "not the leader")
-        self.waiting, self.waiting_bytes = [], 0
+        self.waiting = []
+        self.waiting_bytes = 0
 
 
 # -- admission -----------------------------------------------------------------------------------------------------
@@ -94,14 +98,17 @@ class Admission:
     def __init__(
         self, state: RaftState, membership: Membership, replication: Replication, proposals: Proposals
     ) -> None:
-        self._state, self._membership = state, membership
-        self._replication, self._proposals = replication, proposals
+        self._state = state
+        self._membership = membership
+        self._replication = replication
+        self._proposals = proposals
         self.essential: Callable[[bytes], bool] = lambda command: False
         """Returns whether a command is admitted even without room. The driver sets it."""
 
     def _room_by_voter(self) -> dict[str, float]:
         """Return the room of each voter that can take part in a commit: this member and the connected ones."""
-        state, progress = self._state, self._replication.progress
+        state = self._state
+        progress = self._replication.progress
         rooms = {member: peer.room for member, peer in progress.items() if member in state.connected}
         rooms[state.member] = state.room
         return {member: rooms[member] for member in self._membership.config.voters if member in rooms}
@@ -109,12 +116,15 @@ class Admission:
     @property
     def room(self) -> float:
         """The room that a majority of the voters has; infinite if fewer than a majority are connected."""
-        rooms, quorum = sorted(self._room_by_voter().values(), reverse=True), self._membership.config.quorum
+        rooms = sorted(self._room_by_voter().values(), reverse=True)
+        quorum = self._membership.config.quorum
         return rooms[quorum - 1] if len(rooms) >= quorum else math.inf
 
     def admit_waiting(self) -> bool:
         """Refuse the waiting proposals that there is no room for, and return whether a batch may be appended now."""
-        state, proposals, room = self._state, self._proposals, self.room
+        state = self._state
+        proposals = self._proposals
+        room = self.room
         # Usually the entire next batch fits. An entry takes space twice: in the log, and in the next snapshot.
         if room > DISK_BYTES_PER_ENTRY_BYTE * min(proposals.waiting_bytes, MAX_BATCH_BYTES):
             return True
@@ -134,7 +144,8 @@ class Admission:
                 room -= DISK_BYTES_PER_ENTRY_BYTE * len(entry)
             else:
                 state.complete(token, OVERLOADED, reason)
-        proposals.waiting, proposals.waiting_bytes = admitted, sum(len(entry) for entry, _ in admitted)
+        proposals.waiting = admitted
+        proposals.waiting_bytes = sum(len(entry) for entry, _ in admitted)
         return bool(admitted)
 
 
@@ -152,8 +163,11 @@ def apply_committed(state: RaftState, machine: StateMachine, proposals: Proposal
     Raises Fatal if the state machine raises, because its state may then be inconsistent.
     """
     last = state.last_applied
-    apply, appended, now = machine.apply, proposals.appended, state.clock.now
-    deadline, index = now() + MAX_APPLY_SECONDS, last
+    apply = machine.apply
+    appended = proposals.appended
+    now = state.clock.now
+    deadline = now() + MAX_APPLY_SECONDS
+    index = last
     for data, index, term in state.log.slice(last + 1, min(state.commit_index - last, MAX_APPLY_ENTRIES)):
         result: bytes | int = index  # an entry that is not for the state machine has its index as the result
         if data[:1] == REGULAR:

@@ -30,7 +30,8 @@ NO_LEADER_TIMEOUTS = 4
 waiting for its deadline. An election takes one or two timeouts.
 """
 # The range of the pause before a retry, after a refusal or an unknown outcome.
-RETRY_MIN_SECONDS, RETRY_MAX_SECONDS = 0.005, 0.03
+RETRY_MIN_SECONDS = 0.005
+RETRY_MAX_SECONDS = 0.03
 EXPIRED = "expired"
 """The outcome of a request whose deadline has passed. state.py defines the other outcomes."""
 # Outcomes after which a change may still be committed.
@@ -94,8 +95,11 @@ class Proposer:
         take.
         """
         self._write_seconds = write_seconds
-        self.core, self.clock, self.settings = core, clock, settings
-        self._transport, self._kick = transport, kick
+        self.core = core
+        self.clock = clock
+        self.settings = settings
+        self._transport = transport
+        self._kick = kick
         self._loop = asyncio.get_running_loop()
         self._forwarded = ForwardedRequests()
         self._applied_waiters: dict[asyncio.Future[None], int] = {}
@@ -129,7 +133,8 @@ class Proposer:
     def expire(self) -> None:
         """Complete overdue requests as EXPIRED, and drop finished ones. Call this regularly while `waiting` is true."""
         now = self.clock.now()
-        requests, self._requests = self._requests, []
+        requests = self._requests
+        self._requests = []
         for request in requests:
             deadline, future, number = request
             if not future.done() and deadline > now:
@@ -168,7 +173,8 @@ class Proposer:
 
         `kind` is "propose", "resize" or "read_index".
         """
-        core, number = self.core, 0
+        core = self.core
+        number = 0
         if core.state.leading:
             future: asyncio.Future[Outcome] = self._loop.create_future()
             if kind == "propose":
@@ -256,7 +262,8 @@ class Proposer:
         return Retry(f"the cluster {_sentences.NO_ANSWER}", hint="try again", subcode=UNKNOWN_OUTCOME)
 
     def _no_quorum_error(self) -> Retry:
-        voters, reachable = self.core.membership.config.voters, self._voters_in_reach()
+        voters = self.core.membership.config.voters
+        reachable = self._voters_in_reach()
         return Retry(
             f"no quorum: {reachable} of {len(voters)} voters are reachable from {name_of(self.core.member)}",
             code="no_quorum",
@@ -270,7 +277,8 @@ class Proposer:
         The command must have a request ID, because it may be proposed more than once.
         """
         began = self.clock.now()
-        deadline, outcome = began + timeout, ""
+        deadline = began + timeout
+        outcome = ""
         if self.core.state.leading or self.core.state.leader is not None:
             # The fast path: the first attempt nearly always succeeds, and every nested coroutine adds overhead.
             outcome, value = await self._submit("propose", command, deadline)

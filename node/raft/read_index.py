@@ -23,7 +23,8 @@ class ReadIndex:
     """The reads that wait for the leader to confirm its leadership."""
 
     def __init__(self, state: RaftState, replication: Replication) -> None:
-        self._state, self._replication = state, replication
+        self._state = state
+        self._replication = replication
         self.waiting: list[Any] = []
         """The tokens of the readers for the next round."""
         self.rounds: collections.deque[tuple[int, int, list[Any]]] = collections.deque()

@@ -72,8 +72,12 @@ class Reclaim:
         receiver: SnapshotReceiver,
         handover: Handover,
     ) -> None:
-        self._state, self._membership, self._replication = state, membership, replication
-        self._follower, self._receiver, self._handover = follower, receiver, handover
+        self._state = state
+        self._membership = membership
+        self._replication = replication
+        self._follower = follower
+        self._receiver = receiver
+        self._handover = handover
         self.shortage = Shortage()
         """The driver sets it."""
         self._pause: _Pause | None = None
@@ -108,13 +112,17 @@ class Reclaim:
         self.rewriting = self.rewriting and self._state.log.needs_rewrite
         is_out_of_space = self._is_out_of_space()
         if not (is_out_of_space and self._would_fit()):
-            self._pause, self._pause_at, self._handed_over = None, math.inf, False
+            self._pause = None
+            self._pause_at = math.inf
+            self._handed_over = False
         elif self._pause is None:
             self._begin_pause_if_due()
         elif self._state.clock.now() >= self._pause.until:
             self._pause = None
         elif self._others_have_committed(self._pause.mark):
-            self._pause, self._due, self.deleting = None, True, True
+            self._pause = None
+            self._due = True
+            self.deleting = True
         if is_out_of_space or self.rewriting:
             self._report()
 
@@ -133,14 +141,16 @@ class Reclaim:
 
     def _begin_pause_if_due(self) -> None:
         """Pause after a random delay, if the others may be able to commit. A leader hands over first."""
-        state, now = self._state, self._state.clock.now()
+        state = self._state
+        now = self._state.clock.now()
         knows_commit = now - self._follower.leader_commit_at < state.timing.election_min
         follows = state.leader is not None and not state.leading and knows_commit
         if self._pause_at == math.inf:
             self._pause_at = now + state.clock.uniform(*_DELAY_SECONDS)
         if now < self._pause_at and not (self._handed_over and follows):
             return
-        self._pause_at, self._handed_over = math.inf, False
+        self._pause_at = math.inf
+        self._handed_over = False
         if follows and self._membership.is_majority(state.connected):
             mark = max(state.log.last_index, self._follower.leader_commit)
             self._pause = _Pause(mark, until=now + max(_PAUSE_SECONDS, state.timing.election_min))
@@ -150,7 +160,8 @@ class Reclaim:
 
     def _report(self) -> None:
         """Send "out_of_space" to the leader. It may be the only message, because the others wait for the term."""
-        state, now = self._state, self._state.clock.now()
+        state = self._state
+        now = self._state.clock.now()
         if state.leader is not None and not state.leading and now >= self._report_at:
             self._report_at = now + state.timing.election_min
             mark = self._pause.mark if self._pause else 0
@@ -158,17 +169,20 @@ class Reclaim:
 
     def take_request(self) -> bool:
         """Return whether the driver must now delete the log and the snapshots."""
-        due, self._due = self._due, False
+        due = self._due
+        self._due = False
         return due
 
     def deleted(self) -> None:
         """Allow writes again. The driver must first report the files as lost, with `Core.disk_checked`."""
-        self.deleting, self.rewriting = False, True
+        self.deleting = False
+        self.rewriting = True
 
     # -- the leader ----------------------------------------------------------------------------------------------
     def on_out_of_space(self, sender: str, message: Message) -> None:
         """Record that a peer is out of space. If it has paused, append an entry for the others to commit."""
-        state, log = self._state, self._state.log
+        state = self._state
+        log = self._state.log
         if not state.leading or sender not in self._replication.progress:
             return
         self._replication.out_of_space(sender, message["commit"])
@@ -179,5 +193,6 @@ class Reclaim:
 
     def _current_peers(self) -> set[str]:
         """Return the connected peers that have acknowledged everything that is committed."""
-        state, progress = self._state, self._replication.progress
+        state = self._state
+        progress = self._replication.progress
         return {member for member, peer in progress.items() if peer.match >= state.commit_index} & state.connected

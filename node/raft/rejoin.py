@@ -75,7 +75,10 @@ class _LeaderInquiry:
     ) -> None:
         """Create the transport. `new` means that the member ID was in the damaged data, so `member` is a fresh ID."""
         self._new = new
-        self._member, self._settings, self._machine, self._clock = member, settings, machine, clock
+        self._member = member
+        self._settings = settings
+        self._machine = machine
+        self._clock = clock
         self.leader: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         """Resolves to the name of the leader that answered."""
         self.transport = PeerTransport(settings.name, settings.cluster, settings.peers, contexts, self, clock)

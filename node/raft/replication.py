@@ -83,7 +83,9 @@ class Progress:
 
 class Replication:
     def __init__(self, state: RaftState, membership: Membership) -> None:
-        self._state, self._membership, self._log = state, membership, state.log
+        self._state = state
+        self._membership = membership
+        self._log = state.log
         self._snapshots = SnapshotSender(state)
         self.progress: dict[str, Progress] = {}
         """The progress of every other member. It is meaningful only while this member leads."""
@@ -146,7 +148,8 @@ class Replication:
         The current commit index would be too strict: under load, a learner with a slower disk than the majority never
         reaches it, and would never become a voter.
         """
-        commit_index, caught_up = self._state.commit_index, set()
+        commit_index = self._state.commit_index
+        caught_up = set()
         for member, progress in self.progress.items():
             if progress.match >= min(progress.catch_up_index, commit_index) and progress.transfer is None:
                 caught_up.add(member)
@@ -196,7 +199,9 @@ class Replication:
         With `broadcast`, every such peer gets a heartbeat, so that its response can confirm the leadership for reads.
         """
         state = self._state
-        now, connected, committed = state.clock.now(), state.connected, state.commit_index
+        now = state.clock.now()
+        connected = state.connected
+        committed = state.commit_index
         send = state.outbox.send
         # Idle peers get their heartbeats together. Otherwise the leader would wake up for each on its own schedule.
         idle_due_at = self.next_heartbeat()
@@ -227,7 +232,8 @@ class Replication:
             if sent:
                 progress.sent_at = now
             if peer_commit > progress.commit_sent:
-                progress.commit_due, self.commit_due = peer_commit, True
+                progress.commit_due = peer_commit
+                self.commit_due = True
 
     def _heartbeat_due(self, progress: Progress) -> float:
         """Return when the peer's next heartbeat is due, unless something else is sent first."""

@@ -80,13 +80,15 @@ class VolumeReserve:
 
     def __init__(self, folder: Path, older: Callable[[], list[Path]]) -> None:
         """Manage the reserve in `folder`. `older()` returns the snapshots before the one in use."""
-        self._folder, self._older = folder, older
+        self._folder = folder
+        self._older = older
         self._reserve = folder / RESERVE_FILE
         self._device = os.stat(folder).st_dev
         """The volume's device number. A different number later means that the volume was unmounted."""
         self._lock = threading.Lock()
         # The two parts of the reserve: the bytes for the log, and the expected size of the next snapshot.
-        self._log_reserve, self._snapshot_bytes = LOG_RESERVE_BYTES, 0
+        self._log_reserve = LOG_RESERVE_BYTES
+        self._snapshot_bytes = 0
         self._settled = 0, 0, 0.0
         """(Bytes used by others, bytes used by this node's files, time) of the last measurement with no deletion
         pending.
@@ -99,7 +101,8 @@ class VolumeReserve:
         with self._lock:
             self._snapshot_bytes = snapshot
             sizes, reclaimable, reserve_is_complete = self._fill()
-            total, reserve = self._total_bytes(), _size(self._reserve)
+            total = self._total_bytes()
+            reserve = _size(self._reserve)
             free = (
                 self._free_bytes() if reserve_is_complete else 0
             )  # a quota can refuse space that the file system reports as free

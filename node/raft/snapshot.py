@@ -81,7 +81,8 @@ class _Reader:
 
     def __init__(self, read: Callable[[int], bytes], keys: FileKeys, name: str) -> None:
         """Read the header and the meta record, using `read(size)`. Raises Fatal if the file has a newer format."""
-        self._read, self.name = read, name
+        self._read = read
+        self.name = name
         self.digest = hashlib.sha256()
         # The number of bytes read so far, and the number of the next record.
         self.size = self.number = 0
@@ -200,7 +201,8 @@ class SnapshotFolder:
 
     def __init__(self, folder: Path, keys: FileKeys) -> None:
         """Create the folder if it is missing, and delete the incomplete snapshots that an earlier process left."""
-        self.folder, self.keys = folder, keys
+        self.folder = folder
+        self.keys = keys
         self._latest: SnapshotMeta | None = None
         """The newest durable snapshot, which is the one in use; None if there is none."""
         self._receiving: SnapshotMeta | None = None
@@ -288,7 +290,8 @@ class SnapshotFolder:
     def receive(self, meta: SnapshotMeta, offset: int, data: bytes) -> int:
         """Write a piece of a peer's snapshot if it is the next one, and return the offset to request next."""
         if meta != self._receiving:
-            self._receiving, self._received = meta, 0
+            self._receiving = meta
+            self._received = 0
             self._drop_part()
             self.allocate(self._part(), meta.size)
         elif self.receive_error and offset == self._received:
@@ -305,7 +308,8 @@ class SnapshotFolder:
                     log.error("a snapshot chunk could not be written: %s", error.strerror)
                 self.receive_error = str(error.strerror)
                 return self._received
-            self._received, self.receive_error = self._received + len(data), ""
+            self._received += len(data)
+            self.receive_error = ""
         return self._received
 
     def discard_outdated_transfer(self, index: int) -> None:
@@ -314,7 +318,8 @@ class SnapshotFolder:
             self.discard_transfer()
 
     def discard_transfer(self) -> None:
-        self._receiving, self.receive_error = None, ""
+        self._receiving = None
+        self.receive_error = ""
         self._drop_part()
 
     def _drop_part(self) -> None:
@@ -395,7 +400,8 @@ class SnapshotFolder:
             meta = _with_current_digest(part, meta)
         part.rename(self._path(meta))
         self._sync_names()
-        kept, self._latest = {self._path(meta), self._path(self._latest or meta)}, meta
+        kept = {self._path(meta), self._path(self._latest or meta)}
+        self._latest = meta
         for old in set(self.files()) - kept:
             old.unlink(missing_ok=True)
         return meta

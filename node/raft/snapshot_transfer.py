@@ -38,7 +38,8 @@ class Transfer:
         rejected the file then requests offset 0. A full piece would not do: it may be the entire file, which the peer
         would receive and reject forever.
         """
-        self.sent, self.progressed_at = min(self.acked, max(0, self.meta.size - 1)), now
+        self.sent = min(self.acked, max(0, self.meta.size - 1))
+        self.progressed_at = now
 
     def acknowledge(self, offset: int) -> None:
         """Record that the peer requests `offset` next, and continue there if it went back or skipped ahead."""
@@ -56,7 +57,8 @@ class SnapshotSender:
     def send(self, member: str, transfer: Transfer | None, seq: int) -> Transfer | None:
         """Start or continue a transfer, until its window is full. Return it, or None if its file no longer exists."""
         state = self._state
-        meta, now = state.snapshots.latest(), state.clock.now()
+        meta = state.snapshots.latest()
+        now = state.clock.now()
         if meta is None:
             raise state.fatal("the log was compacted without a snapshot")
         if transfer is None:
@@ -110,7 +112,8 @@ class SnapshotReceiver:
         """Store a piece of a snapshot, or report the transfer as done if this member does not need it."""
         meta = SnapshotMeta.parse(message["meta"])
         self._state.check_leader_entry(meta.index, meta.term)
-        self._offer, self._offer_ends_at = meta, self._state.clock.now() + self._state.timing.election_max * 8
+        self._offer = meta
+        self._offer_ends_at = self._state.clock.now() + self._state.timing.election_max * 8
         if self._already_applied(meta):
             self.piece_written(meta, meta.size)
         elif self.installing is None:  # during an installation, the response is sent when it ends
@@ -133,7 +136,8 @@ class SnapshotReceiver:
 
     def take_install_request(self) -> SnapshotMeta | None:
         """Return the snapshot that the driver must now verify and load, or None. Each is returned once."""
-        new, self._to_install = self._to_install, None
+        new = self._to_install
+        self._to_install = None
         return new
 
     def end_install(self) -> None:

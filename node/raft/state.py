@@ -107,7 +107,8 @@ class Outbox:
             for position, (_, to, message) in enumerate(released):
                 if message["type"] != "append_response" or newest[to, message["term"]] == position:
                     self._sendable.append((to, message))
-        sendable, self._sendable = self._sendable, []
+        sendable = self._sendable
+        self._sendable = []
         return sendable
 
     def drop_acknowledgements(self) -> None:
@@ -120,7 +121,8 @@ class Outbox:
 
         To the peers, this looks like packet loss.
         """
-        self.held, self._sendable = [], []
+        self.held = []
+        self._sendable = []
 
 
 class RaftState(Variables):
@@ -131,8 +133,11 @@ class RaftState(Variables):
 
         Raises Fatal if entries are missing between the two.
         """
-        self.member, self.log, self.snapshots = member, log, snapshots
-        self.clock, self.timing = clock, timing
+        self.member = member
+        self.log = log
+        self.snapshots = snapshots
+        self.clock = clock
+        self.timing = timing
         self.leader: str | None = None
         """The leader of the current term, or None if this member knows of none."""
         self.connected: set[str] = set()
@@ -185,7 +190,8 @@ class RaftState(Variables):
     # -- changes -------------------------------------------------------------------------------------------------
     def enter_term(self, term: int, vote: str | None) -> None:
         """Set the term and the vote, and queue their write. Later messages wait until they are durable."""
-        self.term, self.voted_for = term, vote
+        self.term = term
+        self.voted_for = vote
         self.log.set_term(term, vote)
         self.outbox.drop_acknowledgements()
 

@@ -54,7 +54,9 @@ def status_of(
 
     `in_touch_ms` is when this node last had a quorum.
     """
-    state, config, quorum = core.state, core.membership.config, core.has_quorum
+    state = core.state
+    config = core.membership.config
+    quorum = core.has_quorum
     return RaftStatus(
         name=name,
         member=core.member,

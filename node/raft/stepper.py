@@ -26,7 +26,9 @@ class Stepper:
 
     def __init__(self, settings: Settings, clock: Clock, on_applied: Callable[[], None]) -> None:
         """`on_applied()` is called after each step that applied entries."""
-        self._heartbeat, self._clock, self._on_applied = settings.heartbeat, clock, on_applied
+        self._heartbeat = settings.heartbeat
+        self._clock = clock
+        self._on_applied = on_applied
         self._loop = asyncio.get_running_loop()
         self.failed: asyncio.Future[None] = self._loop.create_future()
         """Completes with the exception that stopped this member."""
@@ -43,8 +45,11 @@ class Stepper:
 
     def serve(self, core: Core, disk: Disk, transport: PeerTransport, proposer: Proposer, peers: Peers) -> None:
         """Set the parts that a step uses, before the first one. They are created later, because they need `kick`."""
-        self._core, self._disk, self._transport = core, disk, transport
-        self._proposer, self._peers = proposer, peers
+        self._core = core
+        self._disk = disk
+        self._transport = transport
+        self._proposer = proposer
+        self._peers = peers
 
     def close(self) -> None:
         """Run no further step."""
@@ -65,7 +70,8 @@ class Stepper:
         the thousands of steps under load would be costly too. An early timer is therefore kept if it is more than a
         heartbeat away, or if it is less than a heartbeat early.
         """
-        now, heartbeat = self._clock.now(), self._heartbeat
+        now = self._clock.now()
+        heartbeat = self._heartbeat
         due = self._core.tick_due
         # The periodic work must run on time while requests can expire, or a membership change is in progress.
         if self._proposer.waiting or self._peers.changing:

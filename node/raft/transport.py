@@ -43,7 +43,8 @@ __all__ = [
 
 log = logging.getLogger("raft.transport")
 DIAL_TIMEOUT_SECONDS = 2.0
-BACKOFF_MIN_SECONDS, BACKOFF_MAX_SECONDS = 0.02, 0.5
+BACKOFF_MIN_SECONDS = 0.02
+BACKOFF_MAX_SECONDS = 0.5
 REVERSE_DIAL_DELAY_SECONDS = 2.0
 """The pod with the larger name dials immediately, and the other one after this delay.
 
@@ -72,8 +73,11 @@ class PeerTransport:
         handler: Handler,
         clock: Clock,
     ) -> None:
-        self.name, self.cluster, self.peers = name, cluster, peers
-        self.handler, self.clock = handler, clock
+        self.name = name
+        self.cluster = cluster
+        self.peers = peers
+        self.handler = handler
+        self.clock = clock
         self.contexts = contexts
         """Returns the current TLS contexts: (server, client)."""
         self.loop = asyncio.get_running_loop()
@@ -145,7 +149,9 @@ class PeerTransport:
         initial_pause, dial_delay = (
             (BACKOFF_MIN_SECONDS, 0.0) if name < self.name else (BACKOFF_MAX_SECONDS, REVERSE_DIAL_DELAY_SECONDS)
         )
-        pause, began, lookup_failed = initial_pause, self.clock.now(), False
+        pause = initial_pause
+        began = self.clock.now()
+        lookup_failed = False
         # The lookup of a missing pod ends at external DNS, and can take over 10 s. Use a separate thread, because in
         # the loop's own resolver it would delay lookups of the API server.
         with contextlib.closing(Worker(f"name of {name}")) as resolver:
@@ -155,10 +161,12 @@ class PeerTransport:
                     hint = self._hints.pop(name, "") if lookup_failed else ""
                     try:
                         await self._connect(name, resolver, hint)
-                        pause, lookup_failed = initial_pause, False
+                        pause = initial_pause
+                        lookup_failed = False
                     except (OSError, TimeoutError, ssl.SSLError) as error:
                         log.debug("cannot reach %s: %s", name, error)
-                        pause, lookup_failed = min(pause * 1.5, BACKOFF_MAX_SECONDS), not hint
+                        pause = min(pause * 1.5, BACKOFF_MAX_SECONDS)
+                        lookup_failed = not hint
                 # Pause after a success too, so that a connection that closes immediately does not cause a busy loop.
                 await asyncio.sleep(self.clock.uniform(pause / 2, pause))
 

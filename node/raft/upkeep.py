@@ -73,8 +73,12 @@ class Upkeep:
         threads: Threads,
         on_log_damaged: Callable[[DiskTrouble], None],
     ) -> None:
-        self._settings, self._keys, self._clock = settings, keys, clock
-        self._hooks, self._threads, self._on_log_damaged = hooks, threads, on_log_damaged
+        self._settings = settings
+        self._keys = keys
+        self._clock = clock
+        self._hooks = hooks
+        self._threads = threads
+        self._on_log_damaged = on_log_damaged
         self._read = functools.partial(scrub.read_uncached, settings.data_dir)
         self._space = Space()
         """The last measurement of the volume; all zeros until the first one."""
@@ -91,7 +95,8 @@ class Upkeep:
         # When the last measurement ended, and when the next scrub step is due. Both tasks are due at the first tick.
         self._measured_at = self._scrub_step_at = -UPKEEP_INTERVAL_SECONDS
         # The current scrub pass over all files, and when the next pass may start.
-        self._pass, self._pass_at = scrub.ScrubPass(()), clock.now() + settings.scrub_every
+        self._pass = scrub.ScrubPass(())
+        self._pass_at = clock.now() + settings.scrub_every
         self._status = Disk()
         """The part of the status that accumulates: failures, losses, damage and repairs."""
         # The last seen values of `wal.marks_repaired` and `machine.erased`, which are kept to notice a change.
@@ -105,9 +110,11 @@ class Upkeep:
 
     def attach(self, wal: Wal, snapshots: SnapshotFolder) -> None:
         """Let the log and the snapshots use the reserve. Call this before the first write: the volume may be full."""
-        self._wal, self._snapshots = wal, snapshots
+        self._wal = wal
+        self._snapshots = snapshots
         self.room = VolumeReserve(self._settings.data_dir, snapshots.older)
-        wal.make_room, snapshots.allocate = self._make_room_for_log, self.room.allocate_snapshot
+        wal.make_room = self._make_room_for_log
+        snapshots.allocate = self.room.allocate_snapshot
         self.has_set_aside = self.room.has_set_aside()
         self.room.expect_snapshot(self._hooks.snapshot_bytes())
         if snapshots.skipped:
@@ -115,10 +122,12 @@ class Upkeep:
 
     def tick(self) -> None:
         """Start a measurement or a scrub step if one is due."""
-        core, now = self.core, self._clock.now()
+        core = self.core
+        now = self._clock.now()
         measured_room = core.state.room_measurement[0]
         if core.machine.erased != self._erased:
-            self._erased, self._usage_changed = core.machine.erased, True
+            self._erased = core.machine.erased
+            self._usage_changed = True
         # Measure sooner if the usage has changed, or if writes have taken half of the room that was last measured.
         urgent = self._usage_changed or (measured_room > 0 and core.state.room < measured_room / 2)
         if not self._measuring and now >= self._measured_at + (
@@ -143,8 +152,10 @@ class Upkeep:
 
     def _measure(self) -> None:
         """Refill the reserve and measure the volume in a thread. On a voter, first delete the files set aside."""
-        core, raft_log = self.core, self.core.log
-        self._measuring, self._usage_changed = True, False
+        core = self.core
+        raft_log = self.core.log
+        self._measuring = True
+        self._usage_changed = False
         next_snapshot_bytes = self._hooks.snapshot_bytes() + raft_log.bytes_after(core.state.last_applied)
         # The measurement includes only the entries that are on disk. The core subtracts later ones from the room.
         written_bytes = raft_log.appended_bytes - (
@@ -169,7 +180,8 @@ class Upkeep:
 
         `written_bytes` is the part of `log.appended_bytes` that was on disk when the measurement started.
         """
-        self._measuring, self._measured_at = False, self._clock.now()
+        self._measuring = False
+        self._measured_at = self._clock.now()
         self.core.reclaim.shortage = Shortage() if space is None else self._shortage(space, next_snapshot_bytes)
         if space is None:
             return
@@ -177,8 +189,10 @@ class Upkeep:
             log.warning("the volume is full: this node is using its reserve; it needs %d MiB", space.needed >> 20)
         elif space.room > 0 and self._full:
             log.info("the volume has free space again")
-        self._space, self.has_set_aside = space, space.set_aside > 0
-        erasure, log_bytes = self.core.erasure, sum(segment.end for segment in self._wal.written.copy().values())
+        self._space = space
+        self.has_set_aside = space.set_aside > 0
+        erasure = self.core.erasure
+        log_bytes = sum(segment.end for segment in self._wal.written.copy().values())
         self.core.state.room_measurement = space.room, written_bytes
         # A purge on a nearly full volume should free its space at once, even if the purge has already ended the
         # refusals.
@@ -222,7 +236,8 @@ class Upkeep:
         """Run the next step of the current scrub pass, or start a new pass if one is due."""
         if self._pass.done and self._clock.now() < self._pass_at:
             return
-        starts_pass, self._scrubbing = self._pass.done, True
+        starts_pass = self._pass.done
+        self._scrubbing = True
         if starts_pass:
             self._pass_at = self._clock.now() + self._settings.scrub_every
             # Two small checks run once per pass: the unused end of the newest segment, and the files that are not
@@ -307,13 +322,18 @@ class Upkeep:
 
     def _count_repairs(self) -> None:
         """Count the repairs that have finished since the last call, and delete a damaged snapshot that was replaced."""
-        core, repairs = self.core, self._status.repairs
+        core = self.core
+        repairs = self._status.repairs
         if self._log_damaged and not core.log.needs_rewrite:
-            self._log_damaged, repairs = False, repairs + 1
+            self._log_damaged = False
+            repairs += 1
         if self._rejoining and core.membership.is_voter and not self.has_set_aside:
-            self._rejoining, repairs = False, repairs + 1
+            self._rejoining = False
+            repairs += 1
         if self._damaged_snapshot and not core.rewrite.snapshot_damaged:
-            name, self._damaged_snapshot, repairs = self._damaged_snapshot, "", repairs + 1
+            name = self._damaged_snapshot
+            self._damaged_snapshot = ""
+            repairs += 1
             self._threads.snapshot(self._snapshots.discard, name, then=lambda _: None, otherwise=lambda _: None)
         if repairs > self._status.repairs:
             log.warning("the damage on the volume is repaired")
@@ -342,7 +362,8 @@ class Upkeep:
 
     def status(self) -> Disk:
         """Return the disk's status: the accumulated counts, the current trouble and the last measurement."""
-        trouble, space = self._wal.trouble or DiskTrouble("", ""), self._space
+        trouble = self._wal.trouble or DiskTrouble("", "")
+        space = self._space
         return replace(
             self._status,
             trouble=trouble.problem,

@@ -96,7 +96,8 @@ class Wal(WalWriter):
                 f"the disk cannot be used: {error.strerror}", "check the volume and its Kubernetes node"
             )
         if detected.lost:
-            self.needs_rewrite, self._only_damaged = True, detected.damaged
+            self.needs_rewrite = True
+            self._only_damaged = detected.damaged
         self._report(detected)
         return detected.with_traceback(None)
 
@@ -113,7 +114,8 @@ class Wal(WalWriter):
         """Raise DiskTrouble if a segment was replaced or truncated, and FileNotFoundError if one is missing."""
         truncated = ""
         for segment in self.segments:
-            name, newest = file_name(segment.number), segment is self.segments[-1]
+            name = file_name(segment.number)
+            newest = segment is self.segments[-1]
             identity, actual_size = self.files.inode_and_size(name)
             if newest and identity != self.files.identity(self._handle):
                 raise DiskTrouble(f"{name} was replaced", DELETED_FILES_REMEDY, lost=True)
@@ -156,7 +158,8 @@ class Wal(WalWriter):
         The file gets its name only when it is complete, so the member ID is never on disk without all of its votes and
         acknowledged entries.
         """
-        handle, number = -1, self.segments[-1].number + 1
+        handle = -1
+        number = self.segments[-1].number + 1
         try:
             self.files.unlink(REWRITE_FILE)
             handle = self.files.create(REWRITE_FILE)
@@ -179,23 +182,31 @@ class Wal(WalWriter):
                 raise self._stop_writing(VOLUME_FULL, VOLUME_FULL_REMEDY) from None
             raise self._stop_writing(f"the log cannot be rewritten: {error.strerror}", "check the volume") from None
         self._close_segment()
-        self._handle, self.needs_rewrite, self._only_damaged, self.trouble = handle, False, False, None
-        self.segments, self.written = [SegmentFile(number)], {number: written}
+        self._handle = handle
+        self.needs_rewrite = False
+        self._only_damaged = False
+        self.trouble = None
+        self.segments = [SegmentFile(number)]
+        self.written = {number: written}
         wal_reader.update_highest_index(self.segments, ops)
         self._end_segment()
 
     def _write_first_segment(self, handle: int, ops: list[Op]) -> RecordExtent:
         """Write a complete first segment to `handle`, with one record for each operation to keep the records small."""
         key_header, self._cipher = self.keys.create(wal_format.PURPOSE)
-        self.end, self._records, self._size = wal_format.EndState(), 0, 0
+        self.end = wal_format.EndState()
+        self._records = 0
+        self._size = 0
         self._write_unsynced(handle, wal_format.header(key_header))
-        begin, crc = self._size, 0
+        begin = self._size
+        crc = 0
         # A START without the tag of a previous record tells the reader that this segment replaces all earlier ones.
         for op in (self.end.start_op(self.member, b""), *ops):
             data = self.seal([op])
             self._write_unsynced(handle, data)
             crc = zlib.crc32(data, crc)
-        self._allocated, self._preallocate_bytes = self._size, self.segment_bytes // PREALLOCATION_DIVISOR
+        self._allocated = self._size
+        self._preallocate_bytes = self.segment_bytes // PREALLOCATION_DIVISOR
         return RecordExtent(begin, self._size, crc)
 
     def _write_unsynced(self, handle: int, data: bytes) -> None:

@@ -176,7 +176,8 @@ def _is_torn(data: bytes, offset: int, number: int, cipher: Cipher) -> bool:
     if _has_later_record(data, offset + 1, written_end, number, cipher):
         return False
     # A damaged head must itself be in such a sector, since zeros further on may belong to the next write.
-    start, search_end = offset, record_end if head_intact else offset + _RECORD.size
+    start = offset
+    search_end = record_end if head_intact else offset + _RECORD.size
     while start < search_end:
         end = min(record_end, (start // SECTOR_BYTES + 1) * SECTOR_BYTES)
         # The first bytes of an intact head can be zero, so a sector with only head bytes proves nothing.
@@ -217,7 +218,8 @@ def read(data: bytes, keys: FileKeys, name: str, *, last: bool) -> Segment | Non
             break
         batch, end = parsed_record
         segment.batches.append(batch)
-        segment.last_record_start, segment.records_end = segment.records_end, end
+        segment.last_record_start = segment.records_end
+        segment.records_end = end
         segment.tail = data[end - TAG_BYTES : end]
     # Without a complete first record, the segment's creation was interrupted. Only the last one can be in that state.
     if not segment.batches:
@@ -266,15 +268,19 @@ class EndState:
         """
         for op in ops:
             if last_added_index := last_added(op):
-                self.index, self.last_term = last_added_index, op[2]
+                self.index = last_added_index
+                self.last_term = op[2]
             elif op[0] == CUT:
-                self.index, self.last_term = op[1] - 1, op[2]
+                self.index = op[1] - 1
+                self.last_term = op[2]
             elif op[0] == HARD:
-                self.term, self.vote = op[1], op[2]
+                self.term = op[1]
+                self.vote = op[2]
             elif op[0] == COMMIT:
                 self.commit = op[1]
             elif op[0] == RESET:
-                self.index, self.last_term = op[1], op[2]
+                self.index = op[1]
+                self.last_term = op[2]
 
     def start_op(self, member: str, tail: bytes) -> Op:
         """Return the START operation for a segment that follows the record with the authentication tag `tail`."""

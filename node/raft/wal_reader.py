@@ -93,7 +93,8 @@ def read(files: Files, keys: FileKeys) -> StoredLog:
         try:
             reader.read_segment(number, last=number == numbers[-1])
         except Damage as error:  # read on: a later segment may replace this one, or identify the owner
-            reader.damage, reader.member = reader.damage or error, reader.member or error.member
+            reader.damage = reader.damage or error
+            reader.member = reader.member or error.member
     mark = _read_mark(files) if end_mark.NAME in names else None
     try:
         if reader.damage is not None:
@@ -120,7 +121,8 @@ class _Reader:
     """Replays the segments in order into `stored`."""
 
     def __init__(self, files: Files, keys: FileKeys) -> None:
-        self._files, self._keys = files, keys
+        self._files = files
+        self._keys = keys
         self.stored = StoredLog()
         self.damage: Damage | None = None
         """The first damage found, unless a later segment replaces the damaged ones."""
@@ -129,13 +131,15 @@ class _Reader:
         self._seen: list[str] = []
         """The names of the segments that have been visited, oldest first."""
         # The size of the last segment that has records, and whether preallocated zeros follow them.
-        self._size, self._ends_in_zeros = 0, False
+        self._size = 0
+        self._ends_in_zeros = False
         self._unfinished = False
         """Whether there is a last segment whose creation was interrupted."""
 
     def read_segment(self, number: int, *, last: bool) -> None:
         """Read and replay one segment. After damage, only check whether it replaces all earlier segments."""
-        name, earlier_names = file_name(number), list(self._seen)
+        name = file_name(number)
+        earlier_names = list(self._seen)
         self._seen.append(name)
         try:
             data = self._files.read(name)
@@ -154,24 +158,29 @@ class _Reader:
             raise Fatal(f"WAL segment {name} does not continue the previous one", hint=hint)
         self.member = member
         if not tail:  # an empty tail starts a rewritten log; a crash may have left the old files
-            self.stored, self.damage = StoredLog(obsolete=earlier_names), None
+            self.stored = StoredLog(obsolete=earlier_names)
+            self.damage = None
         if self.damage is not None:
             return
         self._replay(segment, number)
         records = memoryview(data)[segment.records_start : segment.records_end]
         self.stored.written[number] = RecordExtent(segment.records_start, segment.records_end, zlib.crc32(records))
         self.stored.last = segment.last_record_start, data[segment.last_record_start : segment.records_end]
-        self._size, self._ends_in_zeros = len(data), wal_format.ends_in_zeros(data, segment.records_end)
+        self._size = len(data)
+        self._ends_in_zeros = wal_format.ends_in_zeros(data, segment.records_end)
 
     def _replay(self, segment: Segment, number: int) -> None:
         """Verify that a segment continues the previous one, and apply its operations to the log."""
-        stored, log = self.stored, self.stored.log
+        stored = self.stored
+        log = self.stored.log
         start, *rest = segment.batches[0]
         _, member, term, vote, index, last_term, commit, tail = start
         if not stored.segments:
             # Earlier segments may have been deleted, so the log starts from the state in this START.
             log.entries = [(b"", index, last_term)]
-            log.term, log.vote, log.commit_hint = term, vote, commit
+            log.term = term
+            log.vote = vote
+            log.commit_hint = commit
             stored.member = member
         elif number != stored.segments[-1].number + 1:
             raise Damage(f"WAL segment {file_name(number - 1)} is missing", hint=REMEDY)
@@ -191,7 +200,8 @@ class _Reader:
         """
         stored = self.stored
         newest = stored.segments[-1] if stored.segments else SegmentFile(0)
-        number, records_end = newest.number, newest.min_size
+        number = newest.number
+        records_end = newest.min_size
         if mark is None:
             if self._unfinished or not self._ends_in_zeros:
                 raise Damage(f"{end_mark.NAME} is damaged, and the log may be truncated", hint=REMEDY)

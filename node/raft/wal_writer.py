@@ -58,7 +58,9 @@ class WalWriter:
     """
 
     def __init__(self, files: Files, keys: FileKeys, segment_bytes: int = SEGMENT_BYTES) -> None:
-        self.files, self.keys, self.segment_bytes = files, keys, segment_bytes
+        self.files = files
+        self.keys = keys
+        self.segment_bytes = segment_bytes
         self.member = ""
         """The ID of the member that owns the log; empty until `begin`."""
         self.segments: list[SegmentFile] = []
@@ -126,8 +128,11 @@ class WalWriter:
         `trouble` is set, and nothing may be written until `Wal.check_files` has created it. The node starts anyway,
         because only a running member learns of a purge.
         """
-        log, self.member = stored.log, stored.member or new_member
-        self.segments, self.written, self.tail = stored.segments, stored.written, stored.tail
+        log = stored.log
+        self.member = stored.member or new_member
+        self.segments = stored.segments
+        self.written = stored.written
+        self.tail = stored.tail
         if stored.mark_damaged:
             self.marks_repaired += 1
         self.files.sync_names()  # a process that was killed may have left the name of its last segment unsynced
@@ -243,7 +248,9 @@ class WalWriter:
             except OSError as error:  # XFS and btrfs need free space even for a file name
                 self._wait_for_room(error, wait=wait)
         # Record 0 is the START that is written below, so the first batch is record 1.
-        self._size, self._allocated, self._records = 0, 0, 1
+        self._size = 0
+        self._allocated = 0
+        self._records = 1
         self._preallocate_bytes = self.segment_bytes // PREALLOCATION_DIVISOR
         start = self.end.start_op(self.member, self.tail)
         header = wal_format.header(key_header)
@@ -279,7 +286,8 @@ class WalWriter:
                 self._wait_for_room(error, len(data), wait=wait)
             else:
                 self.trouble = None
-                self._size, self._allocated = end, max(self._allocated, end + len(zeros))
+                self._size = end
+                self._allocated = max(self._allocated, end + len(zeros))
                 return
 
     def _wait_for_room(self, error: OSError, size: int = 0, *, wait: bool = True) -> None:

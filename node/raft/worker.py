@@ -55,7 +55,8 @@ class Worker:
         """Run the submitted work in order until `close`, and report each result to the event loop."""
         while (item := self._work.get()) is not None:
             work, args, done = item
-            result, raised = None, None
+            result = None
+            raised = None
             try:
                 result = work(*args)
             except BaseException as error:

@@ -32,7 +32,8 @@ def is_refused(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
 
 def precedes_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
     """Return whether the applier got a crowded version before the released one was valid, and may lack its login."""
-    keeps_login, written_ms = _keeps_released_login(record, wall_ms, decrypt), record.for_applier(wall_ms).written_ms
+    keeps_login = _keeps_released_login(record, wall_ms, decrypt)
+    written_ms = record.for_applier(wall_ms).written_ms
     was_skipped = bool(record.unconfirmed) and record.released().attributes.starts_after(written_ms)
     return keeps_login is False or (keeps_login is True and was_skipped)
 
@@ -46,11 +47,13 @@ def _keeps_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> boo
     """Return whether the applier's version has the released login, or None unless it is crowded and both are valid."""
     if record.kept is None or record.kept.withdrawn:
         return None
-    released, offered = record.released(), record.for_applier(wall_ms)
+    released = record.released()
+    offered = record.for_applier(wall_ms)
     if offered.version < released.version or not (released.is_valid(wall_ms) and offered.is_valid(wall_ms)):
         return None
     try:
-        in_use, fields = decrypt(released.content()), decrypt(offered.content())
+        in_use = decrypt(released.content())
+        fields = decrypt(offered.content())
     except NotAuthentic:
         return None
     has_overlap = bool(offered.attributes.overlap and overlap.with_slots_of(released, offered).attributes.overlap)

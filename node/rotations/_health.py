@@ -93,7 +93,8 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
     # ready.
     gate_is_closed = readiness.reason == "ReadinessGatesNotReady"
     containers_ready = bool(main_states) and all(each.ready for each in states) and not gate_is_closed
-    ready, changed_ms = containers_ready and readiness.is_true, readiness.changed_ms
+    ready = containers_ready and readiness.is_true
+    changed_ms = readiness.changed_ms
     started = bool(main_states) and all(each.state.running for each in states)
     crashed_ms, last_crash, is_lost = _latest_crash(containers, states + init_states, 0 if ready else changed_ms)
     crashes = sum(map(_crashes, states + init_states))

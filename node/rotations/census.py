@@ -126,7 +126,8 @@ def _reduced_to(secret: str, pod: Pod) -> Pod:
     requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
     light = pod._replace(sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables))
     if isinstance(pod, _ParsedPod) and isinstance(light, _ParsedPod):
-        light.reads, light.probes = pod.reads.reduced_to(secret), pod.probes
+        light.reads = pod.reads.reduced_to(secret)
+        light.probes = pod.probes
     return light
 
 
@@ -205,7 +206,9 @@ class Census:
         self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False, keeps_lists: bool = True
     ) -> None:
         self._phases = [] if with_finished else [LIVE_PODS_SELECTOR]
-        self._api, self._store, self._clock = api, store, clock
+        self._api = api
+        self._store = store
+        self._clock = clock
         self.turns = Turns()
         new_list = functools.partial(self._new_list, self._parse_to_keep)
         self._lists = SharedLists(new_list, clock, self.turns, keeps_lists=keeps_lists)
@@ -267,7 +270,9 @@ class Census:
             return known
 
     def _with_details(self, known: Pod, pod: _pod.Pod) -> Pod:
-        metadata, labels, probes = pod.metadata, pod.metadata.labels, _health.probe_times(pod)
+        metadata = pod.metadata
+        labels = pod.metadata.labels
+        probes = _health.probe_times(pod)
         parsed = _ParsedPod(*known)._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
@@ -284,5 +289,6 @@ class Census:
             has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
-        parsed.reads, parsed.probes = field_reads.parse(pod, self._store), probes
+        parsed.reads = field_reads.parse(pod, self._store)
+        parsed.probes = probes
         return parsed

@@ -135,9 +135,14 @@ class RotationDriver:
         `hub` knows the sidecars that are connected to this node, and `census` lists a secret's pods from the API
         server.
         """
-        self._raft, self._store, self._hub, self._census = raft, store, hub, census
-        self._encryptor, self._decryptor = encryptor, decryptor
-        self._clock, self._name = clock, name
+        self._raft = raft
+        self._store = store
+        self._hub = hub
+        self._census = census
+        self._encryptor = encryptor
+        self._decryptor = decryptor
+        self._clock = clock
+        self._name = name
         self._committer = committer
         self._former_values = FormerValues(store, hub, census, clock)
         self._late_pods = LatePods(store, hub, clock)
@@ -226,7 +231,10 @@ class RotationDriver:
         A canary and a deletion pause a rotation. The wait for an applier pauses its writes, but the version that
         applications have is still tracked, and loses an old login while the newest is not valid, or is crowded.
         """
-        waiting, due, wall_ms, now = [], [], self._clock.wall_ms(), self._clock.now()
+        waiting = []
+        due = []
+        wall_ms = self._clock.wall_ms()
+        now = self._clock.now()
         self._retry_at = {name: retry_at for name, retry_at in self._retry_at.items() if retry_at > now}
         for count, record in enumerate(self._rotating(), start=1):
             if count % RECEIPTS_PER_TURN == 0:
@@ -264,7 +272,9 @@ class RotationDriver:
 
     async def _report(self, records: list[Record]) -> None:
         """Build a report on each of `records`, and announce them if they have changed or a repeat is due."""
-        previous_tallies, self._tallies, reports = self._tallies, {}, {}
+        previous_tallies = self._tallies
+        self._tallies = {}
+        reports = {}
         for record in records:
             tally = previous_tallies.get(_report_key(record))
             if tally is None or tally.version != record.version:
@@ -281,7 +291,8 @@ class RotationDriver:
         if reports != self._last_reports or (
             reports and self._clock.now() >= self._announced_at + REPEAT_REPORT_SECONDS
         ):
-            self._last_reports, self._announced_at = reports, self._clock.now()
+            self._last_reports = reports
+            self._announced_at = self._clock.now()
             self._raft.announce(rotations=reports)
 
     def _is_paused(self, version: Record) -> bool:
@@ -313,7 +324,8 @@ class RotationDriver:
         """Advance a rotation if all its pods have the current step. Otherwise record what it waits for, if that
         changed.
         """
-        rotation, now = record.rotation, self._clock.now()
+        rotation = record.rotation
+        now = self._clock.now()
         assert rotation is not None
         progress = self._progress.setdefault(record.name, StepProgress(record, now))
         waiting = progress.waiting(record, self._reports_by_node(record.name))
@@ -372,7 +384,8 @@ class RotationDriver:
         "Accepted" means that the applier has confirmed the same values in an earlier version, so applications need not
         wait for it. That is checked only when the version is first tracked.
         """
-        record, now = self._store.get(version.name), self._clock.now()
+        record = self._store.get(version.name)
+        now = self._clock.now()
         if record is None or record.applying is None or record.index != version.index:
             return
         is_new = _report_key(version) not in self._progress

@@ -46,7 +46,10 @@ class FormerValues:
     """Clears provisional versions for the appliers of one node. In each pass, call `reports` and then `check`."""
 
     def __init__(self, store: Store, hub: Hub, census: Census, clock: Clock) -> None:
-        self._store, self._hub, self._census, self._clock = store, hub, census, clock
+        self._store = store
+        self._hub = hub
+        self._census = census
+        self._clock = clock
         self._tasks: dict[str, asyncio.Task[None]] = {}
         """The running comparisons with the API server's list, by secret name."""
         self._list_at: dict[str, float] = {}

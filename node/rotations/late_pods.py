@@ -52,7 +52,9 @@ class LatePods:
     """Reports this node's late pods. The version in a report is the oldest that one of them uses."""
 
     def __init__(self, store: Store, hub: Hub, clock: Clock) -> None:
-        self._store, self._hub, self._clock = store, hub, clock
+        self._store = store
+        self._hub = hub
+        self._clock = clock
         self._reports: dict[str, StepReport] = {}
         self._scan_at = 0.0
         self._watched: list[str] = []
@@ -61,7 +63,9 @@ class LatePods:
     async def reports(self) -> dict[str, StepReport]:
         """Return a report for each secret that has a late pod on this node."""
         if self._clock.now() >= self._scan_at:
-            self._scan_at, self._reports, self._watched = self._clock.now() + SCAN_INTERVAL_SECONDS, {}, []
+            self._scan_at = self._clock.now() + SCAN_INTERVAL_SECONDS
+            self._reports = {}
+            self._watched = []
             for record in self._store.with_applier():
                 if confirmed := max((number for _, number in _timed_versions(record)), default=0):
                     self._watched.append(record.name)

@@ -26,7 +26,9 @@ class LoginWatch:
     """Finds the logins that rotations will break: for a request, and periodically for the leader's metric."""
 
     def __init__(self, store: Store, decryptor: Decryptor, census: Census) -> None:
-        self._store, self._decryptor, self._census = store, decryptor, census
+        self._store = store
+        self._decryptor = decryptor
+        self._census = census
         self._examining = asyncio.Lock()
         """Lets other tasks run between any two secrets."""
         self.at_risk: set[str] = set()

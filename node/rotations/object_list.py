@@ -53,7 +53,8 @@ class Turns:
         self.watching = asyncio.Semaphore(MAX_WATCHES)
         self.listing_seconds = 0.0
         """How long all lists have taken so far. Waiting for a watch to end costs nothing, and does not count."""
-        self._throttled_until, self._throttled_reason = -math.inf, ""
+        self._throttled_until = -math.inf
+        self._throttled_reason = ""
 
     @contextlib.contextmanager
     def unless_throttled(self, clock: Clock) -> Iterator[None]:
@@ -85,7 +86,11 @@ class ObjectList(Generic[Item]):
     def __init__(
         self, api: KubeApi, path: str, parse: Callable[[Object], Item | None], selector: str, page_size: int
     ) -> None:
-        self._api, self._path, self._parse, self._selector, self._page_size = api, path, parse, selector, page_size
+        self._api = api
+        self._path = path
+        self._parse = parse
+        self._selector = selector
+        self._page_size = page_size
         self._items: dict[tuple[str, str], Item | None] = {}
         """By namespace and name."""
         self._version = ""
@@ -158,7 +163,8 @@ class ObjectList(Generic[Item]):
             _raise_if_overloaded(await self._api.stream(url, "application/json", receive, timeout))
 
     def _apply(self, event: Object) -> None:
-        kind, changed = event["type"], event["object"]
+        kind = event["type"]
+        changed = event["object"]
         if kind == "ERROR":
             _raise_if_overloaded(changed.get("code"))
         if kind == "ERROR" or not self._version:  # usually, the API server no longer has the events

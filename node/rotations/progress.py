@@ -46,14 +46,16 @@ class StepProgress:
 
     def __init__(self, record: Record, now: float) -> None:
         # The version and grants that are tracked, and when this leader began to track them.
-        self._key, self._since = (record.version, record.grants), now
+        self._key = (record.version, record.grants)
+        self._since = now
         self._confirmed: set[bytes] = set()
         """The digests of the pods that any node has reported as using the version."""
         self._census: Sequence[Pod] | None = None
         self._census_error = "the API server has not listed the pods yet"
         """Why there is no census yet; "" once there is one."""
         # The earliest times for the next pod list, and for the next record of the cause in the log.
-        self._list_at, self._note_at = now, now + RECORD_CAUSE_AFTER_SECONDS
+        self._list_at = now
+        self._note_at = now + RECORD_CAUSE_AFTER_SECONDS
         self._is_lagging = True
         """Whether a connected pod lacks the version, or a node has not reported."""
         self.lacks_room = False
@@ -118,7 +120,8 @@ class StepProgress:
 
     def on_census(self, census: Sequence[Pod], began: float, now: float) -> None:
         """Store a new census, and schedule the next. A list that took long lengthens the pause."""
-        self._census, self._census_error = census, ""
+        self._census = census
+        self._census_error = ""
         self._list_at = now + self._pause(now, 1.0) + 4 * (now - began)
 
     def on_census_error(self, why: str, now: float) -> None:

@@ -115,7 +115,8 @@ class Tally:
         """Return the report on the receipts added in this pass, and start the next pass."""
         pods = sorted(self._holdups.items())
         self._holdups = {}
-        self._previously_received_at, self._received_at = self._received_at, {}
+        self._previously_received_at = self._received_at
+        self._received_at = {}
         lagging = [(f"{namespace}/{pod}", reason) for (namespace, _, pod), reason in pods if reason]
         lagging.sort(key=lambda holdup: holdup[1] != NO_ROOM)  # so that it is among those that are named
         confirmed = b"".join(pod_digest(*key, pinned=key in self._pinned) for key, reason in pods if not reason)
@@ -151,7 +152,8 @@ class Tally:
 
         The application must have been notified of the index at which the version was first seen in its files. The
         latest index would not do: other secrets may change so often that it never catches up."""
-        stream, report = (receipt.key, receipt.since_ms), receipt.report
+        stream = (receipt.key, receipt.since_ms)
+        report = receipt.report
         received_at = max(self._received_at.get(stream, 0), self._previously_received_at.get(stream, receipt.index))
         self._received_at[stream] = received_at
         # `report.told` is the log index of the last change that the application was notified of.

@@ -36,7 +36,10 @@ class SharedLists(Generic[Key, Item]):
     def __init__(
         self, create: Callable[[Key], ObjectList[Item]], clock: Clock, turns: Turns, *, keeps_lists: bool = True
     ) -> None:
-        self._create, self._clock, self._turns, self._keeps_lists = create, clock, turns, keeps_lists
+        self._create = create
+        self._clock = clock
+        self._turns = turns
+        self._keeps_lists = keeps_lists
         self._lists: dict[Key, _SharedList[Item]] = {}
 
     async def items(self, keys: Sequence[Key]) -> list[Item]:

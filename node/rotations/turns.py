@@ -29,7 +29,8 @@ def select_tracked(waiting: list[Record], wall_ms: int) -> list[Record]:
     by_namespace: defaultdict[str, list[Record]] = defaultdict(list)
     for record in sorted(waiting, key=attrgetter("name")):
         by_namespace[namespace_of(record.name)].append(record)
-    queues, updated = list(by_namespace.values()), attrgetter("updated_ms")
+    queues = list(by_namespace.values())
+    updated = attrgetter("updated_ms")
     latest = heapq.nlargest(MAX_LATEST, (max(queue, key=updated) for queue in queues), key=updated)
     # A secret can wait for its applier and for its applications at once.
     return list({id(record): record for record in latest + _share_places(queues, wall_ms // TURN_MS)}.values())

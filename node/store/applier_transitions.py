@@ -98,7 +98,8 @@ def _without_lost_withdrawn(old: Record, record: Record, t: int) -> Record:
         views = (view for each in (old, record) for view in (each.released(), each.released_trial()))
         return any(view and view.version == kept.version and not view.is_valid(t) for view in views)
 
-    loses_released, loses_trial = is_lost(record.kept), is_lost(record.kept_trial)
+    loses_released = is_lost(record.kept)
+    loses_trial = is_lost(record.kept_trial)
     if loses_released and record.applying is not None:
         record = replace(record, kept=None, applying=replace(record.applying, released=0))
     return replace(record, kept_trial=None) if loses_trial else record
@@ -171,7 +172,8 @@ def patch(kept: Kept | None, record: Record, command: c.PatchMeta) -> Kept | Non
         return None
     change = change_for_older(kept.attributes, record, command)
     window = Attributes(not_before_ms=change.not_before_ms, expires_ms=change.expires_ms)
-    attributes, length = window.over(kept.attributes), command.attributes.overlap
+    attributes = window.over(kept.attributes)
+    length = command.attributes.overlap
     if attributes.overlap and length and length != record.attributes.overlap:
         attributes = replace(attributes, overlap=length)
     return replace(kept, attributes=attributes)
@@ -241,7 +243,8 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
     The outcome "waiting" only records why the applier is late. "accepted" releases the version to applications, but the
     wait continues. "confirmed" and "forced" release it and end the wait.
     """
-    waiting, version = record.applying, command.version
+    waiting = record.applying
+    version = command.version
     is_known = version == record.version or (record.trying is not None and version == record.trying.before)
     is_known |= record.kept is not None and version == record.kept.version
     if waiting is None or command.index != record.index or not is_known:

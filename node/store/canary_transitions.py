@@ -246,7 +246,8 @@ def patch(record: Record, command: c.PatchMeta, level: int) -> Canary | None:
         return replace(canary, attributes=command.attributes.over(canary.attributes))
     if level < Level.CHANGE_RULES:
         return replace(canary, attributes=_merge_into_settled(record, canary, command.attributes))
-    settled, change = record.former(), command.attributes
+    settled = record.former()
+    change = command.attributes
     if level >= Level.EVIDENCE and record.attributes.applier:
         change = change_for_older(canary.attributes, record, command)
     attributes = _merge_into_settled(record, canary, change_for_settled(settled, change))
@@ -264,7 +265,8 @@ def change_for_settled(settled: Record, change: Attributes) -> Attributes:
     Rotation settings (RECIPE) apply only if that version has every field that they generate, and if they leave its
     `.previous` and `.next` fields (the companions) as they are. Otherwise they apply only to the version on trial.
     """
-    after, fields = change.over(settled.attributes), dict(settled.fields)
+    after = change.over(settled.attributes)
+    fields = dict(settled.fields)
     has_fields = bool(after.patterns) and after.patterns.keys() <= fields.keys()
     generates_nothing = not any(getattr(after, name) for name in RECIPE)
     if (has_fields or generates_nothing) and after.companions == settled.attributes.companions:

@@ -67,7 +67,8 @@ class Changes:
         """
         rows = list(itertools.islice(itertools.chain(self._changed.items(), self._removed.items()), limit))
         if len(rows) == len(self):
-            self._changed, self._removed = {}, {}
+            self._changed = {}
+            self._removed = {}
         else:
             for name, _ in rows:
                 if self._changed.pop(name, None) is None:
@@ -84,5 +85,6 @@ def per_namespace(changes: Iterable[Change]) -> dict[str, int]:
     for name, index in changes:
         namespace = name.partition("/")[0]
         if (namespace, index) != last_counted:
-            last_counted, counts[namespace] = (namespace, index), counts.get(namespace, 0) + 1
+            last_counted = (namespace, index)
+            counts[namespace] = counts.get(namespace, 0) + 1
     return counts

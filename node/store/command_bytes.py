@@ -133,7 +133,10 @@ def _own_time(change: Part, batch: Batch) -> int | None:
 
 def _from_flat_batch(flat: Any) -> Batch:
     """Build a batch from its validated `_FlatBatch`. Raises Rejected."""
-    rid, t, actor, changes = flat.rid, flat.t, flat.actor, []
+    rid = flat.rid
+    t = flat.t
+    actor = flat.actor
+    changes = []
     for part in flat.changes:
         fields = msgspec.structs.asdict(part)
         del fields["op"], fields["t"]

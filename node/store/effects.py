@@ -40,7 +40,8 @@ def _progress_notes(old: Record | None, new: Record | None, command: Change) -> 
         return {} if new is None or new.deleted or new.applying is None else {"in_progress": {"applier": "waiting"}}
     if old.attributes is NONE and old.canary is None and (new is None or new.attributes is NONE):
         return {}  # the common case
-    before, after = state_of(old), None if new is None else state_of(new)
+    before = state_of(old)
+    after = None if new is None else state_of(new)
     notes: dict[str, Any] = {}
     report = _canary_report(before, after, command) | _rotation_report(before, after, command)
     report |= _applier_report(old, new)
@@ -110,7 +111,8 @@ def _rotation_report(before: SecretState, after: SecretState | None, command: Ch
 
 def _rotation_fate(before: SecretState, after: SecretState, command: Change) -> Fate:
     """Classify what the command did to the rotation in progress."""
-    old, new = before.rotation, after.rotation
+    old = before.rotation
+    new = after.rotation
     trial = None if before.trial is None else before.trial.canary
     step_has_passed = isinstance(command, c.Admit) and trial is not None and trial.has_step
     # The rotation itself has advanced: by a new step, or because the canary of a step has passed.
@@ -180,7 +182,8 @@ def _leaves_values_unapplied(old: Record, new: Record) -> bool:
 
 def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     """Report where the validity window of a version does not mean what it would without an applier."""
-    t, is_written = command.t, new.version != old.version
+    t = command.t
+    is_written = new.version != old.version
     withdraws = isinstance(command, c.Put) and command.withdraws
     ends = (version.attributes.end_ms for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
@@ -248,6 +251,7 @@ def restored_settings(settled: Record, new: Record) -> dict[str, Any]:
     """Report whether a rollback has ended the rotation, or has brought back other rotation settings."""
     if new.rotation is None:
         return {} if settled.rotation is None else {"rotation_ended": True}
-    before, after = settled.attributes, new.attributes
+    before = settled.attributes
+    after = new.attributes
     same = (before.patterns, before.period_ms, before.overlap_ms) == (after.patterns, after.period_ms, after.overlap_ms)
     return {} if same else {"rotation_restored": True}

@@ -100,7 +100,8 @@ def is_outside_window(record: Record, now_ms: int) -> bool:
 
     It is False if no version has generated fields.
     """
-    released, settled = record.released(), record.settled()
+    released = record.released()
+    settled = record.settled()
     generates = any(version.rotation is not None for version in (released, settled, record))
     return generates and released.is_valid(now_ms) and not settled.is_valid(now_ms)
 
@@ -111,7 +112,8 @@ def replaced_at_once(record: Record) -> Record:
     If that has none, those of its fields count that the waiting version generates, because that may have kept their
     values. It gets no other setting or field, so that an apply of the waiting version writes that again.
     """
-    released, settled = record.released(), record.settled()
+    released = record.released()
+    settled = record.settled()
     if released.rotation is not None:
         return released
     patterns = {**record.attributes.patterns, **settled.attributes.patterns}
@@ -121,7 +123,8 @@ def replaced_at_once(record: Record) -> Record:
 
 def with_slots_of(version: Record, newer: Record) -> Record:
     """Return `version` with an overlap: its own, or else that of `newer` for the fields that both have, if any."""
-    own, patterns = version.attributes, newer.attributes.patterns
+    own = version.attributes
+    patterns = newer.attributes.patterns
     shared = {field: patterns[field] for field, _ in version.fields if field in patterns}
     if own.overlap or not shared:
         return version
@@ -149,7 +152,8 @@ def versions_in_use(record: Record, now_ms: int) -> list[Record]:
 
 def uses_of(version: Record, fields: Fields, now_ms: int) -> list[Use]:
     """Return the logins of a released version whose overlap has not ended. No pod uses one that is only staged."""
-    rotation, uses = version.rotation, [Use(fields)]
+    rotation = version.rotation
+    uses = [Use(fields)]
     if rotation is not None and rotation.step:
         if rotation.step != NEXT:
             uses.append(Use(fields, PREVIOUS_SUFFIX, rotation.confirmed_ms))
@@ -197,7 +201,8 @@ def with_logins_in_use(
     names = attributes.patterns
     if not attributes.overlap:
         return fields, rotation
-    current, others = login_in(fields, "", names), other_logins(fields, names, uses)
+    current = login_in(fields, "", names)
+    others = other_logins(fields, names, uses)
     continues = not is_new or others.keys() <= logins_of(fields, names)
     older = {login: unused_ms for login, unused_ms in others.items() if login != login_in(fields, NEXT_SUFFIX, names)}
     if rotation is not None and rotation.step == NEXT and continues and len(older) <= 1:
@@ -230,7 +235,9 @@ def other_logins(fields: Fields, names: Iterable[str], uses: Iterable[Use]) -> d
 
 def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
     """Return the error for a change that has no slot for its login. It is temporary while pods may be catching up."""
-    name, rotation, canary = record.name, record.released().rotation, record.trying
+    name = record.name
+    rotation = record.released().rotation
+    canary = record.trying
     waiting = () if rotation is None else rotation.waiting
     tried = record.kept_trial and record.kept_trial.rotation
     on_trial = (*(() if canary is None else canary.pods), *(tried.waiting if tried else ()))

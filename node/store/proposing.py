@@ -36,7 +36,9 @@ def is_essential(store: Store, data: bytes) -> bool:
 
 def promotion(record: Record, origin: c.Origin, if_version: int | None, level: int) -> c.Admit:
     """Build the command that ends a canary early, as if it had passed. Raises Rejected."""
-    name, version, canary = record.name, record.version, record.trying
+    name = record.name
+    version = record.version
+    canary = record.trying
     if if_version not in (None, version):
         raise Rejected(f"{name} has version {version}, not {if_version}", code="conflict", hint="check it again")
     if canary is None:

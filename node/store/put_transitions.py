@@ -22,14 +22,17 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     """Return the record with the new version. Raises Rejected.
 
     A put without attributes is the common case, and skips the steps that concern them."""
-    old, level = state.get(command.name), state.level
+    old = state.get(command.name)
+    level = state.level
     if command.if_version is not None:
         _check_put_version(command, command.if_version, old)
     if old is None and state.count >= limits.secrets:
         message = f"the store holds {limits.secrets} secrets already"
         raise refusal("too_large", message, "purge secrets that are not needed; deleted ones count")
     grants = _grants(old, command, limits)
-    attributes, rotation, canary = command.attributes, None, None
+    attributes = command.attributes
+    rotation = None
+    canary = None
     if attributes is not NONE:
         attributes, rotation = _settings(old, command, level)
     if old is not None and old.attributes is not NONE:

@@ -97,7 +97,9 @@ def prune_history(
     if before.bytes > limit and not (is_no_larger or is_correction(old, new)):
         return new
     # A namespace that is already above its limit only has to return to its previous size.
-    surplus, needed, dropped = after.bytes - max(limit, before.bytes), new.needed_versions, set()
+    surplus = after.bytes - max(limit, before.bytes)
+    needed = new.needed_versions
+    dropped = set()
     for version in sorted(new.history, key=lambda version: version.version == spared):
         if surplus > 0 and version.version not in needed:
             surplus -= version.weight

@@ -122,7 +122,8 @@ class Version(Stored, frozen=True):
 
     def __post_init__(self) -> None:
         """Compute `weight`, including the saved access and rotation settings."""
-        access, recipe = self.access, self.recipe
+        access = self.access
+        recipe = self.recipe
         settings_weight = 0 if access is None else _grants_weight(access.grants) + patterns_weight(access.attributes)
         if access is not None and access.attributes.applier:
             settings_weight += len(access.attributes.applier)

@@ -151,7 +151,9 @@ class Recipe(Stored, frozen=True, array_like=True):
     def of(attributes: Attributes, overlapping: bool) -> Recipe:
         if not attributes.generate:
             return NO_RECIPE
-        every, overlap, canary = attributes.rotate_every, attributes.overlap, attributes.rotate_canary
+        every = attributes.rotate_every
+        overlap = attributes.overlap
+        canary = attributes.rotate_canary
         return Recipe(attributes.generate, every or None, overlap or None, canary or None, overlapping)
 
     def over(self, attributes: Attributes) -> Attributes:

@@ -123,8 +123,13 @@ class Row(NamedTuple):
     """The fate of the wait for an applier, which can accompany any phase. It continues with any new version."""
 
 
-NONE, REFUSED, CONTINUED, JOINED = Fate.NONE, Fate.REFUSED, Fate.CONTINUED, Fate.JOINED
-CANCELLED, PAUSED, FINISHED = Fate.CANCELLED, Fate.PAUSED, Fate.FINISHED
+NONE = Fate.NONE
+REFUSED = Fate.REFUSED
+CONTINUED = Fate.CONTINUED
+JOINED = Fate.JOINED
+CANCELLED = Fate.CANCELLED
+PAUSED = Fate.PAUSED
+FINISHED = Fate.FINISHED
 
 # fmt: off
 TABLE: Final[Mapping[Action, Row]] = {

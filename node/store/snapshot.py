@@ -110,14 +110,15 @@ def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[b
     The call takes a few milliseconds, because records are immutable and only containers are copied. The chunks are
     built lazily, possibly in another thread. For a backup, `keys` replaces the wrapped data keys.
     """
-    records, sorted_names = state.records.copy(), list(state.names)
-    purged_names, purged_versions = list(state.tombstones), list(state.tombstones.values())
-    data_keys, answers = sorted((state.keys if keys is None else keys).items()), state.answered.rows()
-    level, record_columns, version_columns = (
-        state.level,
-        _columns_at(Record, state.level),
-        _columns_at(Version, state.level),
-    )
+    records = state.records.copy()
+    sorted_names = list(state.names)
+    purged_names = list(state.tombstones)
+    purged_versions = list(state.tombstones.values())
+    data_keys = sorted((state.keys if keys is None else keys).items())
+    answers = state.answered.rows()
+    level = state.level
+    record_columns = _columns_at(Record, state.level)
+    version_columns = _columns_at(Version, state.level)
     sizes = _Header(state.index, state.floor, len(data_keys), len(purged_names), len(sorted_names), len(state.answered))
     header: dict[str, Any] = {"format": 1, **msgspec.structs.asdict(sizes)}
     # Format 1 has neither key. They are added below for the levels that have them.
@@ -190,7 +191,8 @@ def _chunks(header: dict[str, Any], rows: Iterator[tuple[Any, ...]], level: int)
         size += len(packed[-1])
         if len(packed) >= CHUNK_ROWS or size >= CHUNK_BYTES:
             yield packer.pack_array_header(len(packed)) + b"".join(packed)
-            packed, size = [], 0
+            packed = []
+            size = 0
     if packed:
         yield packer.pack_array_header(len(packed)) + b"".join(packed)
 
@@ -235,7 +237,8 @@ class Stream:
 
     def _take_records(self) -> list[Record]:
         state = self._loader.state
-        taken, state.records = list(state.records.values()), {}
+        taken = list(state.records.values())
+        state.records = {}
         return taken
 
 
@@ -327,7 +330,8 @@ class _Loader:
 
     def _read_header(self, chunk: Any) -> None:
         """Check that the level, format and columns are supported, and note how many rows must follow."""
-        format_header, state = validate(chunk, _FormatHeader), self.state
+        format_header = validate(chunk, _FormatHeader)
+        state = self.state
         levels.check(format_header.level, format_header.release)
         if format_header.format not in (1, 2):
             raise Fatal(
@@ -346,8 +350,10 @@ class _Loader:
             _check_columns(kind, names)
         # The header does not list the columns of nested rows. They follow from the level.
         self._columns |= {kind: _column_names(kind, format_header.level) for kind in _NESTED.values()}
-        state.level, state.release = format_header.level, format_header.release
-        state.index, state.floor = header.index, header.floor
+        state.level = format_header.level
+        state.release = format_header.release
+        state.index = header.index
+        state.floor = header.floor
         state.quotas = {(scope, resource): limit for scope, resource, limit in header.quotas}
         self._expected_counts = header.keys, header.tombstones, header.records, header.sessions
 
@@ -400,12 +406,14 @@ class _Loader:
 
     def _begin_record(self, row: tuple[Any, ...]) -> None:
         """Read the row of a record, which stays pending. The last item is the number of older versions that follow."""
-        record, state = validate(self._fields_of(Record, row[:-1]) | {"history": ()}, Record), self.state
+        record = validate(self._fields_of(Record, row[:-1]) | {"history": ()}, Record)
+        state = self.state
         if record.name <= state.names.last or record.name in state.tombstones:
             raise _damage_error("records are out of order")
         if record.index > state.index:
             raise _damage_error("a record is newer than the snapshot")
-        self._record, self._expected_versions = record, validate(row[-1], int)
+        self._record = record
+        self._expected_versions = validate(row[-1], int)
 
     def _read_version(self, row: tuple[Any, ...]) -> None:
         """Add an older version to the pending record."""
@@ -426,7 +434,8 @@ class _Loader:
         if record.applying is not None and not record.needed_versions <= set(versions):
             raise _damage_error("a secret lacks its released version")
         self.state.put(record)
-        self._record, self._history = None, []
+        self._record = None
+        self._history = []
 
     def _read_answer(self, row: tuple[Any, ...]) -> None:
         answer = validate(row, _Answer)

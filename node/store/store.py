@@ -40,7 +40,8 @@ class Rehearsal:
     """A dry run: predicts the results of a series of commands and changes nothing. No two may name the same secret."""
 
     def __init__(self, state: State, limits: Limits) -> None:
-        self._draft, self._limits = Draft(state), limits
+        self._draft = Draft(state)
+        self._limits = limits
         self.spare: Counter[str] = Counter()
         """By namespace, the bytes of older versions that could be dropped to meet a quota."""
 
@@ -55,7 +56,8 @@ class Rehearsal:
 
     def room(self) -> dict[str, int]:
         """Return how many more secrets and bytes the store could take afterwards."""
-        limits, draft = self._limits, self._draft
+        limits = self._limits
+        draft = self._draft
         return {"secrets": limits.secrets - draft.count, "bytes": limits.stored_bytes - draft.weight}
 
 
@@ -105,7 +107,8 @@ class Store:
         except Rejected as error:
             message = f"log index {index} has a command that this version does not support: {error.message}"
             raise Fatal(message, hint=NEWER) from None
-        answered, limits = state.answered, self._limits
+        answered = state.answered
+        limits = self._limits
         answered.prune(index, limits.sessions, limits.session_bytes)
         result = answered.get(parsed.rid)
         if result is None:
@@ -195,7 +198,8 @@ class Store:
             if name not in state.records:
                 self._changes.gone(name, state.index)
         self._changes.reset(state.names, state.index)
-        self._state, self._pruned = state, {}
+        self._state = state
+        self._pruned = {}
         self.erased = self.key_erased = state.index
 
     @property

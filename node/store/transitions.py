@@ -129,7 +129,8 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
     notes: dict[str, Any] = {}
     # The undo of a canary is accepted even if it exceeds a quota.
     if state.quotas and not canaries.is_undo(old, record):
-        namespace, unpruned = quotas.namespace_of(record.name), record
+        namespace = quotas.namespace_of(record.name)
+        unpruned = record
         used = state.used(namespace)
         record = _pruned(state, used, used.after(old, unpruned), unpruned, (command,))
         if not _needs_no_room(old, record, (command,)):
@@ -149,7 +150,8 @@ def _pruned(
 ) -> Record:
     """Return the record without the older versions that exceed its quota. `parts` are the commands that changed it."""
     puts = [part for part in parts if isinstance(part, c.Put) and part.name == record.name]
-    old, spared = state.get(record.name), puts[-1].keeps if puts else 0
+    old = state.get(record.name)
+    spared = puts[-1].keeps if puts else 0
     return quotas.prune_history(state.quotas, before, after, old, record, put=bool(puts), spared=spared)
 
 
@@ -244,7 +246,8 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
     """Apply the changes of a batch, in order, to a draft of the state. Raises Rejected."""
     # A restore (`exempt`) may put two versions of its secret, and the second can push a large one out of the history.
     # Its size is therefore checked once at the end, instead of after each change.
-    draft, checks_net_weight = Draft(state), batch.exempt and state.level >= Level.SECRET_ROTATION
+    draft = Draft(state)
+    checks_net_weight = batch.exempt and state.level >= Level.SECRET_ROTATION
     last_change = {change.name: change for change in batch.changes}
     released: dict[str, Record] = {}
     for change in batch.changes:
@@ -299,7 +302,8 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
     if isinstance(command, c.Put):
         _check_still_current(state, command)
         return record_after_put(state, command, index, limits)
-    record, level = _existing_record(state, command.name), state.level
+    record = _existing_record(state, command.name)
+    level = state.level
     # An undelete and a revoke are the only commands from here on that apply to a deleted secret.
     if isinstance(command, c.Undelete) or _releases_withheld_version(command, record):
         undeleted = _undelete(record, command, index)

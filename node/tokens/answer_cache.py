@@ -84,7 +84,8 @@ class AnswerCache(Generic[Key, Answer]):
         if cached is None:
             return await asyncio.shield(self._start_fetch(key))
         answer, received_at, _ = cached
-        age, fresh_seconds = self._clock.now() - received_at, self._fresh(answer)
+        age = self._clock.now() - received_at
+        fresh_seconds = self._fresh(answer)
         self._answers.move_to_end(key)
         if age < fresh_seconds:
             if age > fresh_seconds / 2:

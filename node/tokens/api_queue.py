@@ -172,5 +172,6 @@ class ApiQueue:
             log.warning("the API server is not responding to %s: %s", self._description, error.reason)
         pause = min(MAX_BACKOFF_SECONDS, INITIAL_BACKOFF_SECONDS * 2 ** min(self._failures, 10))
         self._failures += 1
-        self._backoff_reason, self._backoff_subcode = error.reason, error.subcode
+        self._backoff_reason = error.reason
+        self._backoff_subcode = error.subcode
         self._backoff_until = self._clock.now() + max(error.after, self._clock.uniform(0.5 * pause, pause))

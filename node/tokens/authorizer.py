@@ -171,7 +171,8 @@ class Authorizer:
         try:
             return await cache.get(key)
         except ApiUnavailable as error:
-            reason, subcode = error.reason, error.subcode
+            reason = error.reason
+            subcode = error.subcode
         raise Retry(
             f"the API server {_sentences.CANNOT_CHECK}{reason}",
             hint=f"try again; in an emergency, use the admin socket in a store pod: see {DOCS}/access.md",

@@ -142,7 +142,8 @@ class BindingWatch:
             self._streams_needed = _streams_needed_for(max(len(self._pods), len(self._accounts)))
             if not has_worked and self.state is WatchState.WORKING:
                 log.info("watching %d pods and %d service accounts", len(self._pods), len(self._accounts))
-                has_worked, self._logged_failure = True, ""
+                has_worked = True
+                self._logged_failure = ""
                 self._state_unless_current = WatchState.FAILING
 
     def _report(self, error: Exception) -> None:

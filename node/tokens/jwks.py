@@ -58,7 +58,8 @@ def is_https(url: str) -> bool:
     """Return whether `url` is an https URL with a host, and without user information or a fragment."""
     try:
         parts = urlsplit(url)
-        host, _port = parts.hostname, parts.port
+        host = parts.hostname
+        _port = parts.port
     except ValueError:
         return False
     return parts.scheme == "https" and bool(host) and "@" not in parts.netloc and not parts.fragment
@@ -106,9 +107,11 @@ def _parse_key(entry: dict[str, object]) -> PublicKey | None:
     algorithm: Algorithm
     public: RSAPublicKey | EllipticCurvePublicKey | None
     if entry.get("kty") == "RSA":
-        algorithm, public = "RS256", _parse_rsa_key(entry)
+        algorithm = "RS256"
+        public = _parse_rsa_key(entry)
     elif entry.get("kty") == "EC" and isinstance(curve, str) and curve in CURVES:
-        algorithm, public = CURVES[curve], _parse_ec_key(entry, curve)
+        algorithm = CURVES[curve]
+        public = _parse_ec_key(entry, curve)
     else:
         return None
     return PublicKey(kid, algorithm, public) if public and entry.get("alg") in (None, algorithm) else None

@@ -119,7 +119,8 @@ class KubeApi:
         return await self._post_review(reviews.ACCESS_REVIEWS_PATH, review, reviews.parse_access_review)
 
     async def close(self) -> None:
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is not None:
             with contextlib.suppress(Exception):
                 await session.close()

@@ -22,7 +22,8 @@ async def read_pages(read_page: Callable[[Query], Awaitable[tuple[str, str | Non
 
     The query names no resourceVersion, so the list is never older than an earlier list or event.
     """
-    limit, token = page_size, None
+    limit = page_size
+    token = None
     while True:
         try:
             version, token = await read_page({"limit": limit, **({"continue": token} if token else {})})

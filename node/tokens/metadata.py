@@ -63,7 +63,8 @@ class EventLines:
     """Splits the body of a watch into its events, of which each is one line."""
 
     def __init__(self, max_bytes: int = MAX_EVENT_BYTES) -> None:
-        self._partial_line, self._max_bytes = bytearray(), max_bytes
+        self._partial_line = bytearray()
+        self._max_bytes = max_bytes
 
     @property
     def is_between_events(self) -> bool:

@@ -17,7 +17,8 @@ class OwnToken:
     """The token in `file`, and the spare one beside it, if there is one."""
 
     def __init__(self, file: Path) -> None:
-        self._main, self._spare = file, file.with_name(file.name + _SPARE_SUFFIX)
+        self._main = file
+        self._spare = file.with_name(file.name + _SPARE_SUFFIX)
         self.file = file
         """The file to read for the next request."""
         self._rejections = 0

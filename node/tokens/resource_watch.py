@@ -124,8 +124,10 @@ class ResourceWatch:
 
     def reset(self) -> None:
         self.on_not_live(self._live)
-        self._live, self._terminating = set(), {}
-        self._current_until, self._change_due_at = -math.inf, math.inf
+        self._live = set()
+        self._terminating = {}
+        self._current_until = -math.inf
+        self._change_due_at = math.inf
         self.is_throttled = False
 
     async def list(self, max_objects: int) -> None:
@@ -170,12 +172,14 @@ class ResourceWatch:
                 return result
             if not self.is_throttled:
                 log.warning("tokens are reviewed periodically while the watch of %s is throttled", self._resource)
-            self.is_throttled, self._current_until = True, -math.inf
+            self.is_throttled = True
+            self._current_until = -math.inf
             await asyncio.sleep(self._clock.uniform(pause, 1.5 * pause))
             backoff = min(max_backoff, 2 * backoff)
 
     async def _get_page(self, query: Query) -> metadata.Page:
-        body, most = bytearray(), min(MAX_PAGE_BYTES, list_watch.max_bytes(query))
+        body = bytearray()
+        most = min(MAX_PAGE_BYTES, list_watch.max_bytes(query))
 
         def receive(chunk: bytes) -> None:
             body.extend(chunk)
@@ -220,7 +224,8 @@ class ResourceWatch:
         self._version = changed.resource_version
         if event.type == "BOOKMARK":
             return
-        self._changed_at, self._change_due_at = self._clock.wall_ms() / 1000, math.inf
+        self._changed_at = self._clock.wall_ms() / 1000
+        self._change_due_at = math.inf
         if event.type == "DELETED":
             self._live.discard(changed.uid)
             self._terminating.pop(changed.uid, None)

@@ -228,7 +228,8 @@ def parse_requester(body: bytes, now: float) -> User | None:
     Return None if it is for another signer, or has expired at `now` (seconds since the epoch).
     """
     request = decode(body, _SigningRequest)
-    spec, age = request.spec, now - request.metadata.creation_timestamp.timestamp()
+    spec = request.spec
+    age = now - request.metadata.creation_timestamp.timestamp()
     return spec.user() if spec.username and spec.signer_name == REQUEST_SIGNER and age < REQUEST_SECONDS else None
 
 

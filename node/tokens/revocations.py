@@ -118,7 +118,8 @@ class _BurstDetector:
         second = int(now)
         if second != self._second:
             self._previous_count = self._count if second == self._second + 1 else 0
-            self._second, self._count = second, 0
+            self._second = second
+            self._count = 0
         self._count += 1
         return max(self._count, self._previous_count) > BURST_STREAMS_PER_SECOND
 
@@ -171,7 +172,8 @@ class Revocations:
         seconds, or has not accepted a token whose pod or service account the watches do not show.
         """
         entry = self._state_of(token, workload.namespace, workload.serviceaccount)
-        entry.binding, entry.expires = workload.binding, workload.expires
+        entry.binding = workload.binding
+        entry.expires = workload.expires
         if self._bursts.record(self._clock.now()) and self._may_postpone_review(entry):
             entry.next_review_at = self._clock.now() + BURST_DELAY_SECONDS
         is_absent = self._update(token, entry) is Presence.ABSENT
@@ -201,7 +203,8 @@ class Revocations:
     async def confirmed(self, token: str, workload: Workload) -> bool:
         """Return whether the API server itself accepts the token. Raises Retry if it does not respond in time."""
         entry = self._state_of(token, workload.namespace, workload.serviceaccount)
-        entry.binding, entry.expires = workload.binding, workload.expires
+        entry.binding = workload.binding
+        entry.expires = workload.expires
         self._start_review_if_due(token, entry)
         if self._needs_review(entry) and entry.review_task is not None:
             await asyncio.wait({entry.review_task}, timeout=CONFIRMATION_WAIT_SECONDS)
@@ -240,7 +243,8 @@ class Revocations:
         """If the token is watched, end that and notify its stream."""
         if (watched := self._watched.pop(token)) is not None:
             entry, notify = watched
-            self._tokens[token], entry.used_at = entry, self._clock.now()
+            self._tokens[token] = entry
+            entry.used_at = self._clock.now()
             notify()
 
     def unwatch_objects(self, uids: Set[str]) -> None:
@@ -278,7 +282,8 @@ class Revocations:
             if presence is Presence.TERMINATING or not self._may_skip_review(entry):
                 self._start_review_if_due(token, entry)
         elif presence is Presence.DELETED or entry.was_listed:
-            entry.valid, entry.doubted = False, False
+            entry.valid = False
+            entry.doubted = False
             # The API server caches acceptances for 10 s, so an earlier review could undo this.
             entry.next_review_at = self._clock.now() + REFUSED_INTERVAL_SECONDS
         else:
@@ -333,7 +338,9 @@ class Revocations:
             self._evict(now)
             entry = self._tokens[token] = _TokenState(namespace, serviceaccount)
             if (refusal := self._refused.take(token)) is not None:
-                entry.expires, entry.valid, entry.doubted = refusal.expires, not refusal.is_final, not refusal.is_final
+                entry.expires = refusal.expires
+                entry.valid = not refusal.is_final
+                entry.doubted = not refusal.is_final
         else:
             self._tokens.move_to_end(token)
         entry.used_at = now

@@ -131,7 +131,9 @@ class Verifier:
         the API server publishes, because its issuer may be new. Raises Retry while the issuer's keys are unknown.
         """
         header, claims = parse_unverified(token)
-        issuer, subject, kid = claims.get("iss"), claims.get("sub"), header.get("kid")
+        issuer = claims.get("iss")
+        subject = claims.get("sub")
+        kid = header.get("kid")
         if isinstance(issuer, str) and self._issuers.is_trusted(issuer):
             return True
         names_account_and_key = isinstance(subject, str) and SUBJECT.fullmatch(subject) and isinstance(kid, str)
@@ -185,7 +187,8 @@ class Verifier:
             _reject_malformed("the token's type is not JWT")
         if not header.keys().isdisjoint({"crit", "b64", "cty", "enc"}):
             _reject_malformed("the token is nested, encrypted or requires extensions")
-        algorithm, kid = header.get("alg"), header.get("kid")
+        algorithm = header.get("alg")
+        kid = header.get("kid")
         if not isinstance(algorithm, str):
             _reject_malformed("the token specifies no algorithm")
         if algorithm not in ALGORITHMS:
@@ -287,7 +290,9 @@ def _parse_workload(claims: dict[str, object], expires: float, issuer: str, kid:
     match = SUBJECT.fullmatch(subject) if isinstance(subject, str) else None
     if not isinstance(subject, str) or match is None or not DOMAIN.fullmatch(match[2]):
         _reject_subject("the token is not a service account token")
-    namespace, serviceaccount = sys.intern(match[1]), sys.intern(match[2])  # one copy for all pods of a workload
+    # All pods of a workload share one copy of each name.
+    namespace = sys.intern(match[1])
+    serviceaccount = sys.intern(match[2])
     kubernetes_claim = claims.get("kubernetes.io", {})
     if not isinstance(kubernetes_claim, dict):
         _reject_subject("the token's kubernetes.io claim is not an object")
@@ -302,10 +307,8 @@ def _parse_workload(claims: dict[str, object], expires: float, issuer: str, kid:
     pod = _bound_object_field(kubernetes_claim, "pod")
     if pod is not None and not DOMAIN.fullmatch(pod):
         _reject_subject("the token's kubernetes.io claim has an invalid pod reference")
-    uid, machine = (
-        _bound_object_field(kubernetes_claim, "pod", "uid") or None,
-        _bound_object_field(kubernetes_claim, "node") or None,
-    )
+    uid = _bound_object_field(kubernetes_claim, "pod", "uid") or None
+    machine = _bound_object_field(kubernetes_claim, "node") or None
     account_uid = _bound_object_field(kubernetes_claim, "serviceaccount", "uid")
     binding = None
     if uid and account_uid and kubernetes_claim.keys() <= POD_TOKEN_CLAIMS:

@@ -273,7 +273,9 @@ class Generations:
         notification_pending = notify and (changed or self.notification_pending)
         self._last_number += 1
         yield from self._swap(f"..g{self._last_number}", after, changes, rendered, notification_pending)
-        self.manifest, self.changed, self.notification_pending = after, changed, notification_pending
+        self.manifest = after
+        self.changed = changed
+        self.notification_pending = notification_pending
         yield
         yield from self._remove_obsolete()
 
@@ -293,7 +295,8 @@ class Generations:
             with contextlib.suppress(OSError):
                 tree.discard(temporary)
             raise to_write_error(error, self._root) from None
-        self.manifest, self.changed = after, False
+        self.manifest = after
+        self.changed = False
         yield
 
     def _swap(
@@ -418,7 +421,8 @@ class Generations:
         still be notified.
         """
         self.sweep()
-        base, secrets = self._path(self._current), dict(self.manifest.secrets)
+        base = self._path(self._current)
+        secrets = dict(self.manifest.secrets)
         entries = [secrets.pop(name) for name in removed if name in secrets]
         try:
             for path in (*(path for entry in entries for _, path in entry.files()), *paths):

@@ -160,7 +160,8 @@ def next_started_versions(
         return {}
     if before.started is None:
         return None
-    old, new = before.versions(), after.versions()
+    old = before.versions()
+    new = after.versions()
     # A secret that has changed before keeps its first entry.
     started = {name: old.get(name, 0) for name in changed} | dict(before.started)
     if started and _is_from_former_store(before, after, started):

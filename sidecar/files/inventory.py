@@ -184,7 +184,8 @@ class Inventory:
 
         `heir` means that its store was restored from the current one, and so has every secret that still exists.
         """
-        self._is_restored, self.left_out = heir, m.LeftOut()
+        self._is_restored = heir
+        self.left_out = m.LeftOut()
         if store and self.store and store != self.store:
             self.awaited_store = store
             self._named_on_stream.clear()  # the versions in HELLO mean nothing to another store
@@ -316,7 +317,8 @@ class Inventory:
 
     def _track_fields(self, new: m.Secret) -> None:
         """Note the fields that `new` removes. If it brings one back, withdraw the versions with its earlier value."""
-        name, previous = new.name, self._committed.get(new.name)
+        name = new.name
+        previous = self._committed.get(new.name)
         if name in self.former:
             return
         version = previous.version if previous else self.held.get(name, 0)
@@ -373,13 +375,17 @@ class Inventory:
         them yet. After a restore, only those stay that it cannot decrypt, or that wait for their applier. Committed
         removals still apply, but unwritten values from the old store are discarded.
         """
-        old_store, self.store, self.awaited_store = self.store, self.awaited_store, ""
+        old_store = self.store
+        self.store = self.awaited_store
+        self.awaited_store = ""
         delayed = {name for name, code in self.denied.items() if code in (reasons.SEALED, reasons.APPLIER)}
         self.former = set(self.held)
         if self._is_restored:
             self._staged = dict.fromkeys(sorted(self.former - delayed)) | self._staged
-        self.written_index, self._floors = 0, {}
-        self._committed, self._committed_removals = self._pending_removals(), {}
+        self.written_index = 0
+        self._floors = {}
+        self._committed = self._pending_removals()
+        self._committed_removals = {}
         self._last_with_field.clear()
         kept = sorted(self.former - self._staged.keys() - self._committed.keys())
         how = "restored" if self._is_restored else "recreated"
@@ -432,14 +438,16 @@ class Inventory:
                 self.held.pop(name, None)
                 self._fields.pop(name, None)
             else:
-                self.held[name], self._fields[name] = change.version, tuple(change.fields)
+                self.held[name] = change.version
+                self._fields[name] = tuple(change.fields)
                 if is_from_former_store:
                     self.former.add(name)
             # If a newer change was committed during the write, it stays pending.
             if name in self._committed and self._committed[name] is change:
                 del self._committed[name]
         if not is_from_former_store:
-            self.written_index, self.complete = update.index, update.complete
+            self.written_index = update.index
+            self.complete = update.complete
 
     def _upcoming_version(self, name: str) -> int:
         """Return the version that the files would have after all staged and committed changes, or 0 for none.

@@ -192,7 +192,8 @@ def _check_integer(value: Any, low: int) -> int:
 
 def _decode_entry(name: str, body: Any) -> SecretEntry:
     """Validate and decode one secret's entry, whose path must be the one that its name implies."""
-    fields, path = body["fields"], body["path"]
+    fields = body["fields"]
+    path = body["path"]
     if type(fields) is not list or not 1 <= len(fields) <= names.MAX_FIELDS or len(set(fields)) != len(fields):
         raise ValueError("not a list of fields")
     if not all(type(item) is str and names.is_field(item) for item in fields):
@@ -237,10 +238,12 @@ def decode(data: bytes) -> Manifest | None:
         rendered = {path: _check_integer(checksum, 0) for path, checksum in body.get("rendered", {}).items()}
         if not all(map(is_path, rendered)):
             return None
-        store, former = body.get("store", ""), frozenset(body.get("former", ()))
+        store = body.get("store", "")
+        former = frozenset(body.get("former", ()))
         if type(store) is not str or not former <= secrets.keys():
             return None
-        index, started = _check_integer(body["index"], 0), _decode_started(body.get("started"))
+        index = _check_integer(body["index"], 0)
+        started = _decode_started(body.get("started"))
         omitted = {
             path: _decode_omitted(versions, sorted(secrets)) for path, versions in body.get("omitted", {}).items()
         }

@@ -87,7 +87,8 @@ class MountedDirectories:
         A directory that differs and cannot be written is emptied, because it may hold a revoked secret. This never
         raises.
         """
-        self._generation, self._superseded = generation, {}
+        self._generation = generation
+        self._superseded = {}
         directories = self._directories()
         for directory in directories.values():
             directory.remove_copies(keep_current=True)  # first, to free their space

@@ -48,7 +48,8 @@ def measure(settings: Settings, namespace: str, named: frozenset[str]) -> Volume
         volume = os.statvfs(settings.target)
     except OSError:
         return VolumeCapacity(namespace, named)
-    size, page_bytes = volume.f_blocks * volume.f_frsize, volume.f_frsize
+    size = volume.f_blocks * volume.f_frsize
+    page_bytes = volume.f_frsize
     # Each rendered file exists twice during a swap. Reserve a page for one that lists its secrets, and the size limit
     # for one that has all of them or replaces a Secret, but at most a quarter of the volume.
     sizes = (page_bytes if rule.secrets and not rule.replaces else names.MAX_SECRET_BYTES for rule in settings.render)

@@ -108,7 +108,8 @@ class WriteSchedule:
 
     def on_failed(self, now: float, update: FilesUpdate, code: str) -> list[FilesUpdate]:
         """Record a failed write and schedule a retry. If removals are pending, try them alone at once."""
-        self.error, self._retry_at = code, now + RETRY_SECONDS
+        self.error = code
+        self._retry_at = now + RETRY_SECONDS
         if code == reasons.NO_SPACE:
             # Make room by removing other namespaces' secrets that are left from a store that was replaced.
             self._inventory.evict_former_secrets()

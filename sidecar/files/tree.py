@@ -162,7 +162,9 @@ def write_status(root: str, status: Mapping[str, Any]) -> None:
     On a full volume, the old file is deleted first to free space, because a missing status is better than an outdated
     one.
     """
-    path, temporary, data = f"{root}/{STATUS}", f"{root}/{STATUS_TMP}", json.dumps(status).encode("ascii") + b"\n"
+    path = f"{root}/{STATUS}"
+    temporary = f"{root}/{STATUS_TMP}"
+    data = json.dumps(status).encode("ascii") + b"\n"
     discard(temporary)
     try:
         write(temporary, data, 0o444)

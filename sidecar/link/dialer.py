@@ -192,7 +192,8 @@ async def race(routes: Sequence[Route], attempt: Attempt, tls_seconds: float) ->
     try:
         while untried or running:
             if untried:
-                route, tcp_connected = untried.pop(), asyncio.Event()
+                route = untried.pop()
+                tcp_connected = asyncio.Event()
                 running[asyncio.ensure_future(attempt(route, tcp_connected))] = route
             winner = await _wait_for_winner(running, errors, tcp_connected, tls_seconds if untried else None)
             if winner is not None:

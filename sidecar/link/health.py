@@ -40,13 +40,16 @@ class Heartbeat:
 
     def record_activity(self, now: float) -> None:
         """Record that bytes have arrived, even if only part of a message."""
-        self._received_at, self._pinged_at, self._was_extended = now, None, False
+        self._received_at = now
+        self._pinged_at = None
+        self._was_extended = False
 
     def ping(self, now: float) -> int:
         """If a PING is due, record it as sent and return its number. Otherwise return 0."""
         if self._pinged_at is not None or self.silent_seconds(now) < PING_AFTER_INTERVALS * self._interval:
             return 0
-        self._pinged_at, self._pings = now, self._pings + 1
+        self._pinged_at = now
+        self._pings += 1
         return self._pings
 
     def should_disconnect(self, now: float) -> bool:
@@ -59,7 +62,8 @@ class Heartbeat:
         if self._pinged_at is None or now < self.due:
             return False
         if now > self.due + STALL_INTERVALS * self._interval and not self._was_extended:
-            self._pinged_at, self._was_extended = now, True
+            self._pinged_at = now
+            self._was_extended = True
             return False
         return True
 
@@ -103,7 +107,9 @@ class Staleness:
         self._lost_at = self._fresh_at = now
 
     def record_connection(self, now: float) -> None:
-        self._lost_at, self._connected_at, self._logged = None, now, False
+        self._lost_at = None
+        self._connected_at = now
+        self._logged = False
 
     def record_disconnection(self, now: float) -> None:
         """Record the end of the stream. Does nothing if there was none."""
@@ -183,7 +189,8 @@ class CandidateSearch:
 
     def set_stale(self, now: float, jitter: float, stale: bool) -> None:
         """Reschedule the search after the current node has reported whether it is stale."""
-        self._stale, self._tries = stale, 0
+        self._stale = stale
+        self._tries = 0
         self.due = (
             now + SEARCH_DELAY_SECONDS + SEARCH_SPREAD_SECONDS * jitter if stale else self._return_time(now, jitter)
         )
@@ -210,7 +217,8 @@ class CandidateSearch:
     def reset(self) -> None:
         """Stop the search when the stream ends. The next dial takes whichever node answers."""
         self.due = self.home = None
-        self._stale, self._tries = False, 0
+        self._stale = False
+        self._tries = 0
 
     @property
     def is_returning(self) -> bool:

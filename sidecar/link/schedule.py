@@ -139,7 +139,8 @@ class DialSchedule:
 
     def record_welcome(self, heartbeat_seconds: float = SLOW_HEARTBEAT_SECONDS) -> None:
         """Forget earlier refusals and suggested addresses, because a node has accepted the sidecar."""
-        self.refusals, self._suggested = 0, ()
+        self.refusals = 0
+        self._suggested = ()
         self._is_small_store = heartbeat_seconds < SLOW_HEARTBEAT_SECONDS
 
     def record_refusal(self, retry_seconds: float, jitter: float) -> tuple[float, bool]:

@@ -54,7 +54,8 @@ def _decode_claims(token: str) -> dict[str, Any]:
 def parse(text: str) -> ServiceAccountToken:
     """Extract the namespace and the expiry time. This never fails: the node reports what is wrong with a token."""
     claims = _decode_claims(text)
-    subject, expires = claims.get("sub"), claims.get("exp")
+    subject = claims.get("sub")
+    expires = claims.get("exp")
     # The subject of a service account is system:serviceaccount:NAMESPACE:NAME.
     words = subject.split(":") if isinstance(subject, str) else []
     namespace = words[2] if len(words) == 4 and words[:2] == ["system", "serviceaccount"] else ""

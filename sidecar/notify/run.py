@@ -101,7 +101,8 @@ class Notifier:
         For an HTTP rule, the checks end once the application has been seen running. For a signal rule they continue,
         because the process may still change its name or user.
         """
-        rule, follow_up = self._notify, self.follow_up
+        rule = self._notify
+        follow_up = self.follow_up
         if rule is None or not (rule.kind == "signal" or follow_up.awaits_application):
             return
         began = time.thread_time()
@@ -114,7 +115,8 @@ class Notifier:
         if follow_up.record_check(is_running, problem):
             self._report_soon()
         if is_running and not problem:
-            seconds, self._waited_seconds = ROUTINE_CHECK_SECONDS, 0.0
+            seconds = ROUTINE_CHECK_SECONDS
+            self._waited_seconds = 0.0
         else:
             seconds = seconds_until_check(self._waited_seconds, cpu_seconds)
             self._waited_seconds += seconds
@@ -138,7 +140,8 @@ class Notifier:
     def _on_notification_done(self, task: asyncio.Task[Outcome]) -> None:
         if task.cancelled():
             return
-        error, previous_error = _outcome_of(task).error, self.follow_up.report().notify
+        error = _outcome_of(task).error
+        previous_error = self.follow_up.report().notify
         if error and error != previous_error:
             log(f"the application could not be notified: {error}")
         self._finish_attempt(Outcome(error))

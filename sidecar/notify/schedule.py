@@ -68,12 +68,16 @@ class NotificationSchedule:
         if not self._has_new_change:
             self._debounce_deadline = now + MAX_DEBOUNCES * self._rule.debounce
             self._spread_delay = self._rule.spread * jitter
-        self._has_new_change, self._retries, self.has_failed = True, 0, False
+        self._has_new_change = True
+        self._retries = 0
+        self.has_failed = False
         self._due = min(now + self._rule.debounce, self._debounce_deadline) + self._spread_delay
 
     def begin(self) -> None:
         """Record the start of an attempt. A change after this needs another one."""
-        self._running, self._has_new_change, self._due = True, False, None
+        self._running = True
+        self._has_new_change = False
+        self._due = None
 
     def end(self, now: float, error: str) -> bool:
         """Record the result of an attempt, "" for success. Return whether it changes the report."""
@@ -82,7 +86,8 @@ class NotificationSchedule:
         self.error = error
         if not error:
             self.notified += 1
-            self._retries, self.has_failed = 0, False
+            self._retries = 0
+            self.has_failed = False
             return True
         if self._has_new_change:
             return is_new_error  # a newer change is scheduled, and gets its own attempts
@@ -129,20 +134,22 @@ class VerificationSchedule:
 
     def start(self, now: float) -> None:
         """Schedule the first health check, after the application was notified of a change."""
-        self.awaits_result, self._is_check_current = True, False
-        self.due, self._grace_ends_at, self._pause = (
-            now + self._rule.delay,
-            now + self._rule.within,
-            FIRST_PAUSE_SECONDS,
-        )
+        self.awaits_result = True
+        self._is_check_current = False
+        self.due = now + self._rule.delay
+        self._grace_ends_at = now + self._rule.within
+        self._pause = FIRST_PAUSE_SECONDS
 
     def drop(self) -> None:
         """Cancel the verification, because the application must first be notified of a newer change."""
-        self.awaits_result, self._is_check_current, self.due = False, False, None
+        self.awaits_result = False
+        self._is_check_current = False
+        self.due = None
 
     def begin(self) -> None:
         """Record the start of a health check."""
-        self._is_check_current, self.due = True, None
+        self._is_check_current = True
+        self.due = None
 
     def end(self, now: float, error: str, recheck_seconds: float = 0.0) -> bool:
         """Record the outcome of a check ("" for healthy), and return whether it counts as a result.
@@ -189,7 +196,8 @@ class FollowUp:
     """
 
     def __init__(self, notify: NotifyRule | None, verify: VerifyRule | None) -> None:
-        self._notify, self._verify = notify, verify
+        self._notify = notify
+        self._verify = verify
         self._notification = NotificationSchedule(notify) if notify else None
         self._verification = VerificationSchedule(verify) if verify else None
         self._index = 0
@@ -230,7 +238,8 @@ class FollowUp:
 
         An application that was not notified of its first files read them when it started, so seeing it confirms them.
         """
-        previous_index, previous_problem = self.confirmed_index, self.check_problem
+        previous_index = self.confirmed_index
+        previous_problem = self.check_problem
         self.awaits_application = self.awaits_application and not is_running
         self.check_problem = problem
         # While a notification is failing, do not report a changed problem. The failure already gives the cause, and a
@@ -272,7 +281,8 @@ class FollowUp:
         earlier change is unsettled, the index is confirmed at once.
         """
         if index < self._index or (changed and index == self._index):  # see _mark_unconfirmed
-            self._interim, self._attempt_index = None, 0
+            self._interim = None
+            self._attempt_index = 0
         elif changed and self._interim is not None:
             self._interim.later_changes += 1
         self._index = index
@@ -307,7 +317,8 @@ class FollowUp:
 
     def begin(self) -> NotifyRule | VerifyRule:
         """Start the attempt that is due, and return its rule."""
-        self._running, self._attempt_index = self._next_step(), self._index
+        self._running = self._next_step()
+        self._attempt_index = self._index
         assert self._running is not None
         if not isinstance(self._running, InterimCheck):
             self._running.begin()
@@ -320,7 +331,8 @@ class FollowUp:
 
         `recheck_seconds` is the time after which a healthy application has asked to be checked again, or 0.
         """
-        running, self._running = self._running, None
+        running = self._running
+        self._running = None
         assert running is not None
         before = self.confirmed_index, self.health_error
         if isinstance(running, InterimCheck):
@@ -335,7 +347,8 @@ class FollowUp:
             should_report = False  # a changed health result is detected below
             if running.end(now, error, recheck_seconds):
                 # An application that was never healthy may still be starting, so its failure confirms nothing.
-                self.health_error, self._settled = error, running.has_been_healthy
+                self.health_error = error
+                self._settled = running.has_been_healthy
                 self._interim = None
         if self._settled:
             self._confirmed_index = self._index
@@ -348,7 +361,8 @@ class FollowUp:
         if check is not self._interim or (error and now < check.grace_ends_at):
             check.due = now + RECHECK_SECONDS
             return
-        self._interim, self.health_error = None, error
+        self._interim = None
+        self.health_error = error
         self._verification.has_been_healthy |= not error
         if self._verification.has_been_healthy:
             self._confirmed_index = check.index
@@ -358,20 +372,25 @@ class FollowUp:
         had_failed = notification.has_failed
         should_report = notification.end(now, error)
         if not error:
-            self.awaits_application, self.check_problem = False, ""
+            self.awaits_application = False
+            self.check_problem = ""
             self._await_result(self._attempt_index, now)
         if notification.has_failed:
             # An application that waits for a restart keeps the old values, and is as healthy as before.
             self.health_error = "" if error == _sentences.RESTART_DUE else error
-            self._settled, self._interim = True, None
+            self._settled = True
+            self._interim = None
         elif self.notification_due:
             pass  # a retry or a newer change follows
         elif self._verification is None:
-            self.health_error, self._settled = "", True
+            self.health_error = ""
+            self._settled = True
         else:
             self._verification.start(now)
             if had_failed:  # the failure no longer holds, and no index is known to be healthy until the probe answers
-                self.health_error, self._settled, self._confirmed_index = "", False, 0
+                self.health_error = ""
+                self._settled = False
+                self._confirmed_index = 0
         return should_report
 
     def report(self) -> m.Report:

@@ -155,9 +155,11 @@ def _not_found_error(target: str, proc: str) -> str:
     if _has_own_namespace() or _is_only_process(proc):
         return _not_shared_error(target)
     if target.startswith("/"):
-        process, remedy = f"with the ID in {target}", "the pid file that the application writes"
+        process = f"with the ID in {target}"
+        remedy = "the pid file that the application writes"
     else:
-        process, remedy = target, "the name that `ps` shows in the application's container"
+        process = target
+        remedy = "the name that `ps` shows in the application's container"
     cause = f"{NotifyWords.NO_PROCESS}{process}{NotifyWords.NOT_RUNNING}"
     return f"{cause}{NotifyWords.REMEDY}change the annotation `raftsafe.io/notify` to {remedy}"
 

@@ -40,14 +40,16 @@ def add_fitting(rule: RenderRule, own: Secrets, foreign: Secrets, own_namespace:
         with contextlib.suppress(RenderError):
             formats.render(rule, combined := {**own, **foreign}, own_namespace)
             return combined
-    chosen, free_bytes = dict(own), MAX_RENDERED_BYTES - len(formats.render(rule, own, own_namespace))
+    chosen = dict(own)
+    free_bytes = MAX_RENDERED_BYTES - len(formats.render(rule, own, own_namespace))
     # A key is a path such as (namespace, secret, field), and its prefixes are groups. No path can be both a key and a
     # group.
     used_keys = set(formats.keys(rule, own, own_namespace))
     used_groups = {group for key in used_keys for group in _parent_keys(key)}
     exhausted: set[str] = set()  # namespaces to skip, because their remaining secrets are even larger
     for name in fair_order(foreign):
-        namespace, single = name.partition("/")[0], {name: foreign[name]}
+        namespace = name.partition("/")[0]
+        single = {name: foreign[name]}
         if namespace in exhausted or _size(foreign[name]) > free_bytes:
             continue
         try:
@@ -61,7 +63,8 @@ def add_fitting(rule: RenderRule, own: Secrets, foreign: Secrets, own_namespace:
         elif not any(
             key in used_keys or key in used_groups or not used_keys.isdisjoint(_parent_keys(key)) for key in keys
         ):
-            chosen[name], free_bytes = foreign[name], free_bytes - size
+            chosen[name] = foreign[name]
+            free_bytes -= size
             used_keys.update(keys)
             used_groups.update(group for key in keys for group in _parent_keys(key))
     return chosen
@@ -73,7 +76,8 @@ def retry_subsets(foreign: Secrets) -> list[list[str]]:
     The first has text secrets that together fill at most an eighth of a file, and is skipped if that is all or none of
     them. The last is empty.
     """
-    small, free_bytes = [], MAX_RENDERED_BYTES // 8
+    small = []
+    free_bytes = MAX_RENDERED_BYTES // 8
     for name in fair_order(foreign):
         if (size := _size(foreign[name])) <= free_bytes and all(map(_is_text, foreign[name].values())):
             small.append(name)

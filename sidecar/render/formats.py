@@ -81,7 +81,8 @@ def needed_secrets(
     """
     if not rule.secrets:
         return sorted(present)
-    wanted, available = [qualified(name, own_namespace) for name in rule.secrets], set(present)
+    wanted = [qualified(name, own_namespace) for name in rule.secrets]
+    available = set(present)
     absent_optional = rule.optional_secrets - available
     wanted = [name for name in wanted if name not in absent_optional]
     for name in wanted:

@@ -222,7 +222,8 @@ class Renderer:
 
     def _removes_field(self, name: str, changes: Changes) -> bool:
         """Return whether a change removes the secret, or one of the fields that it has in the files."""
-        change, entry = changes[name], self._files.manifest.secrets.get(name)
+        change = changes[name]
+        entry = self._files.manifest.secrets.get(name)
         return change is None or (entry is not None and any(key not in change.fields for key, _ in entry.files()))
 
     def _render_replaced(self, plan: RenderPlan, rule: RenderRule, checksum: int, secrets: formats.Secrets) -> None:
@@ -268,7 +269,8 @@ class Renderer:
             data = formats.render(rule, renderable, own_namespace)
             plan.failures[rule.path] = f"{error}; until then, {rule.path} omits it"
             plan.incomplete[rule.path] = included.keys() - renderable.keys()
-            included, checksum = renderable, OUTDATED_CHECKSUM
+            included = renderable
+            checksum = OUTDATED_CHECKSUM
         if foreign_names:
             candidates = {name: fields for name, fields in secrets.items() if name in foreign_names}
             included = foreign.add_fitting(rule, included, candidates, own_namespace)
@@ -298,7 +300,8 @@ class Renderer:
 
     def new_warnings(self, plan: RenderPlan) -> list[str]:
         """Return the warnings of a written plan that the previous plan did not have, and remember them."""
-        before, self._warned = self._warned, plan.warnings
+        before = self._warned
+        self._warned = plan.warnings
         return [warning for warning in plan.warnings if warning not in before]
 
     def hidden(self, own_namespace: str) -> dict[str, str]:

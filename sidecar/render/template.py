@@ -349,7 +349,8 @@ CONSTANT_MESSAGES: Final = frozenset(
 
 def render_template(sandbox: Any, template: str, visible: Visible, own_namespace: str) -> bytes:
     """Render one template. Raises TooLargeError, or whatever the template raises."""
-    parts, size = [], 0
+    parts = []
+    size = 0
     compiled = sandbox.from_string(parse(sandbox, template))
     for part in compiled.generate(secret=SecretFunction(visible, own_namespace), secrets=visible):
         data = part.encode("utf-8", "surrogateescape")

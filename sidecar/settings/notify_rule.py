@@ -193,7 +193,9 @@ def parse_verify(text: str) -> VerifyRule | None:
         return None
     if len(words) < 3 or words[0] != "http":
         raise ValueError("must be 'http METHOD http://127.0.0.1:PORT/PATH'")
-    kind, what, target = words[0], words[1].upper(), words[2]
+    kind = words[0]
+    what = words[1].upper()
+    target = words[2]
     check_request(what, target)
     rule = VerifyRule(kind, what, target, **parse_options(words[3:], _parse_verify_option))
     if rule.delay >= rule.within:

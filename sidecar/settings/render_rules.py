@@ -163,7 +163,8 @@ def _parse_json_rule(body: Any) -> RenderRule:
     """Parse one entry of the JSON form. Raises ValueError."""
     if not isinstance(body, dict) or not body.keys() <= _KEYS:
         raise ValueError(f"an entry must be an object with keys from {', '.join(sorted(_KEYS))}")
-    secrets, mode = body.get("secrets", []), body.get("mode", "")
+    secrets = body.get("secrets", [])
+    mode = body.get("mode", "")
     texts = [body.get(key, "") for key in ("path", "format", "template", "template_file")]
     if not all(isinstance(text, str) for text in (*texts, mode)) or not isinstance(body.get("base64", False), bool):
         raise ValueError("path, format, template, template_file and mode must be strings, and base64 true or false")

@@ -106,5 +106,6 @@ def doubtful(text: str) -> str:
 
     That is an invisible character at either end, or typographic quotes at both ends.
     """
-    first, last = text[:1], text[-1:]
+    first = text[:1]
+    last = text[-1:]
     return hidden(first + last) or (odd(first) if first in _QUOTES and last in _QUOTES and len(text) > 1 else "")

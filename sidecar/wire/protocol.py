@@ -167,7 +167,9 @@ class ClientProtocol(_Endpoint[m.NodeMessage]):
                 raise ProtocolError("an unexpected WELCOME")
             if message.version not in self._offered:
                 raise ProtocolError(f"the node chose version {message.version}, which was not offered")
-            self.state, self.version, self._index = State.GREETED, message.version, message.index
+            self.state = State.GREETED
+            self.version = message.version
+            self._index = message.index
         elif self.state is not State.GREETED:
             raise ProtocolError("the first message of a node is WELCOME or REFUSED")
         elif isinstance(message, m.Secret):
@@ -210,7 +212,9 @@ class ServerProtocol(_Endpoint[m.ClientMessage]):
             raise ProtocolError("WELCOME answers one HELLO")
         if message.version not in self._offered:
             raise ProtocolError(f"version {message.version} was not offered")
-        self.state, self.version, self._offered = State.GREETED, message.version, None
+        self.state = State.GREETED
+        self.version = message.version
+        self._offered = None
         return m.pack(message)
 
     def send_packed(self, frame: bytes) -> bytes:

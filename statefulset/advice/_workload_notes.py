@@ -55,7 +55,8 @@ def _may_run(kind: str, body: _Document) -> bool:
 
 def _needed_secrets(kind: str, body: _Document) -> set[str]:
     """A pod has been through the webhook, so nothing in it will still be replaced."""
-    template, replaced = (body if kind == "Pod" else dig(body, *template_path(kind))), []
+    template = body if kind == "Pod" else dig(body, *template_path(kind))
+    replaced = []
     annotations, labels = (dig(template, "metadata", key) or {} for key in ("annotations", "labels"))
     if kind != "Pod" and (labels | annotations).get("raftsafe.io/inject", "false") != "false":
         replaced = annotations.get("raftsafe.io/replace-secrets", "").replace(",", " ").split()
@@ -69,7 +70,8 @@ def about_secret_users(name: str, users: Collection[str], *, has_applier: bool) 
     harm = "changes in the store do not reach it"
     remedy = f"move them to the store as `safe doctor -n {name.partition('/')[0]}` describes"
     if has_applier:
-        harm, remedy = "a rotation ends that login", f"{remedy}; the database itself may keep it"
+        harm = "a rotation ends that login"
+        remedy = f"{remedy}; the database itself may keep it"
     if users:
         text = f"the Kubernetes Secret {name} is still used by {output.few(sorted(users), _MAX_NAMED)}, and {harm}"
         yield Note("SecretStillUsed", f"{text}; {remedy}")

@@ -166,7 +166,8 @@ def maybe_unread(stored: Secret, sizes: Mapping[str, int | None], *, canary: boo
 
 
 def about_unread_fields(stored: Secret, changes: FieldChanges, consumers: Consumers, *, canary: bool) -> Iterator[Note]:
-    readings, others = unread_fields.readings_of(consumers), {field.name for field in stored.fields} - stored.reserved
+    readings = unread_fields.readings_of(consumers)
+    others = {field.name for field in stored.fields} - stored.reserved
     for text in unread_fields.describe_unread(stored.name, changes, others, readings, canary=canary):
         yield Note(FIELDS, text)
 
@@ -244,7 +245,8 @@ def _about_layout(write: Write) -> Iterator[Note]:
     """A secret whose only field is `value` is a file in pods, and any other is a directory."""
     if write.stored is None or write.stored.deleted:
         return
-    old, plain = {field.name for field in write.stored.fields}, {names.PLAIN_FIELD}
+    old = {field.name for field in write.stored.fields}
+    plain = {names.PLAIN_FIELD}
     new = {*write.old_sizes, *write.sizes, *write.attributes.patterns, *write.attributes.companions} - {*write.removed}
     if old == plain != new:
         text = f"workloads had {write.name} as one file, and now have a directory with a file for each field"
@@ -296,7 +298,9 @@ def _about_grants(write: Write) -> Iterator[Note]:
 
 def _about_applier(write: Write, answer: Answer) -> Iterator[Note]:
     """Yield whatever keeps the applier from working. That needs the stored secret, unless it is new."""
-    name, stored, settings = write.name, write.stored, write.attributes
+    name = write.name
+    stored = write.stored
+    settings = write.attributes
     if write.request.applier is None and (stored.applier if stored else answer.version > 1 or write.is_patch):
         text = f"without an applier, old logins from {name} stay valid, and nothing makes new ones work"
         yield Note(_SETTINGS, text, "note")
@@ -310,7 +314,9 @@ def _about_applier(write: Write, answer: Answer) -> Iterator[Note]:
 
 
 def _about_applier_settings(write: Write) -> Iterator[Note]:
-    name, settings, applier = write.name, write.attributes, str(write.attributes.applier)
+    name = write.name
+    settings = write.attributes
+    applier = str(write.attributes.applier)
     if settings.expires_ms:
         yield Note(_SETTINGS, f"when {name} expires, its login stays valid in the system that {applier} updates")
     kept_grants = write.stored.grants if write.stored else ()
@@ -322,7 +328,9 @@ def _about_applier_settings(write: Write) -> Iterator[Note]:
 
 
 def _about_lost_settings(write: Write, answer: Answer) -> Iterator[Note]:
-    name, stored, is_put = write.name, write.stored or NONE, isinstance(write.request, Put)
+    name = write.name
+    stored = write.stored or NONE
+    is_put = isinstance(write.request, Put)
     if answer.pruned:
         yield Note(_SETTINGS, describe_pruned(name), "note")
     if not write.is_patch and (ending := describe_rotation_end(answer, canary=write.request.canary)):
@@ -356,7 +364,9 @@ def describe_rotation_end(answer: Answer, *, canary: bool) -> str:
 
 def _about_window(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
     """Warn if no pod gets the secret now, because of a time that the write has set or inherited."""
-    name, request, settings = write.name, write.request, write.attributes
+    name = write.name
+    request = write.request
+    settings = write.attributes
     has_values = bool(write.sizes or request.patterns)
     if request.has_expired(now_ms):
         yield Note(_WITHHELD, f"{name} is now expired: no workload gets it any more")

@@ -40,7 +40,8 @@ def describe_lone_applier(before: Secret | None, change: Attributes, grants: Seq
     """
     if before is None or before.deleted or grants is None:
         return ""
-    after, name = change.over(before.over(NONE)), before.name
+    after = change.over(before.over(NONE))
+    name = before.name
     if not after.applier or set(grants) != {after.applier} or set(before.grants) <= {after.applier}:
         return ""
     effect = "the applier still resets the login to this secret's values, and `safe rotate` ends it"

@@ -28,7 +28,9 @@ def readers(pods: Iterable[AnyPod], store: str) -> set[Reader]:
     found = set()
     for pod in map(decode, pods):
         if not pod.status.has_ended and (named := specs.named_by_moved_pod(pod, store)) is not None:
-            namespace, account, workload = pod.metadata.namespace, pod.spec.account, pod.metadata.workload
+            namespace = pod.metadata.namespace
+            account = pod.spec.account
+            workload = pod.metadata.workload
             grants = frozenset({f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"})
             found.add(Reader(f"{workload.kind} {namespace}/{workload.name}", grants, named))
     return found

@@ -63,7 +63,8 @@ class Account:
 def from_mysql(row: Mapping[str, Any]) -> Account:
     """Read a row of MYSQL_QUERY."""
     attributes = json.loads(row.get("User_attributes") or "{}")
-    secondary, lifetime = attributes.get("additional_password"), row["password_lifetime"]
+    secondary = attributes.get("additional_password")
+    lifetime = row["password_lifetime"]
     password_rules = _lifetime(-1 if lifetime is None else lifetime)
     if locking := attributes.get("Password_locking"):
         days = locking["password_lock_time_days"]

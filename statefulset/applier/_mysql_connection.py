@@ -54,7 +54,9 @@ def _remember(memory: collections.deque[Login], logins: Iterable[Login]) -> None
 
 class Connection:
     def __init__(self, host: str, secret: Secret, settings: Settings) -> None:
-        self._host, self._secret, self._settings = host, secret, settings
+        self._host = host
+        self._secret = secret
+        self._settings = settings
         self._db = _connect(host, secret.own, settings, "the applier")
         self.is_mariadb = "MariaDB" in self._db.get_server_info()
         _remember(seen, secret.logins)

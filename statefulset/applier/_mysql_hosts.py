@@ -39,7 +39,8 @@ class Hosts:
     is_kept: bool
 
     def standing(self, host: str) -> Standing:
-        account, recorded = self.originals[host], self.recorded(host)
+        account = self.originals[host]
+        recorded = self.recorded(host)
         if recorded in (Standing.FOLLOWED, Standing.TEMPLATE):
             return recorded
         if host in self.with_original_password or host in self.with_later_password or spells(account, RETIRED):

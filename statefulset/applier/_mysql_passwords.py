@@ -30,7 +30,8 @@ class OneUser:
     """See reconcile.Server."""
 
     def __init__(self, db: Connection, secret: Secret) -> None:
-        self._db, self._secret = db, secret
+        self._db = db
+        self._secret = secret
         self._accounts: list[Account] = []
         """The application's accounts."""
         self._wanted = {self.key(login): login for login in secret.logins}

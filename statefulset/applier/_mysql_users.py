@@ -38,7 +38,9 @@ class GeneratedUsers:
     """See reconcile.Server."""
 
     def __init__(self, db: Connection, secret: Secret, settings: Settings) -> None:
-        self._db, self._secret, self._settings = db, secret, settings
+        self._db = db
+        self._secret = secret
+        self._settings = settings
         self._accounts: list[Account] = []
         """The managed accounts."""
         self._standings: dict[str, Standing] = {}
@@ -52,7 +54,8 @@ class GeneratedUsers:
         return login.user
 
     def _read(self) -> None:
-        original, prefix = self._secret.original, self._secret.prefix
+        original = self._secret.original
+        prefix = self._secret.prefix
         self._accounts = self._db.accounts(lambda user: user == original or user.startswith(prefix))
 
     def _by_host(self, user: str) -> dict[str, Account]:
@@ -65,14 +68,16 @@ class GeneratedUsers:
 
     def _is_open(self, host: str) -> bool:
         """Return whether logins may connect from this host."""
-        original, standing = self._by_host(self._secret.original)[host], self._standings[host]
+        original = self._by_host(self._secret.original)[host]
+        standing = self._standings[host]
         is_closed = (original.is_locked or original.is_expired) and not self._settings.keep_original
         return standing is Standing.TEMPLATE or (standing is Standing.FOLLOWED and not is_closed)
 
     # -- reading -------------------------------------------------------------------------------------------------------
 
     def survey(self) -> Survey:
-        prefix, original = self._secret.prefix, self._secret.original
+        prefix = self._secret.prefix
+        original = self._secret.original
         limit = 80 if self._db.is_mariadb else 32
         if any(len(name) > limit for name in (prefix, *map(self.key, self._secret.logins))):
             hint = "shorten the pattern, or set ORIGINAL_USER and a shorter USER_PREFIX"
@@ -97,7 +102,8 @@ class GeneratedUsers:
 
     def _hosts(self) -> Hosts:
         original = self._secret.original
-        originals, markers = self._by_host(original), self._by_host(self._secret.prefix)
+        originals = self._by_host(original)
+        markers = self._by_host(self._secret.prefix)
 
         def having(logins: list[Login]) -> set[str]:
             return {
@@ -118,7 +124,8 @@ class GeneratedUsers:
 
     def _has_other_login(self, hosts: Hosts, host: str) -> bool:
         """Return whether an open login of an earlier release differs from the original for this host."""
-        logins, original = [each for each in self._successors(host) if not each.is_locked], hosts.originals.get(host)
+        logins = [each for each in self._successors(host) if not each.is_locked]
+        original = hosts.originals.get(host)
         if original is None:
             return bool(logins) and hosts.recorded(host) is None
         if self._standings[host] is Standing.FOREIGN or (hosts.recorded(host) and not hosts.markers[host].is_expired):
@@ -188,12 +195,15 @@ class GeneratedUsers:
 
         Those that stay locked come first, so that the user is never admitted from their hosts.
         """
-        originals, own = self._by_host(self._secret.original), self._by_host(login.user)
+        originals = self._by_host(self._secret.original)
+        own = self._by_host(login.user)
         if not own:
             self._check_original_has_privileges()
         for host in sorted(self._standings, key=self._is_open):
-            original, name = originals[host], accounts.name(login.user, host)
-            identified, action = self._db.identified(_plugin(original), login.password), f"enable a user for {host}"
+            original = originals[host]
+            name = accounts.name(login.user, host)
+            identified = self._db.identified(_plugin(original), login.password)
+            action = f"enable a user for {host}"
             if login.user != original.user:
                 if host not in self._left_alone or host not in own or own[host].is_locked:
                     self._create(login.user, original, RETIRED)
@@ -229,7 +239,8 @@ class GeneratedUsers:
         """Try each account. A login loses its password too, so that unlocking it does not bring that back."""
         failures = []
         for account in self._originals() if key == self._secret.original else self._by_host(key).values():
-            retired, action = self._spelling(account, RETIRED), f"retire a user for the host {account.host}"
+            retired = self._spelling(account, RETIRED)
+            action = f"retire a user for the host {account.host}"
             try:
                 if key == self._secret.original:
                     self._alter_original(account, retired, _lock(True), action)
@@ -275,7 +286,8 @@ class GeneratedUsers:
 
     def _update_marker(self, host: str, marker: Account | None) -> None:
         """What the original has lost before its logins followed it is revoked only from the marker."""
-        original, standing = self._by_host(self._secret.original)[host], self._standings[host]
+        original = self._by_host(self._secret.original)[host]
+        standing = self._standings[host]
         if marker and accounts.spells(marker, standing) and marker.is_expired == (host in self._left_alone):
             return
         if marker and standing is not Standing.FOREIGN and not self._settings.grants:
@@ -319,8 +331,10 @@ class GeneratedUsers:
 
     def _follow_privileges(self, original: Account) -> Iterator[str]:
         """Retired logins follow too, for what they have defined. The marker is last, so a kill loses nothing."""
-        marker, grants = self._by_host(self._secret.prefix)[original.host], self._grants(original)
-        wanted, before = privileges.of(grants), self._privileges(marker)
+        marker = self._by_host(self._secret.prefix)[original.host]
+        grants = self._grants(original)
+        wanted = privileges.of(grants)
+        before = self._privileges(marker)
         if narrowing := privileges.narrowed(before, wanted):
             self._grant(_name(marker), narrowing, "revoke a privilege that the original has lost")
             before = self._privileges(marker)

@@ -42,7 +42,10 @@ class Connection:
     """A session with the applier's own login."""
 
     def __init__(self, db: psycopg.Connection[Any], host: str, secret: Secret, settings: Settings) -> None:
-        self.driver, self._host, self._secret, self._settings = db, host, secret, settings
+        self.driver = db
+        self._host = host
+        self._secret = secret
+        self._settings = settings
         self.applier = Identifier(secret.own.user).as_string()
         """Its role's name, for a hint."""
 

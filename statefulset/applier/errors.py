@@ -28,7 +28,9 @@ class NotAppliedError(Exception):
 
     def __init__(self, code: Code, cause: str, hint: str) -> None:
         super().__init__(f"{code}: {cause}; {hint}")
-        self.code, self.cause, self.hint = code, cause, hint
+        self.code = code
+        self.cause = cause
+        self.hint = hint
 
 
 class WrongPasswordError(NotAppliedError):

@@ -84,7 +84,8 @@ class History:
 
     def new_warnings(self, warnings: Set[str]) -> list[str]:
         """Return those that the last check did not have."""
-        new, self._warnings = warnings - self._warnings, warnings
+        new = warnings - self._warnings
+        self._warnings = warnings
         return sorted(new)
 
     def admit(self, wanted: Set[str], survey: Survey, original: str) -> None:

@@ -41,7 +41,10 @@ class _PostgreSQL:
     """See reconcile.Server."""
 
     def __init__(self, db: Connection, host: str, secret: Secret, settings: Settings) -> None:
-        self._db, self._host, self._secret, self._settings = db, host, secret, settings
+        self._db = db
+        self._host = host
+        self._secret = secret
+        self._settings = settings
         self._owner = settings.owner or secret.original
         self._manages_original = bool(secret.original) and not settings.keep_original
         self._roles: dict[str, Role] = {}
@@ -102,7 +105,8 @@ class _PostgreSQL:
         return self._manages_original and self._record.is_retired and not self._record.follows_lock
 
     def survey(self) -> Survey:
-        prefix, original = self._secret.prefix, self._secret.original
+        prefix = self._secret.prefix
+        original = self._secret.original
         if any(len(name.encode()) > _MAX_NAME_BYTES for name in (prefix, *map(self.key, self._secret.logins))):
             hint = "shorten the pattern, or set ORIGINAL_USER and a shorter USER_PREFIX"
             raise NotAppliedError(Code.SECRET, f"a user name is longer than {_MAX_NAME_BYTES} bytes", hint)
@@ -213,7 +217,8 @@ class _PostgreSQL:
     # -- logins --------------------------------------------------------------------------------------------------------
 
     def enable(self, login: Login) -> None:
-        db, role = self._db, Identifier(login.user)
+        db = self._db
+        role = Identifier(login.user)
         needs = f"it needs CREATEROLE, and the ADMIN option on the owner and on each login: {_ADMINISTRATOR}"
         with db.attempt("create or enable a login", needs), db.driver.transaction():
             # Only a verifier is sent, so the password cannot reach the server's log.
@@ -234,7 +239,8 @@ class _PostgreSQL:
         self._read()
 
     def _set_limits(self, name: str) -> None:
-        limits, role = self._limits, Identifier(name)
+        limits = self._limits
+        role = Identifier(name)
         login = SQL("LOGIN" if limits.can_log_in else "NOLOGIN")
         self._db.run("ALTER ROLE {} {} VALID UNTIL {}", role, login, limits.valid_until)
         if name != self._secret.original:
@@ -307,7 +313,8 @@ class _PostgreSQL:
 
         It never locked a superuser. And the retired original's expiry had no effect on the logins, so it gets none now.
         """
-        original, record = self._original, dataclasses.replace(self._record, leaves_logins=True)
+        original = self._original
+        record = dataclasses.replace(self._record, leaves_logins=True)
         is_wanted = original.name in map(self.key, self._secret.logins)
         has_left = self._manages_original and original.is_alterable and not is_wanted
         revives = has_left and not original.can_log_in and not original.is_superuser

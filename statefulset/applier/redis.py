@@ -86,7 +86,10 @@ class _Redis:
     """See reconcile.Server."""
 
     def __init__(self, client: Any, host: str, secret: Secret, settings: Settings) -> None:
-        self._client, self._host, self._secret, self._settings = client, host, secret, settings
+        self._client = client
+        self._host = host
+        self._secret = secret
+        self._settings = settings
         self._hashes: frozenset[str] = frozenset()
         self._has_modules = False
         self._lacks_acl_file = False
@@ -192,7 +195,8 @@ class _Redis:
     def _replication_hash(self) -> str:
         """Return the hash of the password with which this server would replicate as the application's user, or ""."""
         settings = _pairs(self._ask("CONFIG GET", "master*"))
-        password, user = settings.get(b"masterauth"), settings.get(b"masteruser") or b"default"
+        password = settings.get(b"masterauth")
+        user = settings.get(b"masteruser") or b"default"
         return hashlib.sha256(password).hexdigest() if password and user == self._secret.original.encode() else ""
 
     def _serves_as_user(self, *selection: str) -> bool:

@@ -92,7 +92,9 @@ def interpret(fields: Mapping[str, bytes], own: Login, settings: Settings) -> Se
         for password in passwords:
             _line(password, "a password")
     if kept_user := _kept_user(fixed, generated, settings):
-        original, users, prefix = kept_user, [kept_user] * len(_SLOTS), kept_user + INFIX
+        original = kept_user
+        users = [kept_user] * len(_SLOTS)
+        prefix = kept_user + INFIX
     else:
         user_field = _choose(generated, "user", settings.user_field, filter(_is_user_field, generated))
         users = [_line(fields[user_field + slot], "a user name") for slot in _SLOTS]

@@ -59,7 +59,8 @@ def _session_for(settings: Settings) -> _Session:
 
 class _Applier:
     def __init__(self, settings: Settings) -> None:
-        self._settings, self._session = settings, _session_for(settings)
+        self._settings = settings
+        self._session = _session_for(settings)
         self._histories = {host: History() for host in settings.hosts}
         self._last_status: HTTPStatus | None = None
 

@@ -56,7 +56,8 @@ def from_environment(environment: Mapping[str, str]) -> Settings:
         raise _invalid("the database is not clear", f"set exactly one of {', '.join(BY_HOST_VARIABLE)}")
     (variable,) = chosen
     kind = BY_HOST_VARIABLE[variable]
-    is_postgresql, user_stays = kind is Kind.POSTGRESQL, kind.value.user_name is UserName.STAYS
+    is_postgresql = kind is Kind.POSTGRESQL
+    user_stays = kind.value.user_name is UserName.STAYS
     if is_postgresql and "PGDATABASE" not in env:
         raise _invalid("PGDATABASE is not set", "set it to the application's database")
     owner = env.get("OWNER", "") if is_postgresql else ""

@@ -39,7 +39,9 @@ def version_errors(acks: Iterable[Ack]) -> list[str]:
 
     A version must increase, must be at least the number of acknowledged writes, and at most the number of writes sent.
     """
-    errors, last_version, acknowledged = [], dict[str, int](), dict[str, int]()
+    errors = []
+    last_version = dict[str, int]()
+    acknowledged = dict[str, int]()
     for ack in acks:
         acknowledged[ack.secret] = acknowledged.get(ack.secret, 0) + 1
         if not acknowledged[ack.secret] <= ack.version <= ack.number or ack.version <= last_version.get(ack.secret, 0):

@@ -82,7 +82,8 @@ class Links:
         self, dialer: str, dialed: str, dialer_reader: asyncio.StreamReader, dialer_writer: asyncio.StreamWriter
     ) -> None:
         """Forward one connection from `dialer` to `dialed`, in both directions."""
-        outbound, inbound = self._flows[dialer, dialed], self._flows[dialed, dialer]
+        outbound = self._flows[dialer, dialed]
+        inbound = self._flows[dialed, dialer]
         with contextlib.closing(dialer_writer):
             # A TCP handshake needs both directions.
             await outbound.wait()

@@ -57,7 +57,9 @@ class _LocalRun:
     """One run on a cluster that has already started."""
 
     def __init__(self, cluster: DevCluster, settings: RunSettings, progress: Callable[[str], None]) -> None:
-        self._cluster, self._settings, self._progress = cluster, settings, progress
+        self._cluster = cluster
+        self._settings = settings
+        self._progress = progress
         self._log = cluster.folders.logs / "reader.log"
         """The file that receives the reader's output."""
         assigned = assignments.assign(NAMESPACE, tuple(cluster.workloads))
@@ -67,10 +69,8 @@ class _LocalRun:
         """What the run observes, from which the verdict is made."""
         if settings.part:
             # The limit on lag applies only if every partition leaves a quorum, which is what `minority` means.
-            self._record.event, self._record.promise = (
-                "parted",
-                MAX_PARTITION_LAG_SECONDS if settings.minority else None,
-            )
+            self._record.event = "parted"
+            self._record.promise = MAX_PARTITION_LAG_SECONDS if settings.minority else None
         self._cuts = cuts(settings.seed)
         """The kinds of partition to use in turn: a description, whether sending is blocked, and whether receiving
         is.

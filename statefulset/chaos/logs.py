@@ -39,8 +39,11 @@ class ReaderLog:
         for secret, new_sightings in line["seen"].items():
             self.seen.setdefault(secret, []).extend((int(number), float(at)) for number, at in new_sightings)
         self.violations += line["violations"]
-        self.violated, self.discarded = line["violated"], line["discarded"]
-        self.reads, self.sweeps, self.last_at = line["reads"], line["sweeps"], line["at"]
+        self.violated = line["violated"]
+        self.discarded = line["discarded"]
+        self.reads = line["reads"]
+        self.sweeps = line["sweeps"]
+        self.last_at = line["at"]
 
     def has(self, newest: Mapping[str, int]) -> bool:
         """Return whether each of the pod's secrets has reached at least the write number in `newest`."""
@@ -75,8 +78,11 @@ def writer_log(lines: Iterable[Mapping[str, Any]]) -> WriterLog:
             continue
         log.acks += [Ack(*fields) for fields in line["acks"]]
         log.failed += [(float(at), str(what)) for at, what in line["failed"]]
-        log.tried, log.problem, log.last_at = line["tried"], line["problem"], line["at"]
-        log.ready, log.ended = line["ready"], line["ended"]
+        log.tried = line["tried"]
+        log.problem = line["problem"]
+        log.last_at = line["at"]
+        log.ready = line["ready"]
+        log.ended = line["ended"]
     return log
 
 

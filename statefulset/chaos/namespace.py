@@ -54,7 +54,8 @@ class RunNamespace:
     """The namespace of one run. make() creates it, and clean() may be called at any time."""
 
     def __init__(self, api: Api, workspace: Workspace) -> None:
-        self._api, self.workspace = api, workspace
+        self._api = api
+        self.workspace = workspace
         """The names of the run's namespace and pods, and its mark."""
         self._begun = False
         """Whether the namespace may exist, because make() has started to create it."""
@@ -156,7 +157,8 @@ class RunNamespace:
                 self._api.delete(path, uid=pod_status.uid(namespace))
             return "it is still being removed"
 
-        reason, name = self._until_gone(delete_if_ours), self.workspace.namespace
+        reason = self._until_gone(delete_if_ours)
+        name = self.workspace.namespace
         return f"namespace {name}: kubectl delete namespace {name} ({reason})" if reason else ""
 
     @staticmethod

@@ -97,7 +97,8 @@ def plan(
         )
     if count > MAX_KILLS:
         raise PlanError(f"{count} rounds exceed the limit of {MAX_KILLS}: choose a longer interval")
-    rng, names = Random(seed), sorted(pods)  # noqa: S311  # not for security
+    rng = Random(seed)  # noqa: S311  # not for security
+    names = sorted(pods)
     kills: list[Kill] = []
     while len(kills) < count:
         chosen = rng.sample(names, size(len(names), percentage))

@@ -59,7 +59,8 @@ INJECTED: Final = "raftsafe.io/injected"
 
 def find(user: KubeconfigUser, namespace: str) -> StoreTarget:
     """Return the store in `namespace`. Raise ClientError if there is none that a run can use."""
-    api, where = user.api, f"namespace {namespace} of context {user.context}"
+    api = user.api
+    where = f"namespace {namespace} of context {user.context}"
     hint = f"a cluster admin has this permission: see {DOCS}/reference/commands.md"
     with tunnel.as_client_errors(f"the store in {where} cannot be inspected", hint):
         statefulset = api.get(kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET))
@@ -97,7 +98,10 @@ class ClusterRun:
         workspace: Workspace,
         progress: Callable[[str], None],
     ) -> None:
-        self._api, self._settings, self._store, self._workspace = user.api, settings, store, workspace
+        self._api = user.api
+        self._settings = settings
+        self._store = store
+        self._workspace = workspace
         self._progress = progress
         self._path = path
         self._as_writer = ClusterOptions(user.context, store.namespace, f"{workspace.namespace}/{WRITER}", True)
@@ -247,7 +251,8 @@ class ClusterRun:
 
     def _problems_of_own_pods(self) -> list[str]:
         """Describe each writer or reader pod that is gone, has terminated, or has had a container restarted."""
-        pods, problems = self._namespace.pods(), []
+        pods = self._namespace.pods()
+        problems = []
         for name in (WRITER, *self._workspace.readers):
             if name not in pods:
                 problems.append(f"pod {name} is gone")
@@ -274,7 +279,8 @@ class ClusterRun:
             if missing := until(functools.partial(self._delete, name, grace, uid), API_TIMEOUT_SECONDS):
                 self._record.problems.append(f"{name} cannot be deleted: {missing}")
             self._nodes_seen.pop(name)  # so that _watch_nodes() does not report its replacement as a problem
-        began, gone = time.monotonic(), tuple(uids.values())
+        began = time.monotonic()
+        gone = tuple(uids.values())
         if missing := until(lambda: self._not_ready(gone), RECOVERY_TIMEOUT_SECONDS):
             self._record.problems.append(
                 f"{missing} {RECOVERY_TIMEOUT_SECONDS:g} s after {', '.join(kill.pods)} was deleted"
@@ -301,7 +307,8 @@ class ClusterRun:
         if not self._writer_log.ended:
             record.problems.append(f"the writer's final log lines did not arrive {missing}".strip())
         log = self._writer_log
-        record.acks, record.tried = log.acks, log.tried
+        record.acks = log.acks
+        record.tried = log.tried
         # Each failure starts with its time. Those during the setup do not count.
         record.failed = [failure for failure in log.failed if failure[0] >= record.began]
         if log.problem:
@@ -335,7 +342,8 @@ class ClusterRun:
     def _late_readers(self) -> str:
         """Update the readers' logs in the record, and return the names of the pods that lack the last writes."""
         newest = {ack.secret: ack.number for ack in self._record.acks}
-        late, gaps = [], []
+        late = []
+        gaps = []
         for name in self._workspace.readers:
             lines = self._namespace.lines(name)
             self._record.readers |= reader_logs(lines)

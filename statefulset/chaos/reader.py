@@ -84,7 +84,8 @@ class Mount:
     def _activated_at(self) -> float:
         """Return when the sidecar activated the current files. Record a violation if the `..data` link is missing."""
         try:
-            self._populated, status = True, os.lstat(self._data)
+            self._populated = True
+            status = os.lstat(self._data)
         except FileNotFoundError:
             self.pod.gone("..data", time.time())
             return time.time()
@@ -110,7 +111,8 @@ class Reporter:
     def report(self, sweeps: int) -> None:
         """Print one line per pod, with the writes and violations seen since the last call, and the totals so far."""
         for position, mount in enumerate(self._mounts):
-            pod, shown = mount.pod, self._shown[position]
+            pod = mount.pod
+            shown = self._shown[position]
             new_sightings = {
                 secret: seen[shown[secret] :] for secret, seen in pod.seen.items() if len(seen) > shown[secret]
             }

@@ -18,7 +18,10 @@ MAX_PRINTED_VIOLATIONS: Final = 12
 HEAD: Final = ("PHASE", "SECONDS", "WRITES", "SLOWEST WRITE", "LAG P99", "LAG WORST")
 SLOTS: Final = 120
 """The number of bars in the chart."""
-TOP, FLOOR, ERRORS, BOTTOM = 44, 244, 264, 300
+TOP = 44
+FLOOR = 244
+ERRORS = 264
+BOTTOM = 300
 """Vertical positions in pixels: the top and the base of the bars, the row of errors, and the bottom of the chart."""
 MAX_NUMBERED_FAULTS: Final = 24
 """With more faults than this, only some get a number, so that the numbers do not overlap."""
@@ -134,7 +137,8 @@ def _row(cell: str, texts: tuple[str, ...]) -> str:
 
 def _chart(run: RunRecord, report: Report) -> Iterator[str]:
     """Yield the SVG chart: faults as vertical lines, the worst lag of each time slot as a bar, and errors as dots."""
-    began, seconds = report.phases[0].begin, max(run.ended - report.phases[0].begin, 0.001)
+    began = report.phases[0].begin
+    seconds = max(run.ended - report.phases[0].begin, 0.001)
 
     def x_percent(at: float) -> float:
         """Return the horizontal position of a time, as a percentage."""

@@ -111,7 +111,9 @@ def judge(run: RunRecord) -> Report:
 
 def _insufficient_activity(run: RunRecord) -> list[str]:
     """Describe each way in which the run had too little activity for a verdict."""
-    problems, seconds, writes = [], run.ended - run.began, len(run.counted)
+    problems = []
+    seconds = run.ended - run.began
+    writes = len(run.counted)
     if writes < MIN_WRITES_PER_SECOND * seconds:
         problems.append(f"too few for a verdict: {output.counted(writes, 'acknowledged write')} in {seconds:.0f} s")
     if not run.kills or len(run.kills) < MIN_KILL_FRACTION * run.planned:

@@ -71,8 +71,10 @@ class Writer(threading.Thread):
         self.numbers: dict[str, int] = dict.fromkeys((secret.name for secret in secrets), 0)
         """The number of writes sent for each secret."""
         self.secrets = tuple(secrets)
-        self._new_client, self._period = client, period
-        self._client, self._client_created_at = client(), time.monotonic()
+        self._new_client = client
+        self._period = period
+        self._client = client()
+        self._client_created_at = time.monotonic()
         self._rng = random.Random(seed)  # noqa: S311  # not for security
         self._ended = threading.Event()
         """Set when the thread should stop."""
@@ -114,7 +116,8 @@ class Writer(threading.Thread):
         """
         if time.monotonic() - self._client_created_at > RETURN_SECONDS:
             self._client.__exit__()
-            self._client, self._client_created_at = self._new_client(), time.monotonic()
+            self._client = self._new_client()
+            self._client_created_at = time.monotonic()
 
 
 def versions(client: Client, secrets: Iterable[str]) -> Iterator[tuple[str, int]]:
@@ -142,7 +145,8 @@ class Reporter:
         failed: list[tuple[float, str]] = []
         for index, writer in enumerate(self._writers):
             # Both are pairs: the number of acknowledged writes, and that of failed ones.
-            printed, total = self._shown[index], (len(writer.acks), len(writer.failed))
+            printed = self._shown[index]
+            total = (len(writer.acks), len(writer.failed))
             acks += map(dataclasses.astuple, writer.acks[printed[0] : total[0]])
             failed += writer.failed[printed[1] : total[1]]
             self._shown[index] = total

@@ -26,7 +26,8 @@ from statefulset.manifests import Document, ManifestError, Options
 
 _NAMESPACE_PLACEHOLDER: Final = "release-namespace"
 _MONITOR: Final = ("monitor-namespace", "monitor-account")
-_CLASS, _BACKUP_CLASS = "storage-class-mark", "backup-class-mark"
+_CLASS = "storage-class-mark"
+_BACKUP_CLASS = "backup-class-mark"
 _TIME_ZONE: Final = "Time/Zone_Mark"
 _PORT: Final = 65431
 _QUOTA: Final = "secrets=666666"
@@ -117,7 +118,8 @@ def templates() -> dict[str, str]:
     # `texts` yields the template of each object: first those of `packaged`, and then those of each component.
     variants = zip(rendered({}), *map(rendered, _CHOICES.values()), strict=True)
     texts = (_with_expressions(_with_conditions(baseline, others)) for baseline, *others in variants)
-    files, unconditional = {}, []
+    files = {}
+    unconditional = []
     for document in packaged:
         text = next(texts)
         if document["kind"] == "CustomResourceDefinition":
@@ -174,7 +176,8 @@ def _with_conditions(baseline: list[str], variants: Iterable[list[str]]) -> str:
         for condition, variant in zip(_CHOICES, variants, strict=True)
         for start, end, text in _differences(baseline, variant)
     ]
-    parts, position = [], 0
+    parts = []
+    position = 0
     for start, end, condition, if_true in sorted(edits, key=lambda edit: edit[:2]):
         if start < position:
             raise ManifestError(f"the choice {condition} changes lines that another one changes")

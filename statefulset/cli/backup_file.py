@@ -97,7 +97,8 @@ def _close_quietly(file: BinaryIO) -> None:
 def _read_header(file: BinaryIO) -> tuple[bytes, dict[str, Any]]:
     """Read the first two lines, and return their bytes and the JSON header in the second. Raises ClientError."""
     header: Any = None
-    magic, line = None, b""
+    magic = None
+    line = b""
     with reading(_HINT), contextlib.suppress(reader.TooLargeError, ValueError, RecursionError):
         magic = reader.line(file, len(MAGIC), _INPUT_LABEL)
         line = reader.line(file, MAX_HEADER_BYTES, _INPUT_LABEL) if magic == MAGIC else b""
@@ -116,7 +117,8 @@ def with_progress(chunks: Iterator[bytes], size: int = 0) -> Iterator[bytes]:
     show: Callable[[str], None] = _ignore_progress
     if sys.stderr is not None and sys.stderr.isatty():
         show = _draw_progress
-    transferred, next_update = 0, time.monotonic() + PROGRESS_INTERVAL_SECONDS
+    transferred = 0
+    next_update = time.monotonic() + PROGRESS_INTERVAL_SECONDS
     for chunk in chunks:
         yield chunk
         transferred += len(chunk)

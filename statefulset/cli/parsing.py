@@ -31,7 +31,9 @@ def _parse_without_quoting(parse: Parse, ctx: click.Context, args: list[str], re
     The new errors are raised outside the `except` blocks, so that click's exception is not chained to them. `reminder`
     is appended to the error for an unknown option that may be a value.
     """
-    unknown_option, invalid_param, reason = "", None, ""
+    unknown_option = ""
+    invalid_param = None
+    reason = ""
     try:
         return parse(ctx, list(args))  # a copy, because click consumes the list
     except click.NoSuchOption as error:
@@ -54,7 +56,8 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
     is_whole_word = any(word.partition("=")[0] == option for word in args)  # and not the first letter of -VALUE
     is_named = is_whole_word and _has_option(ctx.find_root(), ctx.find_root().command, option)
     if is_named:
-        problem, reminder = f"`{ctx.command_path}` has no option {option}", ""
+        problem = f"`{ctx.command_path}` has no option {option}"
+        reminder = ""
     else:
         position = _describe_position(args, option, "the command" if ctx.parent else "`safe`")
         problem = f"{position} is an unknown option, not shown in case it is a secret"

@@ -45,7 +45,8 @@ def key_id(public: bytes, label: bytes) -> bytes:
 
 def seal(public: bytes, name: str, fields: Mapping[str, bytes]) -> dict[str, str]:
     """Encrypt each field's value. A ciphertext is valid only for that field of the secret `name`."""
-    recipient, identifier = X25519PublicKey.from_public_bytes(public), key_id(public, b"seal id")
+    recipient = X25519PublicKey.from_public_bytes(public)
+    identifier = key_id(public, b"seal id")
     sealed = {}
     for field, value in fields.items():
         binding = f"raftsafe sealed 1\0{name}\0{field}".encode()

@@ -43,7 +43,8 @@ def list_secrets(client: Client, namespace: str = "") -> list[Secret]:
 
 def list_with_waits(client: Client, count: int, namespace: str = "") -> list[Secret]:
     """Like `list_secrets`, but get the first `count` late ones singly, because a list lacks `keeps_login`."""
-    secrets, now_ms = {secret.name: secret for secret in list_secrets(client, namespace)}, int(time.time() * 1000)
+    secrets = {secret.name: secret for secret in list_secrets(client, namespace)}
+    now_ms = int(time.time() * 1000)
     for name in [name for name, secret in secrets.items() if is_late(secret, now_ms)][:count]:
         with contextlib.suppress(ClientError):  # the user may only list, or it has been purged
             secrets[name] = client.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local")).data

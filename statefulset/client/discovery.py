@@ -194,7 +194,9 @@ def _connect_to_dev(folder: Path, uid: int, context: str = "") -> Connection:
     )
     try:
         data = _dev_settings(folder)
-        servers, ca_file, token_file = data["servers"], data["ca_file"], data["token_file"]
+        servers = data["servers"]
+        ca_file = data["ca_file"]
+        token_file = data["token_file"]
         contexts = dict(data.get("contexts", {}))
     except (reader.ReadError, ValueError, KeyError, TypeError, AttributeError):
         raise unusable from None

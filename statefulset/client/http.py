@@ -285,7 +285,8 @@ class Client:
         This is for data of which each node has only a part. A rejection is raised as ClientError only if no server
         succeeds, because a lagging node may not yet know what the others do.
         """
-        servers, headers = servers or self.connection.servers, self._authorization()
+        servers = servers or self.connection.servers
+        headers = self._authorization()
 
         def ask(server: str, connect: float) -> Answer[Any] | Failure | ClientError:
             try:
@@ -349,7 +350,8 @@ class Client:
         streamed = isinstance(body, Upload)
         headers = {} if method == "GET" or streamed else {"Idempotency-Key": os.urandom(16).hex()}
         content = body if isinstance(body, Upload) else None if body is None else encode(body)
-        servers, began = self.connection.servers, self._now()
+        servers = self.connection.servers
+        began = self._now()
         # Prefer the server that succeeded last, and then those after it.
         first = self._links.quickest(servers[self._last_good :] + servers[: self._last_good])
         retries = Retries(servers, servers.index(first), began, self._timeout, patient=patient)
@@ -387,17 +389,20 @@ class Client:
 
         If the node rejects the token and the tunnel can provide another, the request is repeated with that one.
         """
-        server, server_name = attempt.server, self._display_name(attempt.server)
+        server = attempt.server
+        server_name = self._display_name(attempt.server)
         headers = {"Host": urlsplit(server).netloc, "Accept": "application/json", **headers}
         if content is not None:
             headers["Content-Type"] = BACKUP_CONTENT_TYPE if isinstance(content, Upload) else "application/json"
-        began, link = time.time() * 1000, None
+        began = time.time() * 1000
+        link = None
         try:
             link = self._links.take(server, attempt.connect)
             # The node processes each part of an upload before it reads the next.
             link.stream.settimeout(UPLOAD_TIMEOUT_SECONDS if isinstance(content, Upload) else attempt.read)
             response = link.request(method, f"{path}?{urlencode(params)}" if params else path, headers, content)
-            status, response_headers = response.status, response.headers
+            status = response.status
+            response_headers = response.headers
             if take is not None and status == 200:
                 take(response.pieces())
                 return Answer(None, response_headers.get("raftsafe-stale") == "true", server_name)
@@ -414,7 +419,8 @@ class Client:
         try:
             answer = answer_of(status, response_headers, data, server_name, "" if path == APPLY_PATH else "--")
         except ClientError as error:
-            tunnel, token = self.connection.tunnel, headers.get("Authorization", "").removeprefix("Bearer ")
+            tunnel = self.connection.tunnel
+            token = headers.get("Authorization", "").removeprefix("Bearer ")
             if error.code != "token_rejected" or tunnel is None or not tunnel.replaces(token):
                 raise
             return self._attempt(attempt, method, path, params, content, headers | self._authorization(), take)
@@ -442,10 +448,12 @@ def answer_of(
     problem = Problem()
     with contextlib.suppress(ClientError):
         problem = decode(data, Problem, server)
-    code, request_id = problem.code or ("internal" if status in RETRYABLE_STATUSES else "invalid"), problem.request_id
+    code = problem.code or ("internal" if status in RETRYABLE_STATUSES else "invalid")
+    request_id = problem.request_id
     detail = problem.detail or f"{server} answered {status} and did not say why"
     remedy = problem.hint if problem != Problem() else "is something other than the store behind this address?"
-    message, hint = with_option_names(detail, prefix), with_option_names(reword_hint(remedy), prefix)
+    message = with_option_names(detail, prefix)
+    hint = with_option_names(reword_hint(remedy), prefix)
     subcode = problem.subcode or infer_subcode(detail)
     message, hint = explain_old_release(message, hint, subcode)
     if status in RETRYABLE_STATUSES or success:  # a success gets here only if its body is not usable JSON

@@ -40,12 +40,14 @@ def tls(connection: Connection) -> ssl.SSLContext:
 
     Raises ClientError (usage) if the CA file contains no certificate.
     """
-    path, text = connection.ca_file, connection.ca
+    path = connection.ca_file
+    text = connection.ca
     content = connection.ca_content()  # enforces the size limit before OpenSSL opens the file
     if path is not None and not reader.is_file(path):
         # A pipe can be read only once, so pass its content. The newline keeps an empty text from selecting the system's
         # CAs.
-        path, text = None, content.decode("ascii", "ignore") + "\n"
+        path = None
+        text = content.decode("ascii", "ignore") + "\n"
     try:
         context = ssl.create_default_context(cafile=path, cadata=text or None)
     except (ssl.SSLError, OSError):
@@ -196,7 +198,9 @@ class Links:
         """Connect to a server with verified TLS, or to the Unix socket of this pod."""
         parts = urlsplit(server)
         if self._connection.socket is None and (content := _ca_content_or_empty(self._connection)) != self._ca:
-            self._tls, self._ca = tls(self._connection), content  # the store's CA was rotated
+            # The store's CA was rotated.
+            self._tls = tls(self._connection)
+            self._ca = content
         host = self._connection.addresses.get(parts.hostname or "", parts.hostname or "")
         raw = dial(host, parts.port or 443, seconds) if self._tls else socket.socket(socket.AF_UNIX)
         try:

@@ -86,7 +86,8 @@ def sidecars(receipts: Iterable[Report]) -> list[Report]:
 
 def _preference(item: Sidecar | Standing) -> tuple[bool, bool, bool, int]:
     """Return the sort key by which `sidecars` prefers one report of a pod to another. The highest wins."""
-    is_connected, is_behind = item.connected, isinstance(item, Standing) and bool(item.reason)
+    is_connected = item.connected
+    is_behind = isinstance(item, Standing) and bool(item.reason)
     return is_connected, is_connected and is_behind, is_connected and bool(item.pinned), item.since_ms
 
 
@@ -123,7 +124,8 @@ def is_foreign(receipt: Sidecar, secret: str) -> bool:
 
 def relied_on(receipt: Sidecar) -> dict[str, int]:
     """Return the delivered version of each secret that the pod names or that is in the pod's namespace."""
-    named, own = {*receipt.want, *receipt.named}, f"{receipt.namespace}/"
+    named = {*receipt.want, *receipt.named}
+    own = f"{receipt.namespace}/"
     return {name: version for name, version in receipt.placed.items() if name in named or name.startswith(own)}
 
 

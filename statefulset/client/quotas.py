@@ -24,7 +24,8 @@ def explain_missing_route() -> Iterator[None]:
         yield
     except ClientError as error:
         if error.code == "not_found":
-            error.message, error.hint = "quotas require release 0.3.0 on the store's nodes", "see docs/upgrading.md"
+            error.message = "quotas require release 0.3.0 on the store's nodes"
+            error.hint = "see docs/upgrading.md"
         raise
 
 

@@ -148,7 +148,8 @@ class Retries:
             retry_after = max((failure.retry_after for failure in self._round), default=0.0)
             pause = min(max(self._pause, retry_after), BACKOFF_SECONDS[1], seconds_left)
             self._pause = min(self._pause * 2, BACKOFF_SECONDS[1])
-            self._next, self._round = 0, []
+            self._next = 0
+            self._round = []
             return Wait(pause)
         # `_last` has each server's last failure, so at least one attempt is always made.
         if seconds_left <= 0 and self._last:

@@ -59,12 +59,15 @@ class ClusterTunnel:
     ) -> None:
         self.user = user
         # `namespace` is the store's. `account` is the service account to act as, as NAMESPACE/NAME, or "" for none.
-        self.namespace, self._account, self._now = namespace, account, now
+        self.namespace = namespace
+        self._account = account
+        self._now = now
         self._requested: tuple[float, str] | None = None
         """When the service account's token was issued, and the token. It is renewed after half of its lifetime."""
         # `_rancher`: the API server is behind Rancher's proxy, so a CertificateSigningRequest is tried first.
         # `_rejected`: a node has rejected the kubeconfig's own token, so it is not sent again.
-        self._rancher, self._rejected = _RANCHER_PATH in user.endpoint.prefix, False
+        self._rancher = _RANCHER_PATH in user.endpoint.prefix
+        self._rejected = False
         self._issuing = threading.Lock()
 
     def dial(self, server: str, seconds: float) -> PodPort:

@@ -47,7 +47,9 @@ class Refusals:
     """Reports refusals on the objects that they concern. The caller logs them, and no method raises."""
 
     def __init__(self, api: Api, clock: Callable[[], float] = time.monotonic) -> None:
-        self._api, self._pace, self._clock = api, Pace(clock), clock
+        self._api = api
+        self._pace = Pace(clock)
+        self._clock = clock
         self._token_refused_since: float | None = None
 
     def of_token(self, statefulset: Mapping[str, Any], error: ClientError) -> None:

@@ -55,7 +55,8 @@ class ApiAccess:
         elif error is None or isinstance(error, ForbiddenError):
             if self.trouble:
                 log.warning("this replica reaches the API server again")
-            self.trouble, self._since = "", None
+            self.trouble = ""
+            self._since = None
 
     async def watch_others(self, host: str, port: int) -> None:
         """While there is a trouble, keep asking the Service at this address whether another replica works."""
@@ -79,7 +80,8 @@ def _finds_working_replica(host: str, port: int) -> bool:
     read it, and whoever can answer for the Service can deny admission anyway.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     with contextlib.suppress(OSError):
         for _ in range(_ASK_ATTEMPTS):
             with (

@@ -32,7 +32,8 @@ class BundleCreator:
     """Creates missing bundles. `ca` returns the store's CA, and may block or raise UnavailableError."""
 
     def __init__(self, api: Api, ca: Callable[[], str]) -> None:
-        self._api, self._ca = api, ca
+        self._api = api
+        self._ca = ca
         self._threads = ThreadPoolExecutor(_THREADS, "bundles")
         self._checks: dict[str, asyncio.Future[None]] = {}
 

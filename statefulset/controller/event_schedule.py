@@ -116,7 +116,9 @@ class EventSchedule:
         reason is part of the key under which the trouble is tracked.
         """
         entry = self._entries[key(trouble)]
-        entry.written, entry.event, entry.count = now, event, count
+        entry.written = now
+        entry.event = event
+        entry.count = count
 
 
 def event(trouble: Trouble, now: str, version: str = "v1", kind: str = "Pod") -> dict[str, Any]:

@@ -67,7 +67,8 @@ class Lease:
 
     def campaign(self) -> bool:
         """Run one election round, and return whether it acquired or renewed the Lease."""
-        election, began = self._election, time.monotonic()
+        election = self._election
+        began = time.monotonic()
         before = election.observed_record
         # The package measures the Lease's age on the wall clock, so a step of that clock would expire a live Lease. Set
         # its timestamp so that it computes the age that the monotonic clock shows.
@@ -91,5 +92,6 @@ class Lease:
             exists, record = self._lock.get(NAME, self._lock.namespace)
             if exists and record.holder_identity == self._lock.identity:
                 # A Lease without a holder is free.
-                record.holder_identity, record.lease_duration = "", "1"
+                record.holder_identity = ""
+                record.lease_duration = "1"
                 self._lock.update(NAME, self._lock.namespace, record)

@@ -38,8 +38,13 @@ class Watch(threading.Thread):
         self, api: Api, path: str, on_event: Callable[[str, Document], None], stop: threading.Event, **query: str
     ):
         super().__init__(name=f"watch {path}", daemon=True)
-        self._api, self._path, self._on_event, self._stop_event, self._query = api, path, on_event, stop, query
-        self._version, self._resync_at = FROM_START, 0.0
+        self._api = api
+        self._path = path
+        self._on_event = on_event
+        self._stop_event = stop
+        self._query = query
+        self._version = FROM_START
+        self._resync_at = 0.0
         """From where the next request continues, and the monotonic time at which it starts over regardless."""
 
     def run(self) -> None:
@@ -64,7 +69,8 @@ class Watch(threading.Thread):
         """Send one watch request. It continues where the last one ended, unless a resync is due."""
         now = time.monotonic()
         if self._version == FROM_START or self._resync_at - now < 1:
-            self._version, self._resync_at = FROM_START, now + WATCH_SECONDS
+            self._version = FROM_START
+            self._resync_at = now + WATCH_SECONDS
         query = {**self._query, "resourceVersion": self._version}
         # From the start, this would request a streaming list, which Kubernetes 1.34 refuses with an older etcd.
         if self._version != FROM_START:
@@ -84,7 +90,9 @@ class Loop:
     """The controller's worker. It keeps the Lease during a slow task, and loses it if it is stuck in one."""
 
     def __init__(self, api: Api, name: str, namespace: str, tasks: Tasks, stop: threading.Event) -> None:
-        self._api, self._tasks, self._stop_event = api, tasks, stop
+        self._api = api
+        self._tasks = tasks
+        self._stop_event = stop
         self._lease = Lease(api, namespace, name)
         self._lease_lock = threading.Lock()
         self._task_began: float | None = None

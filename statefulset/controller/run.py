@@ -82,7 +82,8 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     endpoint = in_cluster(settings.account, environ)
     endpoint.warn = functools.lru_cache(1000)(log.warning)  # each warning once
     api = Api(endpoint)
-    stop, stop_threads = asyncio.Event(), threading.Event()
+    stop = asyncio.Event()
+    stop_threads = threading.Event()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(signal_number, stop.set)
     certificate = Certificate(api, settings.namespace, [settings.service, f"{settings.service}.cluster.local"])
@@ -156,7 +157,8 @@ async def renew(certificate: Certificate, tasks: Tasks, access: ApiAccess | None
     Raises OSError if an expired certificate cannot be replaced for minutes, so that the container is restarted. The API
     server cannot cause that, because a renewal does not need it.
     """
-    unexpired_at, access = time.monotonic(), access or ApiAccess()
+    unexpired_at = time.monotonic()
+    access = access or ApiAccess()
     while True:
         try:
             if await asyncio.to_thread(certificate.refresh, time.time()):

@@ -40,7 +40,9 @@ def _packaged(namespace: str) -> Mapping[str, Document]:
 
 class Services:
     def __init__(self, api: Api, namespace: str, now: Callable[[], float] = time.monotonic) -> None:
-        self._api, self._namespace, self._now = api, namespace, now
+        self._api = api
+        self._namespace = namespace
+        self._now = now
         self._missing_since: dict[str, float] = {}
 
     def restore(self) -> None:
@@ -48,7 +50,8 @@ class Services:
 
         Raises UnavailableError or ForbiddenError.
         """
-        path, now = kube_paths.SERVICES.within(self._namespace), self._now()
+        path = kube_paths.SERVICES.within(self._namespace)
+        now = self._now()
         existing = {service["metadata"]["name"] for service in self._api.items(path, NAMES_ONLY)}
         self._missing_since = {name: self._missing_since.get(name, now) for name in _NAMES if name not in existing}
         due = [name for name, since in self._missing_since.items() if now - since >= _RECREATE_AFTER_SECONDS]

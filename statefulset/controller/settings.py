@@ -63,7 +63,8 @@ def load(env: Mapping[str, str]) -> Settings:
     needed = ("SAFE_NAME", "SAFE_NAMESPACE", "SAFE_SIDECAR_IMAGE", "SAFE_CA_FILE", "SAFE_TOKEN_FILE")
     if missing := [key for key in needed if not env.get(key)]:
         raise SettingsError(f"{', '.join(missing)} not set; see {DOCS}/reference/settings.md")
-    namespace, port = env["SAFE_NAMESPACE"], env.get("SAFE_WEBHOOK_PORT") or str(WEBHOOK_PORT)
+    namespace = env["SAFE_NAMESPACE"]
+    port = env.get("SAFE_WEBHOOK_PORT") or str(WEBHOOK_PORT)
     if not port.isascii() or not port.isdigit() or not 0 <= int(port) <= 65535:
         raise SettingsError("SAFE_WEBHOOK_PORT is not a port number")
     if env.get("SAFE_VAULT_JSON", "") not in ("", "true", "false"):

@@ -52,7 +52,9 @@ class Store:
         timeout: float,
         pod_ips: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
-        self._connection, self._node_url_template, self._timeout = connection, each_server, timeout
+        self._connection = connection
+        self._node_url_template = each_server
+        self._timeout = timeout
         self._pod_ips = pod_ips
         # The client, or None until `_client` first creates it.
         self._opened: Client | None = None
@@ -150,7 +152,8 @@ class Store:
     def canary_gaps(self, name: str) -> list[str]:
         """Describe how a wrong value of a secret could pass a canary, without naming other namespaces' workloads."""
         consumers = evidence.ask_consumers(self._client, name)
-        rollout, namespace = self.rollout(name), name.partition("/")[0]
+        rollout = self.rollout(name)
+        namespace = name.partition("/")[0]
         gaps = [*evidence.describe_gaps(rollout, consumers, namespace), *whole_restarts.describe(consumers, namespace)]
         return canaries.describe_skipped(rollout.skipped, namespace) + gaps
 

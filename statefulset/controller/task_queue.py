@@ -33,7 +33,8 @@ class TaskQueue(Generic[T]):
     """
 
     def __init__(self, group_of: Callable[[T], str | None], patience_seconds: float = math.inf) -> None:
-        self._group_of, self._patience_seconds = group_of, patience_seconds
+        self._group_of = group_of
+        self._patience_seconds = patience_seconds
         self._passed_over_at: float | None = None
         """Since when only urgent tasks were taken, although that of a group was due."""
         self._numbers = itertools.count()

@@ -154,18 +154,26 @@ class Tasks:
         `replace_after` is how many seconds a Kubernetes node must be down before its member is replaced, or None for
         never. `disruptions` checks whether a member may be stopped, by default through `store`.
         """
-        self._api, self._secrets, self._events, self._store = api, secrets, events, store
-        self._certificate, self._webhooks, self._namespace = certificate, webhooks, namespace
+        self._api = api
+        self._secrets = secrets
+        self._events = events
+        self._store = store
+        self._certificate = certificate
+        self._webhooks = webhooks
+        self._namespace = namespace
         # The restart task does nothing until a pod that asks for restarts has been seen (`_restart_asked`).
-        self._restarts, self._restart_asked = restarts, False
+        self._restarts = restarts
+        self._restart_asked = False
         self._pod_memory = PodMemory()
-        self._services, self._refusals = Services(api, namespace, now), Refusals(api, now)
+        self._services = Services(api, namespace, now)
+        self._refusals = Refusals(api, now)
         self._canaries = CanaryEvents(api, store, webhooks)
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         # Records an Event while the store's rolling update waits to protect the quorum.
         self._holds = HoldReporter(api)
         self._disruptions = disruptions or DisruptionCheck(api, store, namespace)
-        self._ca, self._now = ca, now
+        self._ca = ca
+        self._now = now
         self._stuck_since: dict[str, float] = {}  # UID of a pod or PVC -> when it was first found stuck
         # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
         self._skipped: dict[Task, str] = {}  # task -> namespace
@@ -322,7 +330,8 @@ class Tasks:
 
     def _write_bundle(self, namespace: str) -> None:
         """Create the namespace's CA bundle, or update it if it has another CA."""
-        certificate, path = self._ca(), kube_paths.CONFIG_MAPS.within(namespace)
+        certificate = self._ca()
+        path = kube_paths.CONFIG_MAPS.within(namespace)
         existing = self._api.get(kube_paths.below(path, bundle.BUNDLE))
         if existing is None:
             if self._read_statefulset() is None:
@@ -393,14 +402,16 @@ class Tasks:
         An object is deleted only after it has been stuck for some time, and a pod only if the store can spare it.
         `owner` is the store's StatefulSet.
         """
-        status, replicas = owner.get("status") or {}, owner["spec"].get("replicas", 1)
+        status = owner.get("status") or {}
+        replicas = owner["spec"].get("replicas", 1)
         # Nothing can be stuck while the StatefulSet has exactly its pods, and all are updated and ready.
         if all(status.get(count, 0) == replicas for count in ("replicas", "updatedReplicas", "readyReplicas")):
             self._stuck_since = {}
             self._holds.report(owner, (), self._now())
             return
         pods = list(self._api.items(kube_paths.PODS.within(self._namespace), labelSelector=installation.NODE_SELECTOR))
-        pvcs, now_ms = self._read_pvcs(owner), time.time_ns() // 1_000_000
+        pvcs = self._read_pvcs(owner)
+        now_ms = time.time_ns() // 1_000_000
         stuck = [*stuck_pods.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
         to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
         # A PVC is not removed while a pod uses it, so that pod is deleted too.
@@ -413,7 +424,8 @@ class Tasks:
             item["metadata"]["uid"]: self._stuck_since.get(item["metadata"]["uid"], now) for item in to_delete.values()
         }
         for path, item in to_delete.items():
-            name, uid = item["metadata"]["name"], item["metadata"]["uid"]
+            name = item["metadata"]["name"]
+            uid = item["metadata"]["uid"]
             if now - self._stuck_since[uid] < stuck_pods.STUCK_TIMEOUT_SECONDS:
                 continue
             if path.startswith("pods/") and self._disruptions.obstacles(name):

@@ -64,7 +64,8 @@ def not_injected(pods: Iterable[Metadata], own_namespace: str) -> Iterator[Troub
     A pod with an invalid `inject` value is included, because the webhook would have denied it.
     """
     for metadata in pods:
-        labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
+        labels = metadata.get("labels") or {}
+        annotations = metadata.get("annotations") or {}
         if (
             metadata["namespace"] in SYSTEM_NAMESPACES | {own_namespace}
             or INJECTED in labels

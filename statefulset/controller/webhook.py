@@ -121,7 +121,9 @@ class Webhooks:
     """Reconciles the configurations. After a `refresh`, `namespace in webhooks` is true if this store serves it."""
 
     def __init__(self, api: Api, namespace: str, now: Callable[[], float] = time.monotonic) -> None:
-        self._api, self._namespace, self._now = api, namespace, now
+        self._api = api
+        self._namespace = namespace
+        self._now = now
         self._mutating = _Configurations(MUTATING, api, namespace, now)
         self._validating = _Configurations(VALIDATING, api, namespace, now)
         self._validating_failed = False  # so that a lasting failure is logged only once
@@ -204,7 +206,10 @@ class _Configurations:
     """Reads and restores the webhook configurations of one kind."""
 
     def __init__(self, kind: str, api: Api, namespace: str, now: Callable[[], float]) -> None:
-        self._kind, self._api, self._namespace, self._now = kind, api, namespace, now
+        self._kind = kind
+        self._api = api
+        self._namespace = namespace
+        self._now = now
         self._last_stored: dict[str, Document] = {}
         """The last stored form of each configuration, from which a deleted one is recreated."""
         self._reconciled: dict[str, object] = {}
@@ -257,7 +262,8 @@ class _Configurations:
             with_owners = stored if existing else source
             stored = self._release_fields(self._path(name), stored, with_owners)
         if stored is not None:
-            self._last_stored[name], self._reconciled[name] = stored, (stored["metadata"]["resourceVersion"], authority)
+            self._last_stored[name] = stored
+            self._reconciled[name] = (stored["metadata"]["resourceVersion"], authority)
             self.missing_since.pop(name, None)
 
     def _write(self, name: str, existing: Document | None, body: Document) -> Document | None:

@@ -49,7 +49,8 @@ class DemoCluster(DevCluster):
 
     def _start_workloads(self) -> None:
         """Start the provider, store the old key, and start the pods. Return when all are healthy. Raise DevError."""
-        old_key, new_key = secrets.token_hex(OLD_KEY_BYTES // 2), secrets.token_hex(NEW_KEY_BYTES // 2)
+        old_key = secrets.token_hex(OLD_KEY_BYTES // 2)
+        new_key = secrets.token_hex(NEW_KEY_BYTES // 2)
         tokens.write(self.folders.path / NEW_KEY_FILE, new_key)
         with shield():
             provider_port = self._closing.enter_context(_sample_provider.serving([old_key.encode(), new_key.encode()]))
@@ -72,7 +73,8 @@ class DemoCluster(DevCluster):
 
     def _wait_healthy(self) -> None:
         """Wait until the store knows every pod as healthy, because a canary learns nothing from one that is not."""
-        client, deadline = self.client(), time.monotonic() + READY_TIMEOUT_SECONDS
+        client = self.client()
+        deadline = time.monotonic() + READY_TIMEOUT_SECONDS
         while True:
             healthy = {standing.pod for standing in rollouts.ask(client, SECRET).pods if standing.well}
             waiting = [pod for pod in PODS if pod not in healthy]
@@ -97,7 +99,8 @@ def how_to(cluster: DevCluster, expected: Path, called: str) -> str:
         variables.append(f'PATH={shlex.quote(os.path.dirname(os.path.abspath(called)))}:"$PATH"')
         safe = "safe"
     nodes = counted(len(cluster.names), "node is", "nodes are")
-    put, follow = f"{safe} put {SECRET} --canary", f"{safe} rollout status {SECRET} --wait"
+    put = f"{safe} put {SECRET} --canary"
+    follow = f"{safe} rollout status {SECRET} --wait"
     return "\n".join(
         [
             f"{nodes} ready. {len(PODS)} pods of a sample application use the key {SECRET}.",

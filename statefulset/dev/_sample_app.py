@@ -32,7 +32,9 @@ class Application(socketserver.ThreadingTCPServer):
 
     def __init__(self, name: str, port: int, key_file: Path, provider_port: int) -> None:
         super().__init__((HOST, port), _HealthHandler)
-        self._name, self._key_file, self._provider_port = name, key_file, provider_port
+        self._name = name
+        self._key_file = key_file
+        self._provider_port = provider_port
         self._logged_key: bytes | None = None
 
     def read_key(self) -> bytes | None:

@@ -67,7 +67,8 @@ def find_memory(places: Iterable[Path], mounts: str = MOUNTS, *, chosen: bool = 
     Raise DevError with the problem of each place if there is none. `chosen` is true if the places come from
     SAFE_DEV_MEMORY, which changes the hint.
     """
-    problems, any_full = [], False
+    problems = []
+    any_full = False
     for place in places:
         reason = _tmpfs_problem(place, mounts)
         if not reason:

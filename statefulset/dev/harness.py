@@ -232,7 +232,8 @@ class DevCluster:
 
     def _kill_leftovers(self) -> list[int]:
         """Kill processes that a child started and left running, and return their PIDs."""
-        marker, killed = os.fsencode(f"{programs.MARK}={self.folders.path}"), []
+        marker = os.fsencode(f"{programs.MARK}={self.folders.path}")
+        killed = []
         sessions = self.supervisor.sessions()
         for entry in Path("/proc").iterdir():
             pid = int(entry.name) if entry.name.isdigit() else 0
@@ -417,7 +418,8 @@ class DevCluster:
         DevError.
         """
         process = self.supervisor[workload.process]
-        check, env = (*programs.command("safe-sidecar"), "check"), {"SAFE_TARGET": str(workload.mount)}
+        check = (*programs.command("safe-sidecar"), "check")
+        env = {"SAFE_TARGET": str(workload.mount)}
         deadline = time.monotonic() + READY_TIMEOUT_SECONDS
         while self._run(check, env, b"", READY_TIMEOUT_SECONDS).code != 0:
             if time.monotonic() > deadline:

@@ -84,7 +84,8 @@ class MetadataStore:
             with self._changed:
                 if version == self._version:
                     self._changed.wait(left)
-                missed, version = self._version - version, self._version
+                missed = self._version - version
+                version = self._version
                 is_kept = 0 <= missed <= len(self._events)
                 events = [self._events[index] for index in range(-missed, 0)] if is_kept else []
             if not is_kept:

@@ -94,7 +94,9 @@ class Process:
                 cwd=program.cwd,
                 start_new_session=True,  # Ctrl-C reaches only us, and we stop the children in order
             )
-        self.should_run, self.started_at, self.starts = True, time.monotonic(), self.starts + 1
+        self.should_run = True
+        self.started_at = time.monotonic()
+        self.starts += 1
 
     def signal(self, number: int) -> None:
         """Send a signal, unless the process has exited and its PID may have been reused."""
@@ -216,7 +218,8 @@ class Supervisor:
         """Return the names of the processes that exited unexpectedly since the last call."""
         with self._lock:
             self._tick(time.monotonic())
-            names, self._deaths = self._deaths, []
+            names = self._deaths
+            self._deaths = []
         return names
 
     def sessions(self) -> frozenset[int]:

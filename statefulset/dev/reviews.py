@@ -141,7 +141,8 @@ class ReviewApi:
         if request is None or self.switches.metadata_status:
             status = self.switches.metadata_status or 404
             return status, _problem(status)
-        store, query = self.metadata[request[1]], dict(parse_qsl(request[2]))
+        store = self.metadata[request[1]]
+        query = dict(parse_qsl(request[2]))
         if "watch" in query:
             return 200, store.watch(int(query["resourceVersion"]), float(query["timeoutSeconds"]))
         return 200, store.page(int(query["limit"]), query.get("continue", ""))
@@ -168,7 +169,8 @@ class ReviewApi:
         """Return one page of the pods in `namespace`, or in all namespaces for None. The continue token is the name of
         the last pod on the previous page. Selectors are ignored, because they only shorten the list.
         """
-        after, limit = query.get("continue", [""])[0], int(query["limit"][0])
+        after = query.get("continue", [""])[0]
+        limit = int(query["limit"][0])
         pods = self.pods.copy()
         names = [
             name for name in sorted(pods) if name > after and namespace in (None, pods[name]["metadata"]["namespace"])

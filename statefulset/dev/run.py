@@ -45,7 +45,8 @@ def until_stopped(options: Options, demo: bool = False) -> int:
     cluster = _demo.DemoCluster(options, events) if demo else DevCluster(options, events)
     try:
         cluster.start()
-        safe, expected = programs.invocation(sys.argv[0]), discovery.dev_folder({}, os.getuid())
+        safe = programs.invocation(sys.argv[0])
+        expected = discovery.dev_folder({}, os.getuid())
         output.say(_demo.how_to(cluster, expected, sys.argv[0]) if demo else how_to(cluster, expected, safe))
         sys.stdout.flush()
         _show(cluster, events, safe)

@@ -107,7 +107,8 @@ class Pace:
     def is_due(self, activity: object, now: float) -> bool:
         """Return whether to ask now, given the current `activity` and the monotonic time."""
         if activity != self._activity:
-            self._activity, self._active_at = activity, now
+            self._activity = activity
+            self._active_at = now
         due = now - self._active_at < ACTIVE_SECONDS or now - self._asked_at >= IDLE_REFRESH_SECONDS
         if due:
             self._asked_at = now

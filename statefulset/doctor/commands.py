@@ -58,7 +58,8 @@ def reapply(facts: Facts, *, other_sidecar: bool = False) -> str:
     the command also sets the sidecar's image, for which it has the placeholder IMAGE.
     """
     documents = facts.installed.documents if isinstance(facts.installed, Installed) else {}
-    statefulset, control = documents.get(f"StatefulSet {STATEFULSET}"), documents.get(f"Deployment {CONTROL}")
+    statefulset = documents.get(f"StatefulSet {STATEFULSET}")
+    control = documents.get(f"Deployment {CONTROL}")
     annotations = ownership.annotations_of(statefulset or {})
     # Helm sets this annotation on the objects of a release.
     if release := annotations.get(ownership.RELEASE):
@@ -87,7 +88,8 @@ def _install_options(statefulset: Any, control: Any) -> Iterator[str]:
     """Yield the `safe install` options that reproduce the live StatefulSet and Deployment. Either may be None."""
     defaults = {document["kind"]: document for document in default_manifests()}
     if statefulset is not None and "template" in statefulset["spec"]:
-        default, spec = defaults["StatefulSet"]["spec"], statefulset["spec"]
+        default = defaults["StatefulSet"]["spec"]
+        spec = statefulset["spec"]
         if len(peers := _peers(spec)) != len(_peers(default)) and len(peers) in manifests.REPLICAS:
             yield f"--replicas {len(peers)}"
         if (image := main_container(spec).get("image")) != main_container(default)["image"]:
@@ -103,7 +105,8 @@ def _install_options(statefulset: Any, control: Any) -> Iterator[str]:
         if has_kms(statefulset):
             yield "--kms FILE"
     if control is not None and "template" in control["spec"]:
-        default, spec = defaults["Deployment"]["spec"], control["spec"]
+        default = defaults["Deployment"]["spec"]
+        spec = control["spec"]
         if (image := main_container(spec).get("image")) != main_container(default)["image"]:
             yield f"--control-image {shell.names(str(image))}"
         yield from _env_options(spec, default)

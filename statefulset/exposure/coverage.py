@@ -74,7 +74,8 @@ class Coverage:
     """Tracks which lines the logs contain. Call `add` for every line, then `close`, and then the queries."""
 
     def __init__(self, question: Question, scratch: ScratchDatabase) -> None:
-        self._question, self._db = question, scratch
+        self._question = question
+        self._db = scratch
         self._chains: dict[str, _Chain] = {}
         """Every chain by its name, which is the name of its node, a dot and a suffix."""
         self._by_node: dict[str, list[_Chain]] = {}
@@ -90,17 +91,23 @@ class Coverage:
     def add(self, line: Line) -> None:
         """Add a line to its chain's current run, or start a new run. Raises TooManyChainsError."""
         # Lines of release 0.1.0 have no chain, so the node's name stands for it.
-        name, seq = line.chain or line.node, line.seq
+        name = line.chain or line.node
+        seq = line.seq
         chain = self._chains.get(name) or self._start_chain(name, line)
         # `low` and `high` are the first and last numbers of the current run, and `low_at` and `high_at` their times.
         at = line.at_ms or chain.high_at
         if seq == chain.high + 1:
-            chain.high, chain.high_at = seq, at
+            chain.high = seq
+            chain.high_at = at
         elif seq == chain.low - 1:  # Loki gives the newest first
-            chain.low, chain.low_at = seq, at
+            chain.low = seq
+            chain.low_at = at
         elif not chain.low <= seq <= chain.high:
             self._store_run(chain)
-            chain.low, chain.high, chain.low_at, chain.high_at = seq, seq, at, at
+            chain.low = seq
+            chain.high = seq
+            chain.low_at = at
+            chain.high_at = at
         chain.last_at = max(chain.last_at, at)
         if 0 < at < chain.first_at:
             chain.first_at = at
@@ -114,7 +121,8 @@ class Coverage:
         """Add a chain whose only run is this line. Raises TooManyChainsError."""
         if len(self._chains) >= MAX_CHAINS:
             raise TooManyChainsError
-        at, node = line.at_ms or 0, line.chain.rpartition(".")[0] or line.node
+        at = line.at_ms or 0
+        node = line.chain.rpartition(".")[0] or line.node
         # The name comes from a log, so limit it to the length of a Kubernetes name.
         chain = self._chains[name] = _Chain(name, node[:253], line.seq, line.seq, at, at)
         return chain
@@ -122,7 +130,8 @@ class Coverage:
     def _record_event(self, chain: _Chain, line: Line, at: int) -> None:
         """Record what a line says about its chain, dropped lines, the store's creation or the membership."""
         if line.event == audit.BEGIN:
-            chain.begun, chain.logs_deliveries = True, chain.logs_deliveries or line.deliveries
+            chain.begun = True
+            chain.logs_deliveries = chain.logs_deliveries or line.deliveries
             chain.after = (line.after.get("chain"), line.after.get("seq")) if line.after else None
         elif line.event == audit.END:
             chain.ended = True
@@ -202,7 +211,8 @@ class Coverage:
 
         `chains` are in the order of their start. `needed_ms` is the time up to which the node's log must reach.
         """
-        first, node = chains[0], chains[0].node
+        first = chains[0]
+        node = chains[0].node
         # The logs must show the store's creation, and this node must have been logging before any secret was used.
         from_creation = self._created_ms < MAX_INT and max(self._created_ms, first.first_at) <= self._first_write_ms
         if not (first.begun and from_creation):
@@ -239,7 +249,9 @@ class Coverage:
         The start of a node's first chain is left out, because the "before" gap covers it.
         """
         for name, runs in itertools.groupby(self._db.run("SELECT * FROM runs ORDER BY chain, low"), lambda run: run[0]):
-            chain, expected_seq, previous_at = self._chains[name], 0, None
+            chain = self._chains[name]
+            expected_seq = 0
+            previous_at = None
             for _, low, high, low_at, high_at in runs:
                 # Lines are missing before this run. While `expected_seq` is 0, they are the start of the chain.
                 is_first_chain = self._by_node.get(chain.node, [None])[0] is chain
@@ -251,7 +263,8 @@ class Coverage:
                     )
                     yield Gap("missing", chain.node, previous_at, low_at or None, f"{lines} chain {name} not found")
                 if high >= expected_seq:
-                    expected_seq, previous_at = high + 1, high_at or None
+                    expected_seq = high + 1
+                    previous_at = high_at or None
 
 
 def _describe_restart_gap(before: _Chain, following: _Chain) -> str | None:

@@ -118,7 +118,8 @@ class Extractor:
             # A node writes audit lines only to standard output.
             if cri[1] == "stderr":
                 return []
-            text, may_be_piece = text[cri.end() :], True
+            text = text[cri.end() :]
+            may_be_piece = True
         extracted = []
         for joined in self._pieces.add(f"{depth} {stream}", text) if may_be_piece else (text,):
             if entry := _plain_entry(joined, depth):

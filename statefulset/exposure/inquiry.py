@@ -26,9 +26,12 @@ class Inquiry:
     """One query. Call `read`, then `answer`, then `close`. The first two can raise ScratchError."""
 
     def __init__(self, question: Question) -> None:
-        self._question, self._scratch, self._reader = question, ScratchDatabase(), logs.LogReader()
+        self._question = question
+        self._scratch = ScratchDatabase()
+        self._reader = logs.LogReader()
         self._audit_lines = self._unreadable_lines = 0
-        self._ledger, self._coverage = Ledger(question, self._scratch), Coverage(question, self._scratch)
+        self._ledger = Ledger(question, self._scratch)
+        self._coverage = Coverage(question, self._scratch)
         self._file_gaps: list[Gap] = []
         """A gap for each file that has unreadable lines, or no audit line."""
         self._now_ms = round(time.time() * 1000)
@@ -87,8 +90,12 @@ class Inquiry:
 
         `ignored` names the fields that are not secret.
         """
-        question, ledger, coverage = self._question, self._ledger, self._coverage
-        audit_lines, unreadable_lines, other_lines = self._audit_lines, self._unreadable_lines, self._reader.other
+        question = self._question
+        ledger = self._ledger
+        coverage = self._coverage
+        audit_lines = self._audit_lines
+        unreadable_lines = self._unreadable_lines
+        other_lines = self._reader.other
         members = store.members()
         coverage.close()
         # A store node that ran on the queried Kubernetes node had a replica there. That matters only if the question
@@ -100,7 +107,8 @@ class Inquiry:
         for secret in store.secrets() if ledger.copies else ():
             ledger.add_to_copies(secret.name, secret.created_ms)
         ledger.close()
-        report, gaps = ExposureReport(question, ledger, store, ignored), self._gaps(store, members)
+        report = ExposureReport(question, ledger, store, ignored)
+        gaps = self._gaps(store, members)
         if as_json:
             spans = {node: {"from_ms": first, "to_ms": last} for node, (first, last) in coverage.spans().items()}
             lines = {"audit": audit_lines, "unreadable": unreadable_lines, "other": other_lines}

@@ -152,7 +152,8 @@ class Ledger:
     """Collects the exposures that match a question. Call `add` for every line, then `close`, and then the queries."""
 
     def __init__(self, question: Question, scratch: ScratchDatabase) -> None:
-        self._question, self._db = question, scratch
+        self._question = question
+        self._db = scratch
         self.seen = False
         """Whether any line names the holder that the question is about."""
         self.unplaced: dict[str, tuple[int, int]] = {}
@@ -190,7 +191,8 @@ class Ledger:
         """
         namespace, account = _account_of(line.subject) if line.subject else (line.namespace, line.serviceaccount)
         if (line.subject or namespace) and self._matches_holder(line, namespace, account):
-            holder, how = _encode_holder(line, namespace, account), "read" if line.subject else "sent"
+            holder = _encode_holder(line, namespace, account)
+            how = "read" if line.subject else "sent"
             for secret in (line.secret, *(line.claimed_versions or ())):
                 self._record_exposure(secret, None, None, holder, how, line.at_ms or 0, True)
 
@@ -278,11 +280,9 @@ class Ledger:
         namespace, account = _account_of(subject)
         if not self._matches_holder(line, namespace, account):
             return
-        holder, kind, succeeded = (
-            _encode_holder(line, namespace, account),
-            _WRITE_KINDS.get(line.event),
-            line.result == "ok",
-        )
+        holder = _encode_holder(line, namespace, account)
+        kind = _WRITE_KINDS.get(line.event)
+        succeeded = line.result == "ok"
         if line.event == "admin.backup.save":
             has_sent_data = succeeded or line.index is not None  # an interrupted backup has sent some data too
             if has_sent_data and at <= self._question.until:
@@ -400,7 +400,8 @@ class Ledger:
             sql.SELECT_EXPOSURES, only=self._question.version
         ):
             names = frozenset(fields.split(","))
-            decoded_holder, ways = msgspec.json.decode(holder, type=Holder), tuple(sorted(how.split(",")))
+            decoded_holder = msgspec.json.decode(holder, type=Holder)
+            ways = tuple(sorted(how.split(",")))
             yield Exposure(secret, version, written, decoded_holder, ways, first, last, None if "*" in names else names)
 
     def write_of(self, secret: str, version: int, written_ms: int | None, before_ms: int) -> Write | None:

@@ -77,7 +77,8 @@ class LogReader:
 
     def note_progress(self) -> None:
         """Reset the limits on how much of a pipe is read without a useful line."""
-        self._progress_line, self._idle_chars = self._scanner.line_number, 0
+        self._progress_line = self._scanner.line_number
+        self._idle_chars = 0
 
     def _limit_idle_text(self, text: LogText) -> Iterator[str]:
         """Pass the text through, and raise ClientError after too many characters without progress."""

@@ -44,7 +44,10 @@ class ExposureReport:
     """Formats the answer to one question. Print the rows first, because the advice depends on them."""
 
     def __init__(self, question: Question, ledger: Ledger, store: StoreLookup, ignored: frozenset[str]) -> None:
-        self._question, self._ledger, self._store, self._ignored = question, ledger, store, ignored
+        self._question = question
+        self._ledger = ledger
+        self._store = store
+        self._ignored = ignored
         self.worst: dict[str, State] = {}
         """The most urgent state of each secret, among the rows produced so far."""
         self._named_fields = False
@@ -132,13 +135,14 @@ class ExposureReport:
 
         def merged() -> Iterator[Sequence[str]]:
             for (secret, version, verdict), rows in itertools.groupby(self.rows(), _version_key):
-                who, count, how, earliest = "", 0, set[str](), MAX_INT
+                who = ""
+                count = 0
+                how = set[str]()
+                earliest = MAX_INT
                 for exposure, _ in rows:
-                    who, count, earliest = (
-                        who or _describe_holder(exposure.holder),
-                        count + 1,
-                        min(earliest, exposure.first_ms),
-                    )
+                    who = who or _describe_holder(exposure.holder)
+                    count += 1
+                    earliest = min(earliest, exposure.first_ms)
                     how.update(exposure.how)
                 who += f" and {count - 1} more" if count > 1 else ""
                 yield (
@@ -237,10 +241,12 @@ def _print_table(head: Sequence[str], rows: Iterator[Sequence[str]]) -> None:
 
 def _print_json_array(name: str, items: Iterator[dict[str, Any]]) -> bool:
     """Print one array member of the JSON answer, page by page. Return whether it has any items."""
-    text, has_items = f'  "{name}": [', False
+    text = f'  "{name}": ['
+    has_items = False
     while page := list(itertools.islice(items, PAGE_ROWS)):
         text += ("," if has_items else "") + ",".join(f"\n    {json.dumps(item)}" for item in page)
         output.say_bytes(text.encode())
-        text, has_items = "", True
+        text = ""
+        has_items = True
     output.say(text + ("\n  ]," if has_items else "],"))
     return has_items

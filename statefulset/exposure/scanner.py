@@ -207,4 +207,6 @@ class Scanner:
             self._exhausted = piece is None
             parts.append(piece or "")
             buffered += len(parts[-1])
-        self._text, self._position, self._line_end = "".join(parts), kept, -1
+        self._text = "".join(parts)
+        self._position = kept
+        self._line_end = -1

@@ -29,7 +29,8 @@ class StoreLookup:
     """
 
     def __init__(self, client: Client | None, trouble: str = "") -> None:
-        self._client, self.trouble = client, trouble
+        self._client = client
+        self.trouble = trouble
         self.not_compared = ""
         """Why the store did not compare the values of versions, or ""."""
         self.listed = False

@@ -68,7 +68,9 @@ class ExposureClassifier:
     """Classifies the exposures of one secret. `ignored` names the fields that are not secret."""
 
     def __init__(self, history: History, write_of: WriteOf, ignored: frozenset[str]) -> None:
-        self._history, self._write_of, self._ignored = history, write_of, ignored
+        self._history = history
+        self._write_of = write_of
+        self._ignored = ignored
         self._kept = {version.version: version for version in history.versions}
         """The kept versions by number."""
         self._live = [history.versions[0]]
@@ -135,7 +137,9 @@ class ExposureClassifier:
 
         If the trail breaks off or is uncertain, `_fully_traced` is cleared.
         """
-        version, before_ms, may_be_renamed = live.version, MAX_INT, False
+        version = live.version
+        before_ms = MAX_INT
+        may_be_renamed = False
         fields = frozenset(field.name for field in live.fields) - self._ignored
         for _ in range(MAX_TRACE_STEPS):
             written_ms = kept.created_ms if (kept := self._kept.get(version)) is not None else None
@@ -146,7 +150,8 @@ class ExposureClassifier:
                 break
             version, fields = base
             if write is not None:
-                before_ms, may_be_renamed = write.at_ms, may_be_renamed or write.kind == "rollback"
+                before_ms = write.at_ms
+                may_be_renamed = may_be_renamed or write.kind == "rollback"
                 if write.kind == "patch" and not fields:  # it set every field, so its base does not matter
                     # A later rollback may still have moved an older value into these fields.
                     self._fully_traced &= not may_be_renamed

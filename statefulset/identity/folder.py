@@ -39,7 +39,8 @@ def require_memory(folder: Path) -> None:
     The innermost mount that contains it decides, and the last one if several share a mount point. See mountinfo in
     proc(5).
     """
-    innermost, file_system = "", "nothing"
+    innermost = ""
+    file_system = "nothing"
     real_path = os.path.realpath(folder)
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         # The mount point is the fifth field before the separator, and the file system's type is the first after it.
@@ -48,7 +49,8 @@ def require_memory(folder: Path) -> None:
         if (real_path == mount_point or real_path.startswith(mount_point.rstrip("/") + "/")) and len(
             mount_point
         ) >= len(innermost):
-            innermost, file_system = mount_point, after.split()[0]
+            innermost = mount_point
+            file_system = after.split()[0]
     if file_system not in MEMORY_FILE_SYSTEMS:
         raise FolderError(
             f"{folder} would be stored on {file_system}, not in memory: mount an emptyDir with medium Memory there"

@@ -123,8 +123,10 @@ def run(environ: Mapping[str, str], pause: Callable[[float], None] = time.sleep)
     if missing:
         log.error("%s is not set; see %s/reference/settings.md", ", ".join(missing), DOCS)
         return REFUSED
-    namespace, identity = environ["SAFE_NAMESPACE"], Path(environ["SAFE_IDENTITY_DIR"])
-    data, socket = Path(environ["SAFE_DATA_DIR"]), environ.get("SAFE_KMS_SOCKET", "")
+    namespace = environ["SAFE_NAMESPACE"]
+    identity = Path(environ["SAFE_IDENTITY_DIR"])
+    data = Path(environ["SAFE_DATA_DIR"])
+    socket = environ.get("SAFE_KMS_SOCKET", "")
     seconds_left = MAX_WAIT_SECONDS
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # the root key passes through this process
     while True:

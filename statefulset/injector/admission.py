@@ -114,7 +114,8 @@ def review_workload(
     response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     namespace = request.get("namespace") or "default"
     if namespace not in SYSTEM_NAMESPACES | {own_namespace}:
-        kind, workload = request["kind"]["kind"], request["object"]
+        kind = request["kind"]["kind"]
+        workload = request["object"]
         try:
             pod = workloads.predict_pod(kind, workload, policies or ())
             messages = _fit_warnings(list(workloads.warnings(kind, workload, pod)))

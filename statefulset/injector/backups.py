@@ -21,7 +21,8 @@ _INCLUDED: Final = "backup.velero.io/backup-volumes"
 
 def operations(pod: Pod) -> list[Operation]:
     """Return the operations that opt the memory volumes out. They follow injection, which creates `annotations`."""
-    volumes, excluded = _memory_volumes(pod), _listed(pod, _EXCLUDED)
+    volumes = _memory_volumes(pod)
+    excluded = _listed(pod, _EXCLUDED)
     wanted = {
         _EXCLUDED: excluded + [name for name in volumes if name not in excluded],
         _INCLUDED: [name for name in _listed(pod, _INCLUDED) if name not in volumes],

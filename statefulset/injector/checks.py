@@ -135,7 +135,8 @@ def _check_group(pod: Pod, options: Options) -> None:
     """
     if not (text := options.environment.get("SAFE_FILE_GROUP")):
         return
-    context, user = pods.security_context(pod), pods.sidecar_user(pod, options)
+    context = pods.security_context(pod)
+    user = pods.sidecar_user(pod, options)
     # Without runAsGroup, the container runtime takes the primary group from the image.
     primary_groups = [context["runAsGroup"]] if "runAsGroup" in context else [0, user, pods.DEFAULT_USER]
     if int(text) not in (*primary_groups, context.get("fsGroup"), *(context.get("supplementalGroups") or ())):
@@ -224,7 +225,8 @@ def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
     for rule in options.rules:
         if rule.mode not in (None, options.file_mode):
             modes[f"{PREFIX}render: {rule.path}"] = rule.mode
-    receivers, owner = pods.targets(pod, options.receivers), pods.sidecar_user(pod, options)
+    receivers = pods.targets(pod, options.receivers)
+    owner = pods.sidecar_user(pod, options)
     for annotation, mode in modes.items():
         for container in receivers:
             if pods.may_not_read(pod, options, container, mode, owner):

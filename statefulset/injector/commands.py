@@ -35,7 +35,8 @@ def has_command(container: Container, options: Options) -> bool:
 
 def missing_command(container: Container, annotation: str) -> str:
     """Return the message for a container that needs the launcher because of `annotation`, and has no command."""
-    name, image = container["name"], container.get("image") or "IMAGE"
+    name = container["name"]
+    image = container.get("image") or "IMAGE"
     return (
         f"annotation {PREFIX}{annotation}: container {name} has no `command` in the pod's spec. Add the annotation "
         f"`{PREFIX}entrypoint: {name}=OUTPUT`, with the output of `docker inspect {shell.names(image)} -f "

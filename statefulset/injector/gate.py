@@ -89,7 +89,8 @@ def directly_after_sidecar(pod: Pod) -> Pod:
         return pod
     if names.index(name) == names.index(SIDECAR) + 1:
         return pod
-    sidecar, gate = inits[names.index(SIDECAR)], inits[names.index(name)]
+    sidecar = inits[names.index(SIDECAR)]
+    gate = inits[names.index(name)]
     inits.remove(gate)
     inits.insert(inits.index(sidecar) + 1, gate)
     return {**pod, "spec": {**pod["spec"], "initContainers": inits}}

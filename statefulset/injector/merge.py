@@ -173,10 +173,12 @@ def _compatible_files(
     """
     accepted: list[RenderRule] = []
     own_rules = (*options.rules, *render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values())
-    requested, kept = set(options.secrets), set(protected or ())
+    requested = set(options.secrets)
+    kept = set(protected or ())
     for rule in files:
         # `owner` is the secret whose own files would be at this path.
-        (secret,), owner = rule.secrets, f"{namespace}/{rule.path.partition('/')[0]}"
+        (secret,) = rule.secrets
+        owner = f"{namespace}/{rule.path.partition('/')[0]}"
         conflict = next(
             (existing for existing in (*own_rules, *accepted) if pods.overlap(existing.path, rule.path)), None
         )
@@ -203,7 +205,8 @@ def _compatible_files(
 
 def _drop_unreadable_mode(pod: Pod, options: Options, rule: RenderRule, warnings: list[str]) -> RenderRule:
     """Return the rule without its `agent-inject-perms` mode if the spec shows that no container could read the file."""
-    mode, targets = rule.mode, pods.targets(pod, options.containers)
+    mode = rule.mode
+    targets = pods.targets(pod, options.containers)
     if mode is None or any(pods.user(pod, container) is None for container in targets):
         return rule
     owner = pods.sidecar_user(pod, options)

@@ -82,10 +82,8 @@ def dns_user(containers: Sequence[Mapping[str, Any]], sidecar_names: Collection[
     if ISTIO.validator not in names or ISTIO.proxy not in names:
         return None
     proxy_position = names.index(ISTIO.proxy)
-    proxy, sidecar_positions = (
-        containers[proxy_position],
-        [index for index, name in enumerate(names) if name in sidecar_names],
-    )
+    proxy = containers[proxy_position]
+    sidecar_positions = [index for index, name in enumerate(names) if name in sidecar_names]
     captures_dns = {"name": "ISTIO_META_DNS_CAPTURE", "value": "true"} in (proxy.get("env") or ())
     # Any user will do if DNS is not redirected, or if the proxy starts before the sidecar.
     if not captures_dns or proxy_position < min(sidecar_positions, default=0):

@@ -23,7 +23,9 @@ def add_rendered_secrets(options: Options, namespace: str) -> tuple[Options, lis
     can never be rendered.
     """
     # `chars_left` limits how much template text is parsed for one pod.
-    wanted, warnings, chars_left = list(options.secrets), [], MAX_PARSED_CHARS
+    wanted = list(options.secrets)
+    warnings = []
+    chars_left = MAX_PARSED_CHARS
     references: list[tuple[RenderRule, str]] = []
     for rule in options.rules:
         # The pod must not wait for the secrets of an optional file.
@@ -41,7 +43,8 @@ def add_rendered_secrets(options: Options, namespace: str) -> tuple[Options, lis
             if not rule.secrets:  # such a template cannot read a private secret
                 options = replace(options, shared_secrets=(*options.shared_secrets, *required))
             references += ((rule, name) for name in referenced)
-    requested, readable = set(wanted), {rule.path: _own_secrets(rule, namespace) for rule in options.rules}
+    requested = set(wanted)
+    readable = {rule.path: _own_secrets(rule, namespace) for rule in options.rules}
     for rule, name in references:
         if rule.secrets and name not in readable[rule.path]:
             warnings.append(

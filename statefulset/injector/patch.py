@@ -255,7 +255,8 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     """
     operations: list[Operation] = []
     receivers = set(map(id, pods.targets(pod, options.receivers)))
-    volumes, rules = pods.volumes_by_name(pod), variables.ContainerRules(pod, options)
+    volumes = pods.volumes_by_name(pod)
+    rules = variables.ContainerRules(pod, options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
             if id(container) not in receivers:

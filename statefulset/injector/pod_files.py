@@ -94,7 +94,8 @@ class _Volumes:
     """A pod's volumes as the sidecar would see them. Each is read once, however many containers mount it."""
 
     def __init__(self, pod: Pod, options: Options) -> None:
-        self._pod, self._options = pod, options
+        self._pod = pod
+        self._options = options
         self._by_name = pods.volumes_by_name(pod)
         self._files: dict[str, _Files] = {}
 
@@ -116,7 +117,8 @@ class _Volumes:
         if (name := source.mount["name"]) not in self._files:
             self._files[name] = _list_files(self.of(source))
         # The kubelet keeps the files of such a volume in `..data`, and links to them from its root.
-        files, path = self._files[name], source.path_in_volume.removeprefix("/").removeprefix("..data/")
+        files = self._files[name]
+        path = source.path_in_volume.removeprefix("/").removeprefix("..data/")
         may_be_key = files.has_all_keys and path and "/" not in path
         return files.items.get(f"/volume/{path}", {} if may_be_key or path in files.others else None)
 
@@ -130,7 +132,8 @@ class _Volumes:
 
 def plan_access(pod: Pod, options: Options) -> FileAccess:
     """Return the mounts and settings that the sidecar needs for the pod's files. Validate its settings first."""
-    access, pod_volumes = FileAccess(), _Volumes(pod, options)
+    access = FileAccess()
+    pod_volumes = _Volumes(pod, options)
     rules = tuple(
         rule._replace(template_file=_mount_template(pod, options, rule, access, pod_volumes)) for rule in options.rules
     )
@@ -166,7 +169,8 @@ def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAc
     """Add the mount for a rule's template file, or a warning or denial, to `access`. Return the sidecar's path for
     it.
     """
-    path, subject = rule.template_file, f"{PREFIX}render: {rule.path}: the template {rule.template_file[:100]}"
+    path = rule.template_file
+    subject = f"{PREFIX}render: {rule.path}: the template {rule.template_file[:100]}"
     # An inline template needs no mount, and one from a ConfigMap gets its own volume.
     if not path or render_rules.config_map(path):
         return path
@@ -311,7 +315,8 @@ def _add_mount(source: _Source, access: FileAccess) -> str:
     """Add a copy of the source's mount to `access` unless it has one, and return the file's path in the sidecar."""
     key = source.container["name"], source.mount["mountPath"]
     if key not in access.mount_paths:
-        mount_path, number = pods.resolve_path(source.mount["mountPath"]), len(access.mounts)
+        mount_path = pods.resolve_path(source.mount["mountPath"])
+        number = len(access.mounts)
         if any(pods.overlap(mount_path, taken) for taken in (*_RESERVED_PATHS, *access.mount_paths.values())):
             mount_path = f"{RELOCATED_MOUNTS}/{number}{mount_path.removeprefix(RELOCATED_MOUNTS).rstrip('/')}"
         mount = {"name": source.mount["name"], "mountPath": mount_path, "readOnly": True}
@@ -328,7 +333,8 @@ def _copy_expression(source: _Source, prefix: str, access: FileAccess) -> str:
     """Copy the variables that the source's subPathExpr needs to `access`, and return the rewritten expression. They get
     `prefix`, so that none can override a setting of the sidecar.
     """
-    needed, copied = set(pods.references(source.sub_path)), []
+    needed = set(pods.references(source.sub_path))
+    copied = []
     for variable in reversed(source.container.get("env") or ()):  # a value refers to the variables before it
         if variable["name"] in needed:
             needed.update(pods.references(variable.get("value") or ""))

@@ -192,7 +192,8 @@ def may_not_read(pod: Pod, options: Options, container: Container, mode: int, ow
     """Return whether nothing in the pod's spec lets the container read a sidecar's file with this mode. A caller that
     asks about many containers passes sidecar_user() as `owner`.
     """
-    container_user, owner = user(pod, container), sidecar_user(pod, options) if owner is None else owner
+    container_user = user(pod, container)
+    owner = sidecar_user(pod, options) if owner is None else owner
     # Root can read any file. If only the sidecar's user is set, assume that it matches the container's image.
     if container_user in (owner, 0) or (container_user is None and options.user is not None):
         return False

@@ -41,7 +41,8 @@ def without_restored_files(pod: Pod) -> Pod:
     The sidecar would take them for its own: the application would start with old or revoked values, and the pod would
     report the versions that the original started with.
     """
-    inits, sidecar = list(pod["spec"].get("initContainers") or ()), pods.sidecar(pod)
+    inits = list(pod["spec"].get("initContainers") or ())
+    sidecar = pods.sidecar(pod)
     if sidecar is None or sidecar not in inits or not _is_from_webhook(sidecar):
         return pod
     is_filled = any(container["name"] in _RESTORE_HELPERS and pods.memory_mounts(container) for container in inits)

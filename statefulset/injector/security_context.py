@@ -16,7 +16,8 @@ from statefulset.injector.annotations import Options
 from statefulset.injector.pods import Pod
 
 _HARMLESS: Final = {"appArmorProfile": {"type": "RuntimeDefault"}, "privileged": False, "procMount": "Default"}
-_GROUP_READS, _ALL_READ = 0o040, 0o004
+_GROUP_READS = 0o040
+_ALL_READ = 0o004
 
 
 def shared_settings(pod: Pod, options: Options, access: pod_files.FileAccess) -> dict[str, Any]:

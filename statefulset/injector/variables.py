@@ -61,14 +61,16 @@ class ContainerRules:
 
 def check(pod: Pod, options: Options) -> None:
     """Raise PodDenied if `env` names an unknown container, or one that has no command or cannot read the files."""
-    rules, targets = ContainerRules(pod, options), pods.targets(pod, options.containers)
+    rules = ContainerRules(pod, options)
+    targets = pods.targets(pod, options.containers)
     missing = sorted(rules.by_container.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets})
     if missing and not options.is_for_chart:
         raise PodDenied(
             f"annotation {PREFIX}env: this pod has no container {', '.join(missing)} that receives the files; "
             f"{render_rules.NAMING_HINT}"
         )
-    launched, sidecar_user = list(filter(rules.wraps, targets)), pods.sidecar_user(pod, options)
+    launched = list(filter(rules.wraps, targets))
+    sidecar_user = pods.sidecar_user(pod, options)
     commands.check_unnamed_entrypoint(launched, options)
     for container in launched:
         if not rules.is_injected:

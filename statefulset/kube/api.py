@@ -160,7 +160,8 @@ class Api:
         headers = {"Accept": accept} | ({} if body is None else {"Content-Type": content})
         response = self._send(method, path, query or {}, body, headers, TIMEOUTS_SECONDS[1])
         with translated():
-            status, data = response.status, response.read()
+            status = response.status
+            data = response.read()
         if method != "GET" and status >= 400 and _status.is_denial(data):
             raise error_for_status(status, reason=_status.reason(path, data))
         return status, data

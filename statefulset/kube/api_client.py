@@ -78,7 +78,8 @@ class Client(ApiClient):
         _request_timeout: tuple[float, float] | None = None,
     ) -> Any:
         """Send a request with our credentials, retries and errors. The package makes all its requests through this."""
-        origin, timeout = self._endpoint.origin, _request_timeout or TIMEOUTS_SECONDS
+        origin = self._endpoint.origin
+        timeout = _request_timeout or TIMEOUTS_SECONDS
 
         def send(method: str, target: str, identity: Sequence[tuple[str, str]], _: bytes | None) -> Any:
             """Make one attempt at the request. `identity` has the endpoint's headers, such as Authorization, which take

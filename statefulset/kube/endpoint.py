@@ -57,7 +57,8 @@ class Login:
 
     def __init__(self, header: str = "", certificate: bytes = b"", key: bytes = b"") -> None:
         self.header = header
-        self.certificate, self.key = certificate, key
+        self.certificate = certificate
+        self.key = key
         """The client certificate and its key, as PEM."""
 
 
@@ -116,10 +117,14 @@ class Endpoint:
         """The name that the server's certificate must have."""
         self.warn: Callable[[str], None] = warn
         """Prints a Warning header of the server."""
-        self._authority, self._verify, self._headers = authority, verify, headers
+        self._authority = authority
+        self._verify = verify
+        self._headers = headers
         self._authority_file = authority_file
         # `_userinfo` is the Authorization header for a user and password in the URL, or "".
-        self._login, self._refused, self._userinfo = login, refused, _userinfo(parts)
+        self._login = login
+        self._refused = refused
+        self._userinfo = _userinfo(parts)
         proxy_setting = "proxy-url" if proxy else f"{parts.scheme.upper()}_PROXY"
         proxy = proxy or _proxy_of(self.host, self.port, self.secure, os.environ)
         self.proxy = Proxy(proxy, proxy_setting, lambda: self._new_context(login(), system=True)) if proxy else None
@@ -149,7 +154,8 @@ class Endpoint:
         if self._authority_file is not None:
             with contextlib.suppress(ForbiddenError):
                 if (authority := _read(self._authority_file)) != self._authority:
-                    self._authority, self._context = authority, None
+                    self._authority = authority
+                    self._context = None
 
     def exchange(
         self,
@@ -165,7 +171,9 @@ class Endpoint:
         `send(method, target, headers, body)` makes one attempt, and raises ConnectionResetError if the server closes
         the connection without answering. `max_wait`: the most seconds to wait between attempts, in total.
         `on_warning` gets the server's warnings, which are otherwise printed."""
-        retries, redirects, current_target = 0, 0, target
+        retries = 0
+        redirects = 0
+        current_target = target
         while True:
             try:
                 response = send(method, current_target, self._request_headers(), body)
@@ -179,10 +187,8 @@ class Endpoint:
                 self._observe(response, on_warning or self.warn)
                 if response.status in (301, 302, 303, 307, 308) and (location := response.headers.get("location")):
                     response.close()
-                    current_target, redirects = (
-                        self._redirected(method, current_target, response.status, location),
-                        redirects + 1,
-                    )
+                    current_target = self._redirected(method, current_target, response.status, location)
+                    redirects += 1
                     if redirects > MAX_REDIRECTS:
                         raise ForbiddenError("the server redirects the request too many times")
                     continue
@@ -193,7 +199,10 @@ class Endpoint:
                 pause = retry_after
             time.sleep(pause)
             # A retry starts again from the original target.
-            retries, redirects, current_target, max_wait = retries + 1, 0, target, max_wait - pause
+            retries += 1
+            redirects = 0
+            current_target = target
+            max_wait -= pause
 
     def _request_headers(self) -> list[tuple[str, str]]:
         """Return the headers that every request has. A user and password in the URL take precedence over `login`."""

@@ -39,7 +39,8 @@ class ConfigMapping:
     """
 
     def __init__(self, values: Mapping[str, Any], source: str) -> None:
-        self.values, self.source = values, source
+        self.values = values
+        self.source = source
 
     def text(self, key: str) -> str:
         value = self.values.get(key)
@@ -147,7 +148,8 @@ class MergedConfig:
             raise unusable(f"it has no context {name}")
         entry = self.contexts[name]
         entry.warn_of_others(("cluster", "user", "namespace", "extensions"), f"context {name}")
-        cluster, user = entry.text("cluster"), entry.text("user")
+        cluster = entry.text("cluster")
+        user = entry.text("user")
         if cluster not in self.clusters:
             raise unusable(f"it has no cluster {cluster}, which {name} names")
         return name, user, self.clusters[cluster], self.users.get(user) or ConfigMapping({}, "")

@@ -22,7 +22,8 @@ from statefulset.transport.stream import CHUNK_BYTES, NoRouteError
 
 PROTOCOL = "v4.channel.k8s.io"
 # The two channels of a forwarded port: one for its bytes, and one for an error message from the kubelet.
-DATA, ERROR = 0, 1
+DATA = 0
+ERROR = 1
 MAX_MESSAGE_BYTES = 16 << 20
 """API servers and kubelets send 32 KiB at a time."""
 STATUS_MESSAGES = {
@@ -36,7 +37,8 @@ class PodPort:
     """A Stream to a pod's port. It raises NoRouteError when it is created, or at the first read if nothing listens."""
 
     def __init__(self, session: Session, namespace: str, pod: str, port: int, seconds: float) -> None:
-        self._session, self._seconds = session, seconds
+        self._session = session
+        self._seconds = seconds
         self._unread = b""
         """Data that was received but not read yet."""
         self._started_channels: set[int] = set()
@@ -72,7 +74,8 @@ class PodPort:
                 raise NoRouteError("the pod does not accept the connection")
             else:
                 self._unread = message[1:]
-        data, self._unread = self._unread[:size], self._unread[size:]
+        data = self._unread[:size]
+        self._unread = self._unread[size:]
         return data
 
     def sendall(self, data: bytes, /) -> None:
@@ -88,7 +91,8 @@ class PodPort:
     def _upgrade(self, _method: str, target: str, headers: Headers, _body: bytes | None) -> Response:
         """Make the WebSocket handshake, for Endpoint.exchange(). Status 101 means success."""
         link = self._session.take(self._session.endpoint.tls(), self._seconds)
-        self._stream, self._connected = link.stream, True
+        self._stream = link.stream
+        self._connected = True
         self._socket = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
         try:
             self._stream.settimeout(self._seconds)

@@ -93,7 +93,8 @@ class KubeconfigUser:
         """The small client, for the few requests that reach a store."""
         # For certified_token(): the token whose CertificateSigningRequest was created last, and the secret of a user
         # who has neither a key nor a unique token.
-        self._requested, self._random = "", os.urandom(32)
+        self._requested = ""
+        self._random = os.urandom(32)
 
     @functools.cached_property
     def api(self) -> Api:

@@ -35,5 +35,6 @@ def read(
             raise UnavailableError("the API server's response cannot be parsed") from None
         if not (token := page.metadata.get("continue")):
             return
-        query["continue"], limit = token, paging.after_success(limit, usual)
+        query["continue"] = token
+        limit = paging.after_success(limit, usual)
         del body, page  # or two pages would be held at once

@@ -45,7 +45,8 @@ class Plugin:
         `cluster` and `authority`, its CA certificates, are passed to a plugin that asks for them.
         """
         spec.warn_of_others(FIELDS, "exec")
-        self._spec, self._now = spec, now
+        self._spec = spec
+        self._now = now
         command, self._version, self._mode = map(spec.text, ("command", "apiVersion", "interactiveMode"))
         if not command or not self._version:
             raise unusable("exec needs command and apiVersion")

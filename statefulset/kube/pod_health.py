@@ -82,7 +82,8 @@ class PodHealth(NamedTuple):
 def observe(pod: Document, now_ms: int) -> PodHealth:
     """Summarize a Pod object. With too many variables to keep, it counts as reading every secret only at startup."""
     decoded = _pod.decode(pod)
-    metadata, workload = decoded.metadata, decoded.metadata.workload
+    metadata = decoded.metadata
+    workload = decoded.metadata.workload
     containers = [container for container in decoded.spec.all_containers if not container.is_ours]
     states = decoded.status.of(containers)
     starts = [each.started_ms for each in states if each.state.running]

@@ -66,7 +66,8 @@ def _states(container: Document) -> Iterator[tuple[str, Document]]:
     """Yield the kind ("waiting" or "terminated") and the details of a container's states. The details are empty if it
     is not in that state. Its previous state is included, unless the container has since completed successfully.
     """
-    current, previous = container.get("state") or {}, container.get("lastState") or {}
+    current = container.get("state") or {}
+    previous = container.get("lastState") or {}
     completed = (current.get("terminated") or {}).get("exitCode") == 0
     for state in (current,) if completed else (current, previous):
         for kind in ("waiting", "terminated"):

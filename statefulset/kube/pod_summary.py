@@ -54,7 +54,8 @@ def of_event(event: Mapping[str, Any]) -> Document:
 
 def for_status(pod: Mapping[str, Any]) -> Document:
     """Keep what says whether a pod runs and why not: its node, its init containers' images, and most of its status."""
-    spec, status = pod.get("spec") or {}, pod.get("status") or {}
+    spec = pod.get("spec") or {}
+    status = pod.get("status") or {}
     kept = {
         "metadata": pick(pod["metadata"], _METADATA),
         "spec": pick(spec, ("nodeName",)) | _pick_in_lists(spec, ("initContainers",), ("name", "image")),
@@ -66,7 +67,8 @@ def for_status(pod: Mapping[str, Any]) -> Document:
 
 def _least_for_status(pod: Document) -> Document:
     """Keep Kubernetes' own conditions, and the first containers, among which the webhook puts the sidecar."""
-    spec, status = pod["spec"], pod["status"]
+    spec = pod["spec"]
+    status = pod["status"]
     conditions = [each for each in status.get("conditions") or () if each["type"] in _CONDITIONS]
     light = {"spec": spec, "status": status | {"conditions": conditions}}
     return {"metadata": _with_few_labels(pod["metadata"]), **_first_of(light)}

@@ -54,7 +54,9 @@ def authorization(name: str, user: files.ConfigMapping) -> Callable[[], str]:
 class _Oidc:
     def __init__(self, name: str, config: files.ConfigMapping) -> None:
         # `_source` is the path of the kubeconfig file. It becomes "" if refreshed tokens cannot be saved there.
-        self._name, self._source, self._config = name, config.source, config
+        self._name = name
+        self._source = config.source
+        self._config = config
         self._lock = threading.Lock()
 
     def header(self) -> str:
@@ -96,7 +98,8 @@ class _Oidc:
         status, response = self._fetch(f"{config.text('idp-issuer-url').rstrip('/')}/.well-known/openid-configuration")
         if status != 200 or not isinstance(url := response.get("token_endpoint"), str):
             raise self._failure(f"the identity provider names no token_endpoint (status {status})")
-        client, secret = config.text("client-id"), config.text("client-secret")
+        client = config.text("client-id")
+        secret = config.text("client-secret")
         form = {"grant_type": "refresh_token", "refresh_token": config.text("refresh-token")}
         # Providers take the client's credentials in a header or in the form. client-go tries them in this order.
         status, response = self._fetch(url, form, basic(quote_plus(client), quote_plus(secret)))
@@ -128,7 +131,8 @@ class _Oidc:
         try:
             endpoint = Endpoint(url, lambda: Login(header), authority=authority)
             # `target` has the URL's whole path, so the endpoint must not add it again as a prefix.
-            parts, endpoint.prefix = urlsplit(url), ""
+            parts = urlsplit(url)
+            endpoint.prefix = ""
             target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
             body = urlencode(form).encode() if form else None
             status, response = Session(endpoint).fetch("POST" if form else "GET", target, body, FORM)
@@ -159,7 +163,8 @@ def _save(path: str, user: str, tokens: Mapping[str, str]) -> None:
     """Write new tokens into a user's entry in the kubeconfig. Meanwhile hold kubectl's lock, which is a file beside the
     kubeconfig. Raise OSError, ValueError or ForbiddenError.
     """
-    lock, deadline = f"{path}.lock", time.monotonic() + LOCK_SECONDS
+    lock = f"{path}.lock"
+    deadline = time.monotonic() + LOCK_SECONDS
     while os.path.exists(lock) and time.monotonic() < deadline:
         time.sleep(0.05)
     with signals.as_interrupt(), contextlib.ExitStack() as stack:
@@ -181,7 +186,8 @@ def _save(path: str, user: str, tokens: Mapping[str, str]) -> None:
 def _replace(path: str, data: bytes) -> None:
     """Replace a file atomically, and keep its mode and owner."""
     with tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as folder:
-        new, old = os.path.join(folder, "new"), os.stat(path)
+        new = os.path.join(folder, "new")
+        old = os.stat(path)
         with open(new, "wb") as file:
             file.write(data)
             file.flush()
@@ -213,7 +219,8 @@ def with_tokens(text: str, user: str, tokens: Mapping[str, str]) -> str:
             if any(key.value == name for key, _ in config.value):
                 # Replace the existing value. An empty one directly after the colon also needs a space.
                 old_value = child(config, name)
-                begin, replacement = old_value.start_mark.index, json.dumps(token)
+                begin = old_value.start_mark.index
+                replacement = json.dumps(token)
                 end = begin + len(text[begin : old_value.end_mark.index].rstrip())
                 replacement = f" {replacement}" if text[begin - 1] == ":" and begin == end else replacement
             else:

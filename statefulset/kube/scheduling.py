@@ -58,7 +58,8 @@ class Machine:
 
     @classmethod
     def of(cls, node: Document) -> Machine:
-        spec, status = node.get("spec") or {}, node.get("status") or {}
+        spec = node.get("spec") or {}
+        status = node.get("status") or {}
         ready = pod_status.condition(node, "Ready")
         taints = tuple(spec.get("taints") or ())
         cordoned_at = next((seconds(taint.get("timeAdded")) for taint in taints if taint["key"] == _CORDON), 0.0)

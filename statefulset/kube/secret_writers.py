@@ -84,7 +84,9 @@ def _owner(references: object) -> str:
     """Name the controller of a custom resource that owns the Secret. Built-in owners only get it deleted with them."""
     owners = [_mapping(each) for each in references] if isinstance(references, list) else []
     for owner in sorted(owners, key=lambda each: not each.get("controller")):
-        group, kind, name = str(owner.get("apiVersion")).rpartition("/")[0], owner.get("kind"), owner.get("name")
+        group = str(owner.get("apiVersion")).rpartition("/")[0]
+        kind = owner.get("kind")
+        name = owner.get("name")
         if "." in group and _name(kind) and _name(name):
             return f"the controller of {kind} {name}"
     return ""

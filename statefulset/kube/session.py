@@ -118,7 +118,8 @@ class Session:
             nonlocal tls_context
             if endpoint.proxy is not None and not endpoint.secure:  # the proxy forwards plain HTTP without a tunnel
                 link = Link(self._dial(CONNECT_TIMEOUT_SECONDS, tunnel=False))
-                target, headers = endpoint.origin + target, [*headers, *endpoint.proxy.headers.items()]
+                target = endpoint.origin + target
+                headers = [*headers, *endpoint.proxy.headers.items()]
             else:
                 tls_context = endpoint.tls()
                 link = self.take(tls_context, CONNECT_TIMEOUT_SECONDS)
@@ -161,7 +162,9 @@ class Session:
         """Open a connection to the API server, or to its proxy if there is one. With `tunnel`, ask the proxy to connect
         it through to the API server (HTTP CONNECT). TLS with the API server is left to the caller.
         """
-        host, port, proxy = self.endpoint.host, self.endpoint.port, self.endpoint.proxy
+        host = self.endpoint.host
+        port = self.endpoint.port
+        proxy = self.endpoint.proxy
         if proxy is None:
             return dial(host, port, seconds)
         context = proxy.tls()

@@ -39,9 +39,11 @@ class Topology:
         list_pods: PodLister,
         namespace_labels: Callable[[], Mapping[str, Mapping[str, str]]],
     ) -> None:
-        self._pod, self._machines = pod, machines
+        self._pod = pod
+        self._machines = machines
         # `namespace_labels` returns the labels of every namespace, by its name.
-        self._list_pods, self._namespace_labels = list_pods, namespace_labels
+        self._list_pods = list_pods
+        self._namespace_labels = namespace_labels
         constraints = pod["spec"].get("topologySpreadConstraints") or ()
         self._constraints = [
             constraint for constraint in constraints if constraint["whenUnsatisfiable"] == "DoNotSchedule"
@@ -141,7 +143,8 @@ class Topology:
 
     def _matches(self, rule: Document, owner: Document, pod: Document) -> bool:
         """Return whether a term or constraint in the spec of `owner` selects `pod`."""
-        owner_labels, labels = owner["metadata"].get("labels") or {}, pod["metadata"].get("labels") or {}
+        owner_labels = owner["metadata"].get("labels") or {}
+        labels = pod["metadata"].get("labels") or {}
         return (
             rule.get("labelSelector") is not None
             and scheduling.selects(rule["labelSelector"], labels)
@@ -160,7 +163,8 @@ class Topology:
         """Return whether a rule of a pod in `own_namespace` applies to the pods in `namespace`. By default, a rule
         applies only to its own namespace. An empty namespaceSelector matches all namespaces.
         """
-        named, selector = rule.get("namespaces") or (), rule.get("namespaceSelector")
+        named = rule.get("namespaces") or ()
+        selector = rule.get("namespaceSelector")
         if selector is None:
             return namespace in (named or [own_namespace])
         if namespace in named or not selector:

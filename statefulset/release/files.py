@@ -70,7 +70,8 @@ def archive(directory: Path, timestamp: int) -> bytes:
         for path in sorted(path for path in directory.rglob("*") if path.is_file()):
             contents = path.read_bytes()
             entry = tarfile.TarInfo(path.relative_to(directory.parent).as_posix())
-            entry.size, entry.mtime = len(contents), timestamp
+            entry.size = len(contents)
+            entry.mtime = timestamp
             tar.addfile(entry, io.BytesIO(contents))
     return gzip.compress(tar_bytes.getvalue(), mtime=timestamp)
 

@@ -236,7 +236,8 @@ def _running_init_pods(rollout: Rollout, consumers: Consumers) -> Iterator[Stand
     """
     running = {(pod.namespace, pod.serviceaccount) for pod in consumers.init_only}
     for receipt in rollout.init_pods:
-        namespace, account = receipt.namespace, receipt.serviceaccount
+        namespace = receipt.namespace
+        account = receipt.serviceaccount
         matching_grants = {f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"} & set(consumers.grants)
         # Only pods that match a grant were listed, so the list says nothing about an account without one.
         if not matching_grants or (namespace, account) in running:

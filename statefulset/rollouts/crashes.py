@@ -54,7 +54,8 @@ class Failure(NamedTuple):
 
     def describe(self) -> str:
         """Say what happened. `_RECORD` reads this back from an Event."""
-        pod, names = self.pods[0], output.few(sorted(pod.name for pod in self.pods), MAX_NAMED)
+        pod = self.pods[0]
+        names = output.few(sorted(each.name for each in self.pods), MAX_NAMED)
         before = f"version {self.working}" if self.working else "an older one"
         how = f"exited with code {self.crash.exit_code}" if self.crash.exit_code else "ended, or was stopped by a probe"
         versions = _sentences.CRASH.format(version=self.version, secret=self.secret, before=before)
@@ -104,7 +105,8 @@ def blame(
     `uses` is by pod name. `earlier` has observations of its pods from the end of their healthy periods, and `records`
     has the messages of their Events.
     """
-    newest, canary = history.versions[0], history.canary
+    newest = history.versions[0]
+    canary = history.canary
     if history.deleted or (canary is not None and canary.state == "running"):
         return None
     failing = [pod for pod in pods if _crashes_with(newest, pod, uses.get(pod.name))]

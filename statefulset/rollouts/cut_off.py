@@ -46,7 +46,8 @@ class RunningPod:
         pod = decode(pod)
         if not stays_connected(pod) or all(sidecar.mode != "run" for sidecar in specs.requests(pod, store)):
             return None
-        namespace, name = pod.metadata.namespace, pod.metadata.name
+        namespace = pod.metadata.namespace
+        name = pod.metadata.name
         return cls(namespace, name, pod.spec.account, pod.spec.node_name, pod.created_ms, pod.is_sidecar_down)
 
     @property
@@ -58,7 +59,8 @@ class Causes:
     """Finds out why pods are cut off, and reads each service account once."""
 
     def __init__(self, api: Api, now_ms: int) -> None:
-        self._api, self._now_ms = api, now_ms
+        self._api = api
+        self._now_ms = now_ms
         self._created_ms: dict[str, int | None] = {}
 
     def of(self, pod: RunningPod) -> str:

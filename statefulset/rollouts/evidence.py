@@ -148,7 +148,8 @@ def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
 
 
 def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
-    facts, has_old_node = facts_of(pod, consumer), pod.pinned and pod.tries_at_startup is None
+    facts = facts_of(pod, consumer)
+    has_old_node = pod.pinned and pod.tries_at_startup is None
     is_unhealthy = pod.well is False and not (pod.in_canary or pod.started_on_trial)
     if consumer is None:
         name = f"Pod {full_name(pod)}"
@@ -201,7 +202,8 @@ def describe_unproved(rollout: Rollout, consumers: Consumers) -> list[str]:
         (name, "it has no running pod") for name, _ in _idle_gaps(rollout, consumers, "", with_accounts=bool(found))
     ]
     for witness in found:
-        gap, subject = witness.proof.gap, _FOREIGN if _is_foreign(witness, "") else witness.workload
+        gap = witness.proof.gap
+        subject = _FOREIGN if _is_foreign(witness, "") else witness.workload
         if gap is Gap.NOT_REPLACED and witness.workload not in trying:  # a partition keeps only some pods
             causes.append((subject, HIDDEN_NOT_REPLACED))
         elif gap in EXPLANATIONS:

@@ -37,7 +37,8 @@ class PodLookup:
     """
 
     def __init__(self, items: Callable[..., Iterator[dict[str, Any]]], store: str) -> None:
-        self._items, self._store = items, store
+        self._items = items
+        self._store = store
 
     @classmethod
     def for_connection(cls, connection: Connection) -> PodLookup | None:
@@ -54,7 +55,8 @@ class PodLookup:
         be read, the result says why.
         """
         receipts = [receipt for receipt in receipts if receipt.namespace != HIDDEN]
-        consumers, why = None, ""
+        consumers = None
+        why = ""
         if grants is not None:
             try:
                 consumers = self._list_consumers(secret, grants, changed_ms)

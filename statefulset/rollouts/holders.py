@@ -140,7 +140,8 @@ def _record_applications(
     unproven = []
     for pod in pods:
         name = full_name(pod)
-        consumer, receipt = consumers.get(name), (receipts or {}).get(name)
+        consumer = consumers.get(name)
+        receipt = (receipts or {}).get(name)
         if receipts is not None and not pod.pinned:
             _record_notification_state(result, name, receipt)
         if (consumer is not None and consumer.ready is False) or (pod.pinned and pod.well is False):

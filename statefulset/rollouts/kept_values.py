@@ -42,7 +42,8 @@ class KeptValues:
 
 def needs_comparison(history: History) -> bool:
     """Return whether the secret has had several fields, and one of them may have kept its value."""
-    newest, older = history.versions[0], _released_before(history)
+    newest = history.versions[0]
+    older = _released_before(history)
     fields = {field.name for version in (newest, *older) for field in version.fields}
     return len(fields) > 1 and bool(older) and not set(newest.fields).isdisjoint(older[0].fields)
 
@@ -53,7 +54,8 @@ def kept_values(history: History, readings: Collection[Reading]) -> KeptValues |
     before = next((old for old in _released_before(history) if not _is_same(old, newest)), None)
     if before is None or not needs_comparison(history):
         return None
-    old, new = sizes_of(before.fields), sizes_of(newest.fields)
+    old = sizes_of(before.fields)
+    new = sizes_of(newest.fields)
     # With overlap, the store itself ends the use of a value, and keeps it under another name until then.
     companions = {field + suffix for field in old | new for suffix in OVERLAP_SUFFIXES} & (old | new).keys()
     rotating = {field.rpartition(".")[0] for field in companions}

@@ -36,7 +36,8 @@ class PendingRestarts:
     def add_to(self, rollout: Rollout, consumers: Consumers) -> Rollout:
         """Return the rollout with the pods that it waits for, and with those that nothing will restart."""
         listed = evidence.by_pod(consumers)
-        restarting, not_restarted = set(), {}
+        restarting = set()
+        not_restarted = {}
         unlisted = "" if consumers.error else _UNLISTED  # an incomplete list does not show that a pod stays
         for pod in _asking(rollout):
             consumer = listed.get(name := full_name(pod))

@@ -40,16 +40,19 @@ class Response:
     """An HTTP response whose body has not been read yet."""
 
     def __init__(self, link: Link, status: int, headers: Iterable[tuple[bytes, bytes]]) -> None:
-        self.link, self.status = link, status
+        self.link = link
+        self.status = status
         self.headers: dict[str, str] = {}
         """Names are in lower case. The values of a repeated header are joined with commas."""
         for key, raw in headers:
-            name, value = key.decode(), raw.decode("latin-1")
+            name = key.decode()
+            value = raw.decode("latin-1")
             self.headers[name] = f"{self.headers[name]}, {value}" if name in self.headers else value
 
     def read(self) -> bytes:
         """Read the whole body. Raise OSError."""
-        pieces, size = [], 0
+        pieces = []
+        size = 0
         for piece in self.pieces():
             pieces.append(piece)
             size += len(piece)

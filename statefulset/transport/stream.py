@@ -53,7 +53,9 @@ class TunneledTls:
 
     def __init__(self, outer: Stream, context: ssl.SSLContext, name: str) -> None:
         # `_in` buffers the encrypted bytes that came from `outer`, and `_out` those that must still be sent to it.
-        self._outer, self._in, self._out = outer, ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._outer = outer
+        self._in = ssl.MemoryBIO()
+        self._out = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._in, self._out, server_hostname=name)
         self._complete(self._tls.do_handshake)
 

@@ -43,7 +43,8 @@ class Report:
     """The warnings of one command. With a `name`, the workloads that may miss its value are looked for at once."""
 
     def __init__(self, client: Client, name: str = "") -> None:
-        self._client, self._users = client, cluster_notes.SecretUsers(client, name)
+        self._client = client
+        self._users = cluster_notes.SecretUsers(client, name)
         self.listings: dict[str, write_warnings.Listing | None] = {}
         """The consumers of each secret whose fields have been checked, if they were listed."""
 
@@ -62,7 +63,8 @@ class Report:
 
     def after(self, results: Sequence[tuple[Write, Answer]]) -> None:
         """Print the notes about these accepted writes."""
-        now_ms, noted = round(time.time() * 1000), defaultdict[str, dict[str, None]](dict)
+        now_ms = round(time.time() * 1000)
+        noted = defaultdict[str, dict[str, None]](dict)
         for write, answer in results:
             for note in _write_notes.after(write, answer, now_ms):
                 if note.reason == _write_notes.LOGINS_AT_RISK and not write.is_dry_run:

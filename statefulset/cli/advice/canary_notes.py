@@ -68,7 +68,8 @@ def note_put(client: Client, name: str, *, with_plan: bool = True, consumers: Co
 
 def note_applied(client: Client, names: Sequence[str], consumers: Mapping[str, Consumers | None] | None = None) -> None:
     """Report how the canaries of these secrets will proceed. Secrets with the same plan share one line."""
-    deadline, known = time.monotonic() + APPLY_TIMEOUT_SECONDS, consumers or {}
+    deadline = time.monotonic() + APPLY_TIMEOUT_SECONDS
+    known = consumers or {}
     notes = {
         name: _fetch_notes(client, name, min(deadline, time.monotonic() + TIMEOUT_SECONDS), known.get(name))
         for name in names
@@ -104,7 +105,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
 
     `deadline` is in monotonic seconds. The API server is queried only if the store is reached through it (`tunnel`).
     """
-    rollout, why = None, "the store did not respond in time"
+    rollout = None
+    why = "the store did not respond in time"
     try:
         if time.monotonic() < deadline:
             request: BackgroundCall[Rollout | None] = BackgroundCall(functools.partial(rollouts.ask, client, name))
@@ -114,7 +116,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     if rollout is None:
         return _Notes("", [f"warning: no workload was checked, so a wrong value may pass: {why}"])
     consumers = BackgroundCall(lambda: known or evidence.ask_consumers(client, name))
-    cluster, tunnel = ClusterView(), client.connection.tunnel
+    cluster = ClusterView()
+    tunnel = client.connection.tunnel
     if tunnel is not None:
         cluster_request = BackgroundCall(
             functools.partial(view_cluster, tunnel.user.session, tunnel.namespace, rollout)

@@ -172,9 +172,11 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
 
         namespace, _, account = workload.partition("/")
         pods = _injected_pods(tunnel, namespace, fieldSelector=kube_paths.by_account(account))
-        names, has_sidecar = granted, False
+        names = granted
+        has_sidecar = False
         for sidecars in filter(None, (specs.requests(pod, tunnel.namespace) for pod in pods)):
-            names, has_sidecar = [name for name in names if not specs.mode_for(sidecars, name)], True
+            names = [name for name in names if not specs.mode_for(sidecars, name)]
+            has_sidecar = True
         if has_sidecar and names:
             yield f"note: no pod of {workload} requests {output.few(names, 5)}; see their raftsafe.io/secrets"
 
@@ -234,7 +236,8 @@ def _read(client: Client, name: str) -> Secret | None:
 # Released names, which raftsafe itself no longer uses.
 def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
     """Give both warnings for the secrets that `safe apply` has changed."""
-    declared, applied = list(declared), list(applied)
+    declared = list(declared)
+    applied = list(applied)
     changed = {secret.name for secret in applied if secret.result != "unchanged"}
     updated = {secret.name for secret in applied if secret.result == "updated"}
     untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}

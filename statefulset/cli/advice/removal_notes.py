@@ -37,7 +37,8 @@ def _released_fields(client: Client, answer: Written | AppliedSecret) -> set[str
         versions = client.get(routes.HISTORY, answer.name).data.versions
     except ClientError:  # the write succeeded, whether or not the user may read
         return None
-    waiting, has_canary = secret.applying, secret.canary and secret.canary.state == "running"
+    waiting = secret.applying
+    has_canary = secret.canary and secret.canary.state == "running"
     if not waiting or waiting.tried or has_canary or secret.version != answer.version:
         return None
     return next(({field.name for field in each.fields} for each in versions if each.version == waiting.released), None)

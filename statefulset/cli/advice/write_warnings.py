@@ -73,7 +73,8 @@ def read_for_put(client: Client, name: str, *, canary: bool, if_version: int | N
 
 
 def _warn_of_new_secret(client: Client, name: str) -> None:
-    meant, (namespace, _, short_name) = "", name.partition("/")
+    meant = ""
+    (namespace, _, short_name) = name.partition("/")
     with contextlib.suppress(ClientError):
         query = queries.ListQuery(namespace=namespace, limit=_SIMILAR_SECRETS, consistency="local")
         page = _in_time(lambda: client.get(routes.LIST_SECRETS, query=query).data, None)

@@ -132,7 +132,9 @@ def verify_links(links: Iterable[Link], summary: LogSummary, *, needs_key: bool,
     """
     chains: dict[str, _Chain] = {}
     for link in links:
-        number, name, seq = link.number, link.chain, link.seq
+        number = link.number
+        name = link.chain
+        seq = link.seq
         if name not in chains:
             if seq and not rotated:
                 why = f"its lines 0 to {seq - 1} are missing; if they were rotated away, pass --rotated"

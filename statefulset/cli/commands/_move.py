@@ -58,7 +58,8 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
     if not (words := click.get_current_context().meta["helm"]):
         hint = f"see `safe move --help`; to rename a secret, see {DOCS}/moving.md#rename-a-secret"
         raise usage("this command moves a Helm release to the store, and needs its `helm upgrade` after --", hint)
-    entrypoints, values_file = dict(map(_parse_entrypoint, stated)), ValuesFile(file)
+    entrypoints = dict(map(_parse_entrypoint, stated))
+    values_file = ValuesFile(file)
     target = find_target(os.environ, os.getuid(), options.cluster())
     if isinstance(target.store, ClientError):
         raise target.store
@@ -96,7 +97,8 @@ class _Move:
     def forward(self, release: Release, stated: Mapping[str, entrypoint.Entrypoint]) -> Release:
         for each in self.copies:
             each.check_import(has_moved=self._has_moved(each.name, release, or_others=True))
-        names, images = [each.name for each in self.copies], Images()
+        names = [each.name for each in self.copies]
+        images = Images()
         with_applier = [each.name for each in self.copies if each.stored and each.stored.applier]
         output.note("finding the chart's settings for pod annotations")
         request = _plan.Request(names, images.read, stated, with_applier)
@@ -159,7 +161,8 @@ class _Move:
     def _write(self, plan: Plan) -> None:
         for each in self.copies:
             each.keep(plan.result)
-        has_changed, settings = self.file.write(nested(plan.blocks)), ", ".join(map(".".join, plan.blocks))
+        has_changed = self.file.write(nested(plan.blocks))
+        settings = ", ".join(map(".".join, plan.blocks))
         output.say(f"wrote {self.file.path}: {settings}" if has_changed else f"{self.file.path} is up to date")
 
 

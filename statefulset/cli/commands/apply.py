@@ -148,7 +148,8 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
                 )
             if len(secret_batches) > 1:
                 _check_with_store(client, secret_batches, dry_run=False)
-            report, writes = Report(client), writes_of(client, secrets, is_dry_run=False)
+            report = Report(client)
+            writes = writes_of(client, secrets, is_dry_run=False)
             report.before(writes)
             outcome = batches.send(client, secret_batches)
             report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
@@ -243,7 +244,8 @@ def _note_canaries(
     `untried`, so a first version counts as untried too.
     """
     with_canary = {secret.name for secret in secrets if secret.canary}
-    skipped, started = [], []
+    skipped = []
+    started = []
     for name, result, entry in (item for item in results if item[0] in with_canary):
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
@@ -271,7 +273,8 @@ def _show_preview(
     Without a dry run, it also names the new fields that only a store with storage format (level) 2 or later accepts.
     """
     entries = _build_previews(client, secrets, predicted)
-    report, writes = Report(client), writes_of(client, secrets, is_dry_run=True)
+    report = Report(client)
+    writes = writes_of(client, secrets, is_dry_run=True)
     report.before(writes)
     report.after(list(zip(writes, predicted or map(_as_answer, entries), strict=True)))
     _note_canaries(client, secrets, ((entry.name, entry.result, entry.predicted) for entry in entries), report.listings)

@@ -38,7 +38,8 @@ def _change_each(
     A refusal does not stop the remaining changes, but any other error does. The error codes in `ignored` count as
     success.
     """
-    exit_code, output_error = DONE, None
+    exit_code = DONE
+    output_error = None
     with options.client(timeout) as client:
         for number, name in enumerate(names, start=1):
             try:
@@ -54,7 +55,8 @@ def _change_each(
                 # its name.
                 if len(names) == 1:
                     raise
-                exit_code, remaining = error.exit_code, names[number:]
+                exit_code = error.exit_code
+                remaining = names[number:]
                 if name not in error.message:
                     error.message = f"{name}: {error.message}"
                 if exit_code != REFUSED and remaining:

@@ -67,7 +67,8 @@ def doctor(
         result = _check_installation(target, namespace or "", timeout)
     failed = any(finding.level == "FAIL" for finding in result.findings)
     if as_json:
-        is_ok, checks = not (failed or result.outages), list(map(_as_json, result.findings))
+        is_ok = not (failed or result.outages)
+        checks = list(map(_as_json, result.findings))
         output.say_json(
             {"ok": is_ok, "summary": summary(result.findings), "where": target.describe(), "checks": checks}
         )
@@ -98,7 +99,8 @@ def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, time
     from statefulset.doctor.moves.gathering import gather
 
     scene, workloads = gather.for_manifests(target, read_objects(paths, namespace), timeout)
-    findings, outages = _worst_first(checks.examine(scene, workloads)), scene.outages
+    findings = _worst_first(checks.examine(scene, workloads))
+    outages = scene.outages
     # SAFE_SERVER is a choice to do without the API server. A running `safe dev` takes the cluster's place unasked.
     if target.user is None and not os.environ.get("SAFE_SERVER"):
         outages = [f"no cluster was asked: {target.why_no_api_access()}"]

@@ -190,7 +190,8 @@ def _wait_for_rotation(client: Client, kind: str, deadline: float) -> KeyRing:
             raise
         if ring.next is None and ring.left == 0:  # `left` counts the values that still need re-encryption
             return ring
-        blockers, seconds_left = "; ".join(ring.waits_for), deadline - time.monotonic()
+        blockers = "; ".join(ring.waits_for)
+        seconds_left = deadline - time.monotonic()
         if seconds_left <= 0:
             message = f"the new {kind} key is not in use everywhere yet: {blockers or 'the nodes are loading it'}"
             raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint=ROTATION_CONTINUES_HINT)

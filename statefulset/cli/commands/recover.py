@@ -179,7 +179,8 @@ def _restart_as_only_member(client: Client, best: Survivor, gone: tuple[str, ...
     decision to recover has changed nothing, so the request is repeated.
     """
     body = requests.Recover(member=best.member, index=best.index, gone=gone)
-    deadline, was_accepted = time.monotonic() + timeout, False
+    deadline = time.monotonic() + timeout
+    was_accepted = False
     while time.monotonic() < deadline:
         try:
             client.send(routes.RECOVER, body=body)

@@ -92,7 +92,8 @@ class _ManualReplacement:
         if decision.under_way:
             return {"under_way": True}, f"would wait: {self._name} is already being replaced"
         # The decision covers only the next step. The rules give the whole replacement, or a string if they refuse it.
-        replacement, member = rules.manual(facts, facts.members[self._name]), facts.members[self._name]
+        replacement = rules.manual(facts, facts.members[self._name])
+        member = facts.members[self._name]
         if decision.refused or isinstance(replacement, str):
             raise self._refusal_error(decision.refused)
         pvc_name = member.claim["metadata"]["name"] if member.claim and replacement.claim else None

@@ -215,7 +215,8 @@ def format_report(file: str, result: Restored, replace: bool) -> str:
     A dry run names every secret. A real run names only those whose grants or attributes changed, or that were skipped.
     Nodes older than 0.3.0 send only counts and names.
     """
-    dry_run, changes = result.dry_run, {change.name: change for change in result.changes}
+    dry_run = result.dry_run
+    changes = {change.name: change for change in result.changes}
     lines = [f"{file} was taken at {output.when(result.made_ms)}, {output.ago(time.time() - result.made_ms / 1000)}"]
     # With `always_named`, a real run also lists the secrets that have details to show.
     for action, count, names, always_named in (
@@ -326,11 +327,13 @@ def describe_recovery_key(result: Restored) -> str:
     The public recovery key is stored as a secret. A restore can therefore bring back a key that was stolen or lost
     since the backup, which deserves a warning.
     """
-    in_use, restored = result.recovery_keys_in_use, result.recovery_key_restored
+    in_use = result.recovery_keys_in_use
+    restored = result.recovery_key_restored
     if in_use is UNSET:  # a node older than 0.4.0
         if RECOVERY_KEY not in result.restored_names:
             return ""
-        in_use, restored = result.recovery_keys, True
+        in_use = result.recovery_keys
+        restored = True
     if not in_use:
         return "warning: the store has no recovery key, and cannot be backed up\nto create one: safe backup keygen FILE"
     keys = ", ".join(in_use)

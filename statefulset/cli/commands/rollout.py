@@ -70,9 +70,13 @@ def watch(
     from statefulset.rollouts import evidence, rollouts
     from statefulset.rollouts.pending_restarts import PendingRestarts
 
-    last_printed, patience, undo_due, restarts = "", Patience(deadline), math.inf, PendingRestarts()
+    last_printed = ""
+    patience = Patience(deadline)
+    undo_due = math.inf
+    restarts = PendingRestarts()
     while True:
-        progress, pause = rollouts.ask(client, name), POLL_INTERVAL_SECONDS
+        progress = rollouts.ask(client, name)
+        pause = POLL_INTERVAL_SECONDS
         if story is not None:
             story.follow(progress)
         undo_due = min(undo_due, deadline, time.monotonic() + UNDO_DELIVERY_SECONDS) if progress.undone else math.inf
@@ -82,13 +86,15 @@ def watch(
         if not last_printed and (later := canaries.describe_later_start(progress.canary)):
             output.note(later)
         if restarts.concern(progress):  # the store lists pods from the API server for this
-            progress, pause = restarts.add_to(progress, evidence.ask_consumers(client, name)), CENSUS_INTERVAL_SECONDS
+            progress = restarts.add_to(progress, evidence.ask_consumers(client, name))
+            pause = CENSUS_INTERVAL_SECONDS
         if follows_canary:
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
         if not _is_behind(progress) or progress.expired or progress.undone or seconds_left <= 0:
-            polled_version, progress = progress.version, rollouts.account(client, progress)
+            polled_version = progress.version
+            progress = rollouts.account(client, progress)
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             pause = CENSUS_INTERVAL_SECONDS
@@ -393,7 +399,8 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
             answer = client.send(routes.PATCH_SECRET, name, requests.Patch(promote=True, if_version=if_version))
         except ClientError as error:
             if error.is_unknown_key:
-                error.message, error.hint = "promoting requires nodes of 0.3.0 or later", "upgrade the store"
+                error.message = "promoting requires nodes of 0.3.0 or later"
+                error.hint = "upgrade the store"
             raise
         cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
     when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"

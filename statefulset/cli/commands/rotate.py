@@ -46,7 +46,8 @@ def _note_kept_fields(name: str, secret: Secret | None) -> None:
 
 def _note_kept_version(answer: Written, secret: Secret | None) -> None:
     """Point out that --now has replaced nothing for the pods outside a canary."""
-    report, canary = answer.in_progress, secret.canary if secret else None
+    report = answer.in_progress
+    canary = secret.canary if secret else None
     if report and report.canary == "continued" and not report.settled_version and canary and not canary.absent:
         output.note(
             f"note: pods outside the canary have version {canary.before}, whose fields the store does not generate, "

@@ -95,7 +95,8 @@ def _find_placements(client: Client, members: Container[str]) -> Placements:
 
 def _watch(client: Client, as_json: bool) -> None:
     """Refresh the status until the user interrupts it, or the output is closed."""
-    screen, previous = LiveDisplay(), dict[str, Status]()
+    screen = LiveDisplay()
+    previous = dict[str, Status]()
     while True:
         try:
             nodes, failures, places = _query_nodes(client)
@@ -174,7 +175,8 @@ def _describe_level(nodes: Mapping[str, Status]) -> str:
     if not known:
         return ""
     node = max(known, key=lambda node: (node.state == "leader", node.level))
-    level, newest = node.level, node.newest_level
+    level = node.level
+    newest = node.newest_level
     if level >= newest:
         return f"level {level}"
     return f"level {level}, not yet {newest}: " + ("; ".join(node.level_waits_for) or "it is being raised")
@@ -306,7 +308,8 @@ class LiveDisplay:
             return
         size = os.get_terminal_size(sys.stdout.fileno())
         # Crop to the terminal: the cursor could not move back over lines that wrap or scroll away.
-        width, height = size.columns or 80, max(1, (size.lines or 24) - 1)
+        width = size.columns or 80
+        height = max(1, (size.lines or 24) - 1)
         lines = [line[:width] for line in output.printable(text).split("\n")][:height]
         # In ANSI escape codes, `F` moves the cursor up by that many lines, and `J` erases the rest of the screen.
         cursor_up = f"\033[{min(self._lines, height)}F" if self._lines else ""

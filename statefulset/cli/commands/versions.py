@@ -103,7 +103,8 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
     from statefulset.rollouts import evidence, kept_values, rollouts
     from statefulset.rollouts.holders import holders
 
-    name, receipts = secret_history.name, None
+    name = secret_history.name
+    receipts = None
     rollout = rollouts.account(client, rollouts.ask(client, name), thorough=True)
     if rollout.unasked and not as_json:
         output.note(f"hint: {rollouts.absent_hint(rollout, client.connection)}")
@@ -150,7 +151,8 @@ def _describe_pods(usage: Holders, version: int) -> str:
     """
     from statefulset.client.merge import few_pods
 
-    pods, perhaps = usage.pods.get(version, []), usage.perhaps.get(version, [])
+    pods = usage.pods.get(version, [])
+    perhaps = usage.perhaps.get(version, [])
     text = f"{len(pods)}: {few_pods(pods, MAX_NAMES_SHOWN)}" if pods else "0"
     return f"{text}; after a container restart also {few_pods(perhaps, MAX_NAMES_SHOWN)}" if perhaps else text
 
@@ -180,9 +182,11 @@ def _describe_older_versions(usage: Holders) -> str:
 
 def _advise_on_revoking(usage: Holders) -> list[str]:
     """Return the exceptions and then the verdict on other values, once all pods have the newest version."""
-    revocable, kept = "any other value", ""
+    revocable = "any other value"
+    kept = ""
     if usage.kept is not None:
-        revocable, kept = usage.kept.describe_revocable(), f"; {usage.kept.describe_use()}"
+        revocable = usage.kept.describe_revocable()
+        kept = f"; {usage.kept.describe_use()}"
     if not revocable:
         return [f"it has replaced no value{kept}"]
     if not usage.grounds and usage.pods:
@@ -199,7 +203,8 @@ def _describe_state(position: int, version: Version, secret_history: History) ->
     """Return the STATE column for a version. `position` is its index in the history, where 0 is the newest."""
     if position == 0 and secret_history.deleted:
         return "undone, deleted" if version.mark == "undone" else "deleted"
-    canary, mark = secret_history.canary, version.mark
+    canary = secret_history.canary
+    mark = version.mark
     if canary and version.version == canary.version:
         return "undone" if canary.state == "undone" else "canary"
     if position:  # an older version
@@ -239,10 +244,8 @@ def rollback(
         if to is None:
             assert secret_history is not None
             # if_version ensures that the secret has not changed since its history was read.
-            to, if_version = (
-                _default_rollback_version(secret_history, with_grants),
-                if_version or secret_history.versions[0].version,
-            )
+            to = _default_rollback_version(secret_history, with_grants)
+            if_version = if_version or secret_history.versions[0].version
             undoes_one_step = _may_keep_current_value(client, secret_history, to)
         replaced_by_restore = (
             [version.version for version in secret_history.versions if version.before_restore] if secret_history else []
@@ -283,7 +286,8 @@ def _explain_with_grants_error(error: ClientError, name: str, target: int, repla
     first.
     """
     if error.is_unknown_key:
-        error.message, error.hint = "--with-grants requires nodes of 0.3.0 or later", "upgrade the store"
+        error.message = "--with-grants requires nodes of 0.3.0 or later"
+        error.hint = "upgrade the store"
     elif error.code == "conflict" and replaced_by_restore and target not in replaced_by_restore:
         newest = replaced_by_restore[0]
         error.hint = f"a restore replaced version {newest}: safe rollback {name} --to {newest} --with-grants"
@@ -345,7 +349,8 @@ def _default_rollback_version(secret_history: History, with_grants: bool) -> int
 
 
 def _warn_of_same_value(secret_history: History, target: int) -> None:
-    name, different = secret_history.name, way_back.last_different(secret_history)
+    name = secret_history.name
+    different = way_back.last_different(secret_history)
     advice = f"see `safe history {name}`"
     if different:
         advice = (

@@ -107,7 +107,8 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
         name, {field: written for field, written in fields.items() if field not in generated_patterns}, read_file, note
     )
     grants = _parse_grants(name, spec["for"]) if "for" in spec else None
-    canary, pause = _parse_flag(name, spec, "canary"), _parse_flag(name, spec, "pause")
+    canary = _parse_flag(name, spec, "canary")
+    pause = _parse_flag(name, spec, "pause")
     if pause and not canary:
         raise usage(f"{name} has `pause` without a canary", "add `canary: true`")
     change = {
@@ -164,7 +165,8 @@ def _parse_fields(name: str, written_fields: Mapping[str, Any], read_file: ReadF
     """Decode the values of a secret's fields, enforce its limits, and note values that look like mistakes."""
     if len(written_fields) > names.MAX_FIELDS:
         raise files.too_large(f"{name} has more than {names.MAX_FIELDS} fields", "use several secrets")
-    values, size = {}, 0
+    values = {}
+    size = 0
     for field, written in written_fields.items():
         label = f"the field {field} of {name}"
         data = _parse_value(label, written, read_file)
@@ -195,7 +197,8 @@ def _parse_grants(name: str, workloads: Any) -> tuple[str, ...]:
 
 def _parse_attribute(name: str, key: str, text: Any) -> Any:
     """Parse the value of one attribute, such as `expires`. Raises ClientError."""
-    is_time, word = attributes.is_time(key), attributes.OPTION_NAMES[key]
+    is_time = attributes.is_time(key)
+    word = attributes.OPTION_NAMES[key]
     # A duration is refused as a time, because it would give a different time on each run.
     if isinstance(text, str) and not (is_time and times.is_duration(text)):
         with contextlib.suppress(ValueError):

@@ -86,12 +86,15 @@ def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
     fields: dict[str, bytes] = {}
     lines_by_cause: dict[str, list[str]] = {}
     # `start` is where the latest assignment begins, `line_number` is its line, and `position` is where it ends.
-    start, position, line_number = 0, 0, 1
+    start = 0
+    position = 0
+    line_number = 1
     for _ in range(MAX_ASSIGNMENTS + 1):
         # Skip what precedes the next assignment, and count the lines on the way.
         blank = _BLANK.match(text, position)
         assert blank is not None
-        line_number, start = line_number + text.count("\n", start, blank.end()), blank.end()
+        line_number += text.count("\n", start, blank.end())
+        start = blank.end()
         if start == len(text):
             break
         assignment = _ASSIGNMENT.match(text, start)

@@ -114,9 +114,11 @@ def decode_text(data: bytes, what: str) -> str:
     try:
         return structure.text_of(data)
     except saved_text.EncodingError as error:
-        cause, hint = str(error), error.hint
+        cause = str(error)
+        hint = error.hint
     except structure.TooComplexError as error:
-        cause, hint = f"is too large: {error}", "is it the right file?"
+        cause = f"is too large: {error}"
+        hint = "is it the right file?"
     raise usage(f"{what} {cause}", hint)
 
 

@@ -64,9 +64,11 @@ def _fields_of_secret(document: dict[str, Any]) -> list[tuple[str, bytes]]:
     Both have a nested object, so they cannot be meant as fields. Raises ClientError (usage).
     """
     if document.get("kind") == "Secret" and isinstance(document.get("metadata"), tuple):
-        encoded, texts = document.get("data") or (), document.get("stringData") or ()
+        encoded = document.get("data") or ()
+        texts = document.get("stringData") or ()
     elif {"name", "version"} <= document.keys() and isinstance(document.get("fields"), tuple | list):
-        encoded, texts = document["fields"] if document.get("encoding") == "base64" else (), ()
+        encoded = document["fields"] if document.get("encoding") == "base64" else ()
+        texts = ()
     else:
         return []
     fields = {}

@@ -151,7 +151,8 @@ def _secret_name(number: int, secret: Any, namespace: str) -> str:
 
 def _merge_fields(name: str, secret: Mapping[str, Any]) -> dict[str, Any]:
     """Merge `data` and `stringData` into the fields of a declaration. `stringData` wins, as in the API server."""
-    data, texts = secret.get("data") or {}, secret.get("stringData") or {}
+    data = secret.get("data") or {}
+    texts = secret.get("stringData") or {}
     if not isinstance(data, dict) or not isinstance(texts, dict):
         raise usage(f"the data of {name} is not a mapping", "`kubectl get secret NAME -o yaml` shows the format")
     return {field: {"base64": text} for field, text in data.items()} | texts

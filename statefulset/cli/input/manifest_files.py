@@ -156,11 +156,15 @@ def _of_release(release: helm_output.Release, operation: Operation, file: str) -
 
 
 def _yaml_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
-    documents, number, hint = [], 1, ""
+    documents = []
+    number = 1
+    hint = ""
     try:
         for event in structure.yaml_events(text, MAX_NODES):
             number += isinstance(event, yaml.DocumentEndEvent)
-        loader, lines, number = _Loader(text), text.splitlines(), 1
+        loader = _Loader(text)
+        lines = text.splitlines()
+        number = 1
         while loader.check_node():
             node = loader.get_node()
             document = _Document(f"{file}, document {number}", node, _template(lines, node.start_mark.line))
@@ -203,7 +207,8 @@ def _objects(document: _Document, value: Any, path: FieldPath, namespace: str) -
     fields = value if isinstance(value, dict) else {}
     if value is None or (value is fields and fields.keys() <= _HELM_PREAMBLE):
         return []
-    kind, items = fields.get("kind"), fields.get("items", "") or []
+    kind = fields.get("kind")
+    items = fields.get("items", "") or []
     try:
         if isinstance(kind, str) and kind.endswith("List") and "items" in fields and isinstance(items, list):
             # The items of a DeploymentList, for example, have no kind of their own.
@@ -220,7 +225,8 @@ def _objects(document: _Document, value: Any, path: FieldPath, namespace: str) -
 def _object(document: _Document, value: Any, path: FieldPath, namespace: str) -> list[Object]:
     """Return the object, once for each pod template of a custom resource. Raises ShapeError."""
     body = manifest_shapes.normalize(value)
-    kind, metadata = body["kind"], body["metadata"]
+    kind = body["kind"]
+    metadata = body["metadata"]
     name = metadata["name"] = metadata.get("name") or metadata.get("generateName")
     if not name:
         raise ShapeError(("metadata",), "`metadata` must have `name`")
@@ -228,13 +234,15 @@ def _object(document: _Document, value: Any, path: FieldPath, namespace: str) ->
     if not names.is_namespace(namespace):
         raise ShapeError(("metadata", "namespace"), "the name of the namespace is not valid")
     if kind != "Secret":
-        locate, nested = functools.partial(document.locate, path), manifest_shapes.nested_templates(body)
+        locate = functools.partial(document.locate, path)
+        nested = manifest_shapes.nested_templates(body)
         orders = [(*nested[first:], *nested[:first]) for first in range(len(nested))]
         return [
             Object(kind, namespace, name, body, locate, order, operation=document.operation) for order in orders or [()]
         ]
     values = {key: value for key, value in _values(body).items() if names.is_field(key)}
-    place, rendering = document.locate(path, ()), Rendering(values, document.inputs)
+    place = document.locate(path, ())
+    rendering = Rendering(values, document.inputs)
     # Other annotations can hold the values.
     hooks = {key: text for key, text in (metadata.get("annotations") or {}).items() if key in HOOK_ANNOTATIONS}
     body = {"metadata": {"name": name, "annotations": hooks}, "keys": sorted(values), "type": body.get("type")}

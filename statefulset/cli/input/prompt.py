@@ -26,7 +26,8 @@ PASTE_GAP_SECONDS: Final = 0.05
 SIGNAL_POLL_SECONDS: Final = 0.5
 """How often pending signals are handled while nobody types."""
 _OTHER_SOURCES_HINT: Final = "nothing was sent; give the value with --file PATH, or on standard input"
-_LFLAG, _CC = 3, 6
+_LFLAG = 3
+_CC = 6
 """The indexes of the local flags and the control characters in the result of termios.tcgetattr."""
 
 
@@ -38,8 +39,10 @@ class LineEditor:
 
     def __init__(self, keys: dict[int, bytes]) -> None:
         self._erase = {keys[termios.VERASE], b"\x7f", b"\b"}
-        self._erase_word, self._erase_line = keys[termios.VWERASE], keys[termios.VKILL]
-        self._end_of_input, self._literal_next = keys[termios.VEOF], keys[termios.VLNEXT]
+        self._erase_word = keys[termios.VWERASE]
+        self._erase_line = keys[termios.VKILL]
+        self._end_of_input = keys[termios.VEOF]
+        self._literal_next = keys[termios.VLNEXT]
         self._is_next_literal = False
         """Whether the last key was VLNEXT (Ctrl-V), after which an editing key is taken as text."""
         self.text = bytearray()
@@ -82,7 +85,8 @@ def _without_echo(terminal: int) -> Iterator[dict[int, bytes]]:
     changed: list[Any] = [*original[:_CC], list(original[_CC])]
     changed[_LFLAG] &= ~(termios.ECHO | termios.ICANON)
     # A read returns as soon as one byte has arrived, and has no timeout.
-    changed[_CC][termios.VMIN], changed[_CC][termios.VTIME] = 1, 0
+    changed[_CC][termios.VMIN] = 1
+    changed[_CC][termios.VTIME] = 0
     names = (termios.VERASE, termios.VWERASE, termios.VKILL, termios.VEOF, termios.VLNEXT)
     termios.tcsetattr(terminal, termios.TCSAFLUSH, changed)
     try:

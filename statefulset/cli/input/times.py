@@ -94,7 +94,8 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
     `change` starts as KEPT, which changes no attribute. A time that was given as a duration or a date is recorded for
     `note_resolved`. If a duration cannot be stored exactly, a note says how it was rounded.
     """
-    change, name = ctx.params.setdefault("change", KEPT), str(param.name)
+    change = ctx.params.setdefault("change", KEPT)
+    name = str(param.name)
     if text is None:
         return
     try:

@@ -189,13 +189,15 @@ def json_cause(text: str) -> str:
     try:
         json.loads(text, strict=False, parse_int=str)
     except json.JSONDecodeError as error:
-        position, line = error.pos, error.lineno
+        position = error.pos
+        line = error.lineno
     except RecursionError:
         return ""
     else:
         return ""
     # `char` is the character at the error, and `before` is the last one before it that is not whitespace.
-    char, before = text[position : position + 1], text[:position].rstrip()[-1:]
+    char = text[position : position + 1]
+    before = text[:position].rstrip()[-1:]
     cause = saved_text.odd(char)
     if not text[position:].strip():
         cause = "its end, where something is not closed" if text.strip() else ""
@@ -216,7 +218,8 @@ class _DocumentBuilder:
     def __init__(self, text: str) -> None:
         import yaml
 
-        self._yaml, self._text = yaml, text
+        self._yaml = yaml
+        self._text = text
         """The PyYAML module, which is imported only when it is needed, and the text to parse."""
         self._events: Iterator[Any] = structure.yaml_events(text, MAX_NODES)
         self._may_have_comments = "#" in text
@@ -261,7 +264,8 @@ class _DocumentBuilder:
 
         Aliases and tags are refused: an alias may expand to gigabytes, and a tag may change the type.
         """
-        yaml, events = self._yaml, self._events
+        yaml = self._yaml
+        events = self._events
         if isinstance(event, yaml.AliasEvent) or event.tag:
             line = event.start_mark.line + 1
             raise TreeError(f"line {line} has an alias or a tag", "quote a string that starts with &, * or !")

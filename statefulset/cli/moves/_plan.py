@@ -36,7 +36,8 @@ class Release:
     """The output of a dry run with `-o json`. It contains secret values, so only names and paths may be printed."""
 
     def __init__(self, text: str) -> None:
-        self.objects, self.document = manifest_files.parse(text, "Helm's output", ""), json.loads(text)
+        self.objects = manifest_files.parse(text, "Helm's output", "")
+        self.document = json.loads(text)
         self.workloads = [Workload(each) for each in self.objects if each.template_path is not None]
         self.kinds = [each.kind for each in self.objects]
         self.values: Values = self.document.get("config") or {}
@@ -84,9 +85,11 @@ class _Reach:
 
 
 def forward(release: Release, render: Render, request: Request) -> Plan:
-    plan, reach = Plan(release), _probe(release, render, _candidates(release))
+    plan = Plan(release)
+    reach = _probe(release, render, _candidates(release))
     for setting in _choose(release, reach, request):
-        workloads, own = reach[setting].workloads, dig(release.values, *setting) or {}
+        workloads = reach[setting].workloads
+        own = dig(release.values, *setting) or {}
         of_pods = {key: text for each in workloads for key, text in each.annotations.items()}
         present = {key: str(text or "") for key, text in own.items()} if REPLACE in own else of_pods
         entrypoints = _entrypoints(plan, present.get(ENTRYPOINT, ""), workloads, request)
@@ -123,10 +126,8 @@ def _probe(release: Release, render: Render, settings: Sequence[Setting]) -> dic
     if marked is None or marked.kinds != release.kinds:
         half = len(settings) // 2
         return _probe(release, render, settings[:half]) | _probe(release, render, settings[half:]) if half else {}
-    pairs, counts = (
-        list(zip(release.workloads, marked.workloads, strict=True)),
-        Counter(path[-1] for path in marked.fields),
-    )
+    pairs = list(zip(release.workloads, marked.workloads, strict=True))
+    counts = Counter(path[-1] for path in marked.fields)
     reached = {key: [old for old, new in pairs if marker in new.annotations] for key, marker in markers.items()}
     return {key: _Reach(workloads, counts[markers[key]] == len(workloads)) for key, workloads in reached.items()}
 
@@ -173,7 +174,8 @@ def _launched(workloads: Sequence[Workload], request: Request) -> dict[str, set[
 
 def _entrypoints(plan: Plan, earlier: str, workloads: Sequence[Workload], request: Request) -> str:
     """Return the annotation. It follows the images only while it has our own form, and not after the user's edit."""
-    known, changed = dict[str, Entrypoint](), dict[str, Entrypoint]()
+    known = dict[str, Entrypoint]()
+    changed = dict[str, Entrypoint]()
     with contextlib.suppress(ValueError):
         known = entrypoint.parse(earlier)
     for container, images in _launched(workloads, request).items():
@@ -214,7 +216,8 @@ def back(release: Release, render: Render, names: Collection[str]) -> Plan:
 
 def _try(plan: Plan, render: Render) -> Sequence[Workload]:
     """Render the plan, and return its workloads. Any other change is a problem, unless each rendering makes it."""
-    before, after = plan.result, render(nested(plan.blocks))
+    before = plan.result
+    after = render(nested(plan.blocks))
     if after is None or after.kinds != before.kinds:
         plan.problems.append(f"the chart fails or has other objects with {', '.join(map('.'.join, plan.blocks))}")
         return ()

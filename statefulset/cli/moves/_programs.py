@@ -49,7 +49,8 @@ class Helm:
             *words,
             *(["--kube-context", context] if names_context and "--kube-context" not in given else []),
         ]
-        self._file, self._error = file, ""
+        self._file = file
+        self._error = ""
         for position in reversed(range(len(words) - 1)):  # the file always comes last
             if words[position] in ("-f", "--values") and os.path.normpath(words[position + 1]) == str(file.path):
                 del self._words[position : position + 2]
@@ -83,7 +84,8 @@ class Helm:
 
     def next_step(self, release: Release) -> str:
         """Return what deploys the file. A command that may hold a value is not repeated."""
-        file, settings = shell.quoted(str(self._file.path)), [os.fsencode(each) for each in self._words if "=" in each]
+        file = shell.quoted(str(self._file.path))
+        settings = [os.fsencode(each) for each in self._words if "=" in each]
         values = [value for each in release.objects if each.rendering for value in each.rendering.values.values()]
         if "--take-ownership" in self._words:
             return f"commit {file}, and make it your deployment's last values file; do not run that Helm command"

@@ -33,7 +33,10 @@ class Copies:
     """The Kubernetes Secret and the store's secret of one name, as they were when the command began."""
 
     def __init__(self, name: str, client: Client, api: Api) -> None:
-        self.name, self._client, self._api, self._path = name, client, api, kube_paths.SECRETS.one(*name.split("/"))
+        self.name = name
+        self._client = client
+        self._api = api
+        self._path = kube_paths.SECRETS.one(*name.split("/"))
         with as_client_errors(f"the Secret {name} cannot be read", _RIGHTS):
             self.live = api.get(self._path) or {}
         self.stored: Secret | None = None
@@ -88,7 +91,8 @@ class Copies:
 
     def settled_values(self) -> Mapping[str, bytes]:
         """Return the store's values, unless they may change by themselves, or not all pods get them."""
-        name, stored = self.name, answers.read_before_change(self._client, self.name)
+        name = self.name
+        stored = answers.read_before_change(self._client, self.name)
         if stored.rotate_every:
             raise conflict(f"a rotation would change {name}", f"run `safe patch {name} --rotate-every never`")
         if stored.applier:
@@ -104,7 +108,8 @@ class Copies:
         If the block fails, the Secret returns to the chart's values, because the next check compares with those.
         """
         earlier = {key: base64.b64decode(text or "") for key, text in (self.live.get("data") or {}).items()}
-        rendered, secret = release.secret(self.name), kubernetes.manifest(self.name, earlier | dict(values))
+        rendered = release.secret(self.name)
+        secret = kubernetes.manifest(self.name, earlier | dict(values))
         secret["type"] = (self.live or (rendered.body if rendered else secret)).get("type") or "Opaque"
         marked = secret | {"metadata": secret["metadata"] | self._labels_and_annotations(release)}
         is_stale = not values.items() <= earlier.items()
@@ -128,7 +133,8 @@ class Copies:
 
     def _labels_and_annotations(self, release: Release) -> dict[str, Any]:
         if release.secret(self.name) and not self.live:  # Helm adopts only a Secret that has these
-            name, namespace = release.document["name"], release.document["namespace"]
+            name = release.document["name"]
+            namespace = release.document["namespace"]
             owner = {ownership.RELEASE: name, ownership.RELEASE_NAMESPACE: namespace}
             return {"labels": {"app.kubernetes.io/managed-by": "Helm"}, "annotations": owner}
         marks = {key: (self.live.get("metadata") or {}).get(key) or {} for key in ("labels", "annotations")}

@@ -24,10 +24,8 @@ class ValuesFile:
     def __init__(self, path: Path) -> None:
         if str(path) == "-" or not (path.is_file() if path.exists() else path.parent.is_dir()):
             raise usage("-f takes a regular file, or a new one in an existing directory", "omit it for raftsafe.yaml")
-        self.path, self._text = (
-            path,
-            files.decode_text(files.read(path, str(path)), str(path)) if path.exists() else _HEADER,
-        )
+        self.path = path
+        self._text = files.decode_text(files.read(path, str(path)), str(path)) if path.exists() else _HEADER
         self.values = _load(self._text)
         if not isinstance(self.values, dict):
             raise usage(f"{path} is not one YAML mapping of ordinary size", "correct it, or name another file with -f")
@@ -47,7 +45,8 @@ class ValuesFile:
 
     def write(self, additions: Values) -> bool:
         """Replace the file atomically, and return whether it has changed."""
-        text, path = self._edited(additions), self.path.resolve()
+        text = self._edited(additions)
+        path = self.path.resolve()
         if text is None:
             raise usage(f"{self.path} cannot be edited in place", "write its annotations without anchors or aliases")
         if text == self._text and path.exists():
@@ -101,7 +100,8 @@ def _edits(mapping: yaml.MappingNode, additions: Values) -> Iterator[tuple[int, 
     """Yield the start, the end and the replacement of each part of the text that must change."""
     pairs = {key.value: (key, value) for key, value in mapping.value}
     for name in additions.keys() & pairs.keys():
-        (key, old), new = pairs[name], additions[name]
+        (key, old) = pairs[name]
+        new = additions[name]
         if isinstance(old, yaml.MappingNode) and isinstance(new, dict):
             yield from _edits(old, new)
         elif old.value != new or not old.tag.endswith(":str"):

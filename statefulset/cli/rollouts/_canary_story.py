@@ -77,7 +77,10 @@ class CanaryStory:
         """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
         assert rollout.canary is not None
         if rollout.version != self._version:
-            self._version, self._told, self._stages, self._earlier = rollout.version, set(), {}, set()
+            self._version = rollout.version
+            self._told = set()
+            self._stages = {}
+            self._earlier = set()
             self._has_slow_probes = False
         self._has_slow_probes |= any(workload.reason == SLOW_PROBES for workload in rollout.waiting)
         lines = [_Line("start", f"following the canary of {rollout.name} version {rollout.version}")]
@@ -98,7 +101,8 @@ class CanaryStory:
 
     def outcome(self, rollout: Rollout) -> str:
         """Return the last line, or "" if no canary is known to have run."""
-        version, canary = self._own_version or rollout.version, rollout.canary
+        version = self._own_version or rollout.version
+        canary = rollout.canary
         if canary is not None and rollout.undone:
             return f"undone: {describe_undo(rollout.version, is_deleted=canary.absent)}"
         if rollout.is_paused:
@@ -187,7 +191,9 @@ def _wave(rollout: Rollout, canary: Canary, earlier: set[str]) -> _Stage:
 
 def _first_pod(rollout: Rollout, canary: Canary, first: FirstPod) -> _Stage:
     """Describe the first pod of a workload. An earlier one may still run, if that has given way to a release."""
-    stage, workload, evicted = _Stage("first pod"), first.workload, first.evict
+    stage = _Stage("first pod")
+    workload = first.workload
+    evicted = first.evict
     awaited = next((each for each in rollout.waiting if each.workload == workload), None)
     pods = [pod for pod in _pods_of(workload, rollout) if pod.started_on_trial]
     newest = max(pods, key=lambda pod: pod.since_ms, default=None)

@@ -69,7 +69,9 @@ def require_command(command: str) -> None:
 
 def why_not_needed(secret: Secret, if_version: int | None) -> str:
     """Return why there is nothing to check, or "" if the secret has a paused canary."""
-    name, version, canary = secret.name, secret.version, secret.canary
+    name = secret.name
+    version = secret.version
+    canary = secret.canary
     _refuse_if_undone(canary, version)
     if secret.deleted:
         raise ClientError(f"{name} is deleted", code="deleted", exit_code=REFUSED, hint="undelete it, or put a value")
@@ -92,7 +94,8 @@ def has_moved_on(progress: Rollout, version: int) -> bool:
 
 def _first_pods(progress: Rollout, version: int) -> Sequence[str]:
     """Return the pods to check, as namespace/name, from the last state of the rollout."""
-    name, pause = progress.name, progress.pause
+    name = progress.name
+    pause = progress.pause
     if has_moved_on(progress, version):
         _refuse_if_undone(progress.canary, progress.version)
         raise conflict(f"somebody has ended the pause of {name} before the check", f"see `safe history {name}`")

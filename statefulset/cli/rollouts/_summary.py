@@ -47,7 +47,9 @@ def applier_cause(progress: Rollout) -> str:
 
 
 def _summarize_pods(progress: Rollout) -> str:
-    subject, pods, canary = f"{progress.name} version {progress.version}", progress.counted, progress.canary
+    subject = f"{progress.name} version {progress.version}"
+    pods = progress.counted
+    canary = progress.canary
     if progress.unused and not (canary and (canary.is_replacing_pods or canary.is_paused)):
         return f"{subject}: {_describe_disuse(progress)}"
     total = output.counted(len(pods), "pod")
@@ -55,7 +57,8 @@ def _summarize_pods(progress: Rollout) -> str:
     failures = f"; notification failed in {output.counted(failed, 'pod')}" if failed else ""
     if progress.tried and canary is not None:
         return f"{subject}, {_describe_stage(canary, pods)}{failures}"
-    verb, undone = "has" if len(pods) == 1 else "have", on_undone_version(progress)
+    verb = "has" if len(pods) == 1 else "have"
+    undone = on_undone_version(progress)
     current = progress.current - sum(1 for pod in undone if not pod.reason)
     parts = [f"{subject}: {current} of {total} {verb} it{failures}"]
     if undone:

@@ -38,7 +38,8 @@ class Patience:
         in_use = {f"{pod.namespace}/{pod.pod}": pod.in_use for pod in rollout.pods}
         pending = {(pod, in_use.get(pod)) for pod in rollout.restarting}
         if pending - self._restarting or 0 < len(pending) < self._fewest_restarting:
-            self._deadline, self._fewest_restarting = now + RESTART_SECONDS, len(pending)
+            self._deadline = now + RESTART_SECONDS
+            self._fewest_restarting = len(pending)
         self._restarting |= pending
         return self._deadline
 

@@ -24,7 +24,8 @@ class CrashTroubles:
     """Asks the store only while a pod crashes, and reads a history again only if the secret has changed."""
 
     def __init__(self, store: Store, served: Container[str]) -> None:
-        self._store, self._served = store, served
+        self._store = store
+        self._served = served
         self._histories: dict[str, History] = {}
 
     def find(self, memory: PodMemory, now_ms: int) -> list[Trouble]:

@@ -57,11 +57,18 @@ class PodEvents:
         served: Container[str],
         now: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._api, self._store, self._namespace, self._served, self._now = api, store, namespace, served, now
+        self._api = api
+        self._store = store
+        self._namespace = namespace
+        self._served = served
+        self._now = now
         # Each check has its own schedule, because a schedule forgets the troubles that it is not given.
-        self._not_injected, self._sidecars, self._crashes = EventSchedule(), EventSchedule(), EventSchedule()
+        self._not_injected = EventSchedule()
+        self._sidecars = EventSchedule()
+        self._crashes = EventSchedule()
         self._waiting = EventSchedule()
-        self._pod_logins, self._secret_logins = EventSchedule(), EventSchedule()
+        self._pod_logins = EventSchedule()
+        self._secret_logins = EventSchedule()
         self._crash_troubles = CrashTroubles(store, served)
 
     def not_injected(self) -> None:
@@ -180,7 +187,8 @@ class PodEvents:
 
         Return whether one is still due.
         """
-        verdicts, this_pass = _Verdicts(self._store), Pass()
+        verdicts = _Verdicts(self._store)
+        this_pass = Pass()
         began = self._now()
         due = schedule.due(troubles, began)
         unwritten = len(due)
@@ -204,7 +212,9 @@ class PodEvents:
 
     def _write(self, problem: Trouble, count: int, kind: tuple[str, str]) -> int:
         """Create or update the Event, and return its count. `count` is that of this replica's last write, or 0."""
-        path, name, now = kube_paths.EVENTS.within(problem.namespace), event_schedule.event_name(problem), utc_now()
+        path = kube_paths.EVENTS.within(problem.namespace)
+        name = event_schedule.event_name(problem)
+        now = utc_now()
         body = event_schedule.event(problem, now, *kind)
         repeated = {"message": body["message"], "lastTimestamp": now}
         # The patch returns None if the Event has expired, and the Event is then created again.

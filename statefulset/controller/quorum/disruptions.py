@@ -83,7 +83,11 @@ class DisruptionCheck:
         now: Callable[[], float] = time.time,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        self._api, self._store, self._namespace, self._now, self._sleep = api, store, namespace, now, sleep
+        self._api = api
+        self._store = store
+        self._namespace = namespace
+        self._now = now
+        self._sleep = sleep
 
     def obstacles(self, target: str, is_eviction: bool = False) -> list[str]:
         """Describe each reason for which the pod `target` must wait. The list is empty if the pod may be stopped."""

@@ -66,7 +66,8 @@ def obstacles(evidence: Evidence, *, is_surplus: bool) -> list[str]:
 
     A target that works and is not scaled away also waits for every other member, so that a store of five keeps a spare.
     """
-    unavailable, status = describe(evidence.unavailable()), evidence.statuses.get(evidence.target)
+    unavailable = describe(evidence.unavailable())
+    status = evidence.statuses.get(evidence.target)
     if not _is_majority(evidence, is_store_of_two=len(evidence.others) == 1 and not is_surplus):
         return unavailable or [f"the members that would remain are not a connected majority without {evidence.target}"]
     return unavailable if status is not None and status.ready and not is_surplus else []

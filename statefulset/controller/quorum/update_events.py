@@ -35,7 +35,9 @@ class HoldReporter:
 
         `obstacles` is the result of asking the members. Without it, the pods' readiness decides.
         """
-        deletion, metadata, holds = pending_deletion(owner, pods), owner["metadata"], []
+        deletion = pending_deletion(owner, pods)
+        metadata = owner["metadata"]
+        holds = []
         if deletion is not None and (deletion.blockers if obstacles is None else obstacles):
             message = f"{deletion.describe_hold(obstacles or ())}. It continues automatically; see `safe doctor`"
             about = metadata["namespace"], metadata["name"], metadata["uid"]

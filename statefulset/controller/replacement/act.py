@@ -44,7 +44,11 @@ class Replacer:
     def __init__(
         self, api: Api, store: Store, namespace: str, wall: Callable[[], float] = time.time, *, blind: bool = False
     ) -> None:
-        self._api, self._store, self._namespace, self._wall, self._blind = api, store, namespace, wall, blind
+        self._api = api
+        self._store = store
+        self._namespace = namespace
+        self._wall = wall
+        self._blind = blind
         self._namespace_path = kube_paths.NAMESPACES.named(namespace)
         # The record's ConfigMap as it was last read, or None if it does not exist.
         self._config_map: Document | None = None
@@ -118,7 +122,9 @@ class Replacer:
         Stop when only waiting is left, or when `decide` returns None. If another process has changed the record or a
         pod meanwhile, read the facts and decide again.
         """
-        survey, write, silent = self.survey(), None, set[str]()
+        survey = self.survey()
+        write = None
+        silent = set[str]()
         for _ in range(MAX_STEPS):
             if (facts := self.facts(survey, write, silent)) is None or (decision := decide(facts)) is None:
                 return
@@ -154,7 +160,8 @@ class Replacer:
         if (owner := read.statefulset(self._api, self._namespace)) is None or claim_template(owner) is None:
             return ""
         members = read.members(self._api, self._namespace, owner, volumes=True)
-        report, facts = volumes.report(members), Facts(self._wall(), owner, members, record, None, {})
+        report = volumes.report(members)
+        facts = Facts(self._wall(), owner, members, record, None, {})
         is_saved = report != record.volumes and self._save(facts, dataclasses.replace(record, volumes=report))
         return report if is_saved else ""
 
@@ -163,7 +170,8 @@ class Replacer:
 
         The entry sets the size that the store already has, which changes nothing in any release.
         """
-        store, requested_at = facts.store, self._wall()
+        store = facts.store
+        requested_at = self._wall()
         assert store is not None
         try:
             index = self._store.send_to(store.name, routes.RESIZE, requests.Size(size=store.size)).index

@@ -89,7 +89,8 @@ def automatically(facts: Facts, after: float | None) -> Decision:
 
     `after` is how many seconds a Kubernetes node must have been down or drained. None disables new replacements.
     """
-    outages, current = _outages(facts), _current_replacement(facts)
+    outages = _outages(facts)
+    current = _current_replacement(facts)
     steps: dict[str, _Step] = {}
     if current is not None:
         member = facts.members[current.member]
@@ -119,7 +120,8 @@ def manually(facts: Facts, name: str, began: float) -> Decision:
     """Decide the next step of `safe replace` for one member. `began` is when the command started. The outages and notes
     of other members are left as they are.
     """
-    member, current = facts.members[name], _current_replacement(facts)
+    member = facts.members[name]
+    current = _current_replacement(facts)
     # A replacement that had stalled before this command began is ignored.
     active = current if current is not None and began - current.at < STALLED_AFTER_SECONDS else None
     if active is not None and active.member != name:
@@ -128,7 +130,8 @@ def manually(facts: Facts, name: str, began: float) -> Decision:
         created = scheduling.seconds(member.pod["metadata"].get("creationTimestamp")) if member.pod else facts.now
         # If the new pod stays unscheduled for too long, stop keeping it apart from the other members.
         stuck = not member.machine and facts.now - max(created, active.at) > SHARE_NODE_AFTER_SECONDS
-        step, under_way = _continue(facts, member, dataclasses.replace(active, apart=False) if stuck else active), True
+        step = _continue(facts, member, dataclasses.replace(active, apart=False) if stuck else active)
+        under_way = True
     else:
         step = _begin(facts, member, rules.manual(facts, member), "")
         under_way = isinstance(step.action, DeleteClaim | DeletePod)
@@ -190,10 +193,8 @@ def _consider(facts: Facts, member: Member, outage: Outage | None, after: float 
     """
     if (absent := absence(facts, member)) is None:
         return _Step()
-    machine, command = (
-        f"Kubernetes node {absent.machine}" if absent.machine else "its Kubernetes node",
-        f"`safe replace {member.name}`",
-    )
+    machine = f"Kubernetes node {absent.machine}" if absent.machine else "its Kubernetes node"
+    command = f"`safe replace {member.name}`"
     if outage is None:
         state = "cordoned" if absent.drained else "not ready"
         return _Step(f"{member.name} is not replaced: {machine} is {state}, but the member is still connected")
@@ -266,7 +267,8 @@ def _begin(facts: Facts, member: Member, plan: Replacement | str, prefix: str) -
 
 def _continue(facts: Facts, member: Member, current: Replacement) -> _Step:
     """Return the next step of a replacement that has made its first deletion."""
-    prefix, pod = f"{member.name} is being replaced: ", member.pod
+    prefix = f"{member.name} is being replaced: "
+    pod = member.pod
     has_old_claim = bool(current.claim) and uid(member.claim) == current.claim
     # The pod is still the old one, or is scheduled with the old PVC, so it has to be deleted.
     if member.machine and (has_old_claim or uid(pod) == current.pod):

@@ -73,7 +73,9 @@ class Placement:
     since that takes a request for each node."""
 
     def __init__(self, facts: Facts, survey: Survey, member: Member, zones: Container[str] | None = None) -> None:
-        self._facts, self._survey, self._member = facts, survey, member
+        self._facts = facts
+        self._survey = survey
+        self._member = member
         # Evaluates the new pod's topology spread constraints, and its pod affinity and anti-affinity.
         self._topology = topology.Topology(
             _new_pod(facts, member), survey.machines, self._list_other_pods, survey.namespace_labels
@@ -210,7 +212,8 @@ class Placement:
         """Return the name of a new PVC's StorageClass ("" for none), and that class if it exists. Of several default
         classes, the newest applies.
         """
-        classes, name = self._survey.classes, claim["spec"].get("storageClassName")
+        classes = self._survey.classes
+        name = claim["spec"].get("storageClassName")
         if name is None:
             class_metadata = [item["metadata"] for item in classes]
             defaults = [item for item in class_metadata if (item.get("annotations") or {}).get(DEFAULT_CLASS) == "true"]
@@ -229,7 +232,8 @@ class Placement:
         )
 
         def fits(volume: Document) -> bool:
-            spec, reserved = volume["spec"], volume["spec"].get("claimRef")
+            spec = volume["spec"]
+            reserved = volume["spec"].get("claimRef")
             return (
                 spec.get("storageClassName", "") == class_name
                 and (
@@ -246,7 +250,8 @@ class Placement:
 
     def _can_provision(self, storage_class: Document, claim: Document, machine: Machine) -> bool:
         """Return whether the class's topology, driver and reported capacity allow a volume on this node."""
-        driver, zones = storage_class["provisioner"], storage_class.get("allowedTopologies")
+        driver = storage_class["provisioner"]
+        zones = storage_class.get("allowedTopologies")
         if driver == NO_PROVISIONER:
             return False
         terms = [{"matchExpressions": zone["matchLabelExpressions"]} for zone in zones or ()]

@@ -72,7 +72,9 @@ def members(api: Api, namespace: str, owner: Document, *, volumes: bool) -> dict
     The StatefulSet controller creates a PVC before its pod. Pods are therefore read first, so that a pod without a PVC
     really has none.
     """
-    pods_by_name, template, result = pods(api, namespace), claim_template(owner), {}
+    pods_by_name = pods(api, namespace)
+    template = claim_template(owner)
+    result = {}
     for name in installation.pod_names(owner["spec"].get("replicas", 1)):
         claim = (
             api.get(kube_paths.CLAIMS.one(namespace, f"{template['metadata']['name']}-{name}")) if template else None

@@ -75,7 +75,8 @@ class Record:
     def parse(cls, data: Mapping[str, str]) -> Record:
         """Parse the ConfigMap's `data`. An unreadable state counts as empty, so every wait starts again."""
         notes = {key: text for key, text in data.items() if key not in (STATE, ZONES, _VOLUMES)}
-        zones, volumes = data.get(ZONES, ""), data.get(_VOLUMES, "")
+        zones = data.get(ZONES, "")
+        volumes = data.get(_VOLUMES, "")
         try:
             state = json.loads(data.get(STATE) or "{}")
             outages = {name: _from_json(Outage, fields) for name, fields in state.get("outages", {}).items()}

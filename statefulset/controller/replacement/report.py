@@ -42,7 +42,10 @@ class Replacements:
         self, api: Api, replacer: Replacer, after: float | None, now: Callable[[], float] = time.monotonic
     ) -> None:
         # `now` returns monotonic seconds, and `_zones_due` is the time of the next check of the zones.
-        self._api, self._replacer, self._after, self._now = api, replacer, after, now
+        self._api = api
+        self._replacer = replacer
+        self._after = after
+        self._now = now
         self._zones_due = self._volumes_due = 0.0
         self._refusals = Refusals(api, now)
         self._reported: dict[str, tuple[str, float]] = {}
@@ -92,7 +95,8 @@ class Replacements:
 
     def _report(self, facts: Facts, decision: Decision) -> None:
         """Report a step's deletion or completion, and each member's note that has changed or is due to be repeated."""
-        record, action = decision.record, decision.action
+        record = decision.record
+        action = decision.action
         if isinstance(action, DeleteClaim) and facts.write is not None:
             name = action.claim["metadata"]["name"]
             log.warning("deleted %s, after the other voters had committed entry %d", name, facts.write.index)

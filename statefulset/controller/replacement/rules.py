@@ -90,7 +90,8 @@ def _why_busy(facts: Facts, member: Member) -> str:
     """Explain which scaling, join or update must finish first, or return "". Members on failed Kubernetes nodes are
     ignored, because waiting for them would never end.
     """
-    store, status = facts.store, facts.owner.get("status") or {}
+    store = facts.store
+    status = facts.owner.get("status") or {}
     assert store is not None
     if store.size != len(facts.members) or not set(store.voters) <= facts.members.keys():
         return "the store is being scaled"
@@ -134,7 +135,8 @@ def manual(facts: Facts, member: Member) -> Replacement | str:
     if facts.survey is None:
         # The user may not read Nodes, so the placement cannot be checked.
         return _replacement(facts, member, reuse=False, apart=False, manual=True)
-    placement, absent = Placement(facts, facts.survey, member), absence(facts, member)
+    placement = Placement(facts, facts.survey, member)
+    absent = absence(facts, member)
     # Reuse the old volume if it can be attached to another Kubernetes node, and the old pod is known not to run.
     if member.machine and absent and absent.fenced and not terminating(member.claim) and placement.volume_follows():
         return _replacement(facts, member, reuse=True, apart=True, manual=True)
@@ -146,5 +148,6 @@ def manual(facts: Facts, member: Member) -> Replacement | str:
 
 def _replacement(facts: Facts, member: Member, *, reuse: bool, apart: bool, manual: bool) -> Replacement:
     """Return a replacement of the member's current pod and, unless its volume is reused, of its PVC."""
-    pod, claim = uid(member.pod) if member.machine else "", "" if reuse else uid(member.claim)
+    pod = uid(member.pod) if member.machine else ""
+    claim = "" if reuse else uid(member.claim)
     return Replacement(member.name, pod, claim, apart, manual, facts.now)

@@ -89,7 +89,8 @@ def to_avoid(facts: Facts, member: Member, *, reuse: bool) -> set[str]:
 
 def imbalance(facts: Facts) -> Imbalance | None:
     """Find a majority that `safe replace` can reduce. None while a member is not ready: that is repaired first."""
-    crowded, members = majority(facts), facts.members.values()
+    crowded = majority(facts)
+    members = facts.members.values()
     if (
         crowded is None
         or facts.survey is None
@@ -97,7 +98,8 @@ def imbalance(facts: Facts) -> Imbalance | None:
     ):
         return None
     movable = [voter.name for voter in members if zone_of(facts, voter) == crowded.zone]
-    member, counts = facts.members[movable[-1]], _voters_by_zone(facts, members)
+    member = facts.members[movable[-1]]
+    counts = _voters_by_zone(facts, members)
     # A move helps only if the other zone then still has fewer voters than the crowded one has now.
     emptier = sorted(
         (zone for zone in counts if counts[zone] + 1 < crowded.count), key=lambda zone: (counts[zone], zone)

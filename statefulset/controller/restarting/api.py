@@ -50,7 +50,8 @@ class Namespace:
     """The injected pods of one namespace and their workloads, for one reconciliation."""
 
     def __init__(self, api: Api, name: str) -> None:
-        self._api, self.name = api, name
+        self._api = api
+        self.name = name
         self._pods_path = kube_paths.PODS.within(name)
         # The owner of each ReplicaSet that has been read, or the ReplicaSet itself if it has none.
         self._owners: dict[Workload, Workload] = {}
@@ -113,7 +114,8 @@ class Namespace:
         `account` is the service account of the sidecar that reported on this pod. The pod is deleted only if it runs as
         that account and still has the same UID.
         """
-        name, uid = pod["name"], pod["uid"]
+        name = pod["name"]
+        uid = pod["uid"]
         for current in self._api.items(self._pods_path, fieldSelector=kube_paths.by_name(name)):
             same_account = (current["spec"].get("serviceAccountName") or "default") == account
             if pod_status.uid(current) == uid and same_account and not pod_status.is_ready(current):
@@ -126,14 +128,16 @@ class ObstacleReporter:
     `clock` returns monotonic seconds."""
 
     def __init__(self, api: Api, clock: Callable[[], float]) -> None:
-        self._api, self._clock = api, clock
+        self._api = api
+        self._clock = clock
         self._reported: dict[tuple[str, Workload, str], float] = {}  # cause -> when it was reported
         self._count = 0  # in this reconciliation
         self._refusals = Pace(clock)
 
     def refresh(self) -> None:
         """Start a reconciliation: reset its count of reports, and forget those that are due to be repeated."""
-        now, self._count = self._clock(), 0
+        now = self._clock()
+        self._count = 0
         self._reported = {cause: at for cause, at in self._reported.items() if now - at < event_schedule.REPEAT_SECONDS}
 
     def report(self, namespace: str, workload: Workload, pods: Sequence[Metadata], why: str) -> None:

@@ -84,7 +84,11 @@ class CutOffRestarts:
     def __init__(
         self, api: Api, store: Store, served: Container[str], now: Callable[[], str], clock: Callable[[], float]
     ) -> None:
-        self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
+        self._api = api
+        self._store = store
+        self._served = served
+        self._now = now
+        self._clock = clock
         self._scanned_at = -math.inf
         self._absences: dict[str, _Absence] = {}  # by UID
         self._refusals = Pace(clock)
@@ -111,11 +115,13 @@ class CutOffRestarts:
 
     def _scan(self, receipts: Mapping[tuple[str, str], Sidecar]) -> dict[str, set[str]]:
         """Note the pods without a connection. Return the UIDs of those to examine now, by namespace."""
-        known, found = self._absences, {}
+        known = self._absences
+        found = {}
         due: list[tuple[float, str, str]] = []
         query = {"labelSelector": INJECTED, "fieldSelector": "status.phase=Running"}
         for pod in (each["metadata"] for each in self._api.items(kube_paths.PODS.everywhere(), NAMES_ONLY, **query)):
-            receipt, uid = receipts.get((pod["namespace"], pod["name"])), pod["uid"]
+            receipt = receipts.get((pod["namespace"], pod["name"]))
+            uid = pod["uid"]
             asks = wants_restart(pod.get("annotations")) and pod["namespace"] in self._served
             if not asks or pod.get("deletionTimestamp") or (receipt and receipt.connected):
                 continue
@@ -198,7 +204,8 @@ class CutOffRestarts:
         listed = list(map(decode, self._api.items(kube_paths.PODS.within(namespace.name), fieldSelector=selector)))
         if not listed or listed[0].metadata.uid != pod["uid"] or not (running := RunningPod.of(listed[0], "")):
             return None
-        absence, cause = self._absences[pod["uid"]], causes.of(running)
+        absence = self._absences[pod["uid"]]
+        cause = causes.of(running)
         if cause != cut_off.ACCOUNT_RECREATED:
             if self._clock() - absence.since < RECONNECT_SECONDS:
                 return None
@@ -232,7 +239,8 @@ class CutOffRestarts:
         """Record an Event on each pod that has been cut off for long: once for each reason, and before that expires."""
         message = f"this pod is not connected to the store, but {' '.join(workload)} is not being restarted: {why}"
         for pod in pods:
-            absence, now = self._absences[pod["uid"]], self._clock()
+            absence = self._absences[pod["uid"]]
+            now = self._clock()
             is_known = absence.reported[0] == why and now - absence.reported[1] < event_schedule.REPEAT_SECONDS
             if is_known or now - absence.since < RECONNECT_SECONDS:
                 continue

@@ -71,8 +71,13 @@ class Restarts:
         now: Callable[[], str] = utc_now,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._api, self._store, self._served, self._now, self._clock = api, store, served, now, clock
-        self._versions, self._steps = Versions(store), RestartSteps(api, now, clock)
+        self._api = api
+        self._store = store
+        self._served = served
+        self._now = now
+        self._clock = clock
+        self._versions = Versions(store)
+        self._steps = RestartSteps(api, now, clock)
         self._canaries = CanaryRestarts(self._steps, self._versions, clock)
         self._cut_off = CutOffRestarts(api, store, served, now, clock)
 
@@ -103,7 +108,8 @@ class Restarts:
         stranded = self._versions.stranded(receipts)
         affected = affected.union(*admitted.values(), (receipt.namespace for receipt in stranded))
         # If the permission is missing, an Event on each pod reports that (controller/trouble.py).
-        namespaces, this_pass = [], Pass()
+        namespaces = []
+        this_pass = Pass()
         for name in sorted(affected):
             with this_pass.step(f"restarts in {name}"):
                 if name in self._served and may_restart(self._api, name):
@@ -215,7 +221,8 @@ class Restarts:
         # `started` names the secrets that have changed since startup, and `placed` has their versions in the files.
         changed = {(name, receipt.placed.get(name, 0)) for receipt in asking for name in receipt.started or ()}
         paced = {step for each in asking for step in self._versions.paced_in(each) | self._versions.rotated_in(each)}
-        path, now = namespace.path(workload), self._clock()
+        path = namespace.path(workload)
+        now = self._clock()
         rollbacks = self._steps.pauses.admit_rollbacks(path, now, self._versions.rolled_back_in(asking))
         paced |= rollbacks
         if workload[0] == "StatefulSet" and not rollbacks and self._is_settled(outdated, account):
@@ -231,7 +238,8 @@ class Restarts:
             return
         if self._is_settled(outdated, account):
             # The value that a rollback replaces may be what keeps the last rolling update from completing.
-            cause, is_urgent = "because its secrets have changed", self._steps.pauses.may_skip(path, rollbacks)
+            cause = "because its secrets have changed"
+            is_urgent = self._steps.pauses.may_skip(path, rollbacks)
             self._steps.restart(namespace, workload, document, pods, paced, cause, changed, urgent=is_urgent)
 
     def _is_settled(self, outdated: Outdated, account: str) -> bool:

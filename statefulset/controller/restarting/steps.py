@@ -45,7 +45,8 @@ class RestartSteps:
     """Restarts single workloads. `now` returns the time for the annotation, and `clock` returns monotonic seconds."""
 
     def __init__(self, api: Api, now: Callable[[], str], clock: Callable[[], float]) -> None:
-        self._now, self._clock = now, clock
+        self._now = now
+        self._clock = clock
         self.pauses = Pauses()
         self.foreign = ForeignSteps()
         self.obstacles = ObstacleReporter(api, clock)
@@ -124,7 +125,9 @@ class RestartSteps:
         completes the log line. `changed` has any other versions that the restart is for. An `urgent` restart skips
         the pause even during a rolling update.
         """
-        (kind, name), path, now = workload, namespace.path(workload), self._clock()
+        (kind, name) = workload
+        path = namespace.path(workload)
+        now = self._clock()
         if why := self._reverts.obstacle(path, document, paced | changed):
             self.obstacles.report(namespace.name, workload, pods, why)
             return ""
@@ -141,7 +144,8 @@ class RestartSteps:
             self.trials.pop(path, None)
         except (ForbiddenError, UnavailableError) as error:
             # A namespace's policy or an unavailable webhook may reject the patch. That must not block other workloads.
-            outcome, moment = f"has to be restarted, {cause}: {error}", ""
+            outcome = f"has to be restarted, {cause}: {error}"
+            moment = ""
             self.obstacles.write_events(namespace.name, workload, pods, str(error))
         if skips_pause:
             self.pauses.skip(path, now, paced)

@@ -28,7 +28,9 @@ class CanaryRestarts:
     """Carries out the store's decisions. `clock` returns monotonic seconds."""
 
     def __init__(self, steps: RestartSteps, versions: Versions, clock: Callable[[], float]) -> None:
-        self._steps, self._versions, self._clock = steps, versions, clock
+        self._steps = steps
+        self._versions = versions
+        self._clock = clock
 
     def follow(
         self, namespace: Namespace, admitted: Mapping[str, Set[str]], receipts: Receipts, secret: str, canary: Canary
@@ -78,14 +80,16 @@ class CanaryRestarts:
         pod = next((pod for pod in namespace.pods if pod["uid"] == first.evict_uid), None)
         if pod is None or pod.get("deletionTimestamp") or not wants_restart(pod.get("annotations")):
             return
-        workload, receipt = namespace.workload_of(pod), receipts.get(pod["name"])
+        workload = namespace.workload_of(pod)
+        receipt = receipts.get(pod["name"])
         if receipt is not None and self._delete_if_stuck(namespace, workload, pod, receipt, secret, canary):
             return
         # If the secret was deleted before the canary, the old pods lack what a new one gets.
         cannot_start = "" if receipt is None or canary.absent else plan.cannot_start(receipt)
         if self._steps.is_prevented(namespace, workload, [pod], cannot_start):
             return
-        path, now = namespace.path(workload), self._clock()
+        path = namespace.path(workload)
+        now = self._clock()
         is_foreign = merge.is_foreign(receipt, secret) if receipt else not secret.startswith(f"{namespace.name}/")
         if is_foreign and not (
             self._steps.pauses.is_over(path, now) and self._steps.foreign.admit(path, "evict", pod["uid"], now)
@@ -140,7 +144,8 @@ class CanaryRestarts:
         self, namespace: Namespace, receipts: Receipts, candidates: list[Candidate], secret: str, canary: Canary
     ) -> None:
         """Restart the workloads that are due to try the canary's version, and remember those restarts."""
-        trial, cause = (secret, canary.version), f"to try version {canary.version} of {secret}"
+        trial = (secret, canary.version)
+        cause = f"to try version {canary.version} of {secret}"
         for chosen in restart_canary.due(candidates, canary):
             is_foreign = all(merge.is_foreign(receipts[pod["name"]], secret) for pod in chosen.waiting)
             if is_foreign and not self._steps.pauses.is_over(namespace.path(chosen.workload), self._clock()):
@@ -148,7 +153,8 @@ class CanaryRestarts:
                     namespace.name, chosen.workload, chosen.waiting, BACKS_OFF.format(secret=secret)
                 )
                 continue
-            paced, previous = set() if is_foreign else {trial}, plan.restarted_at(chosen.document["spec"])
+            paced = set() if is_foreign else {trial}
+            previous = plan.restarted_at(chosen.document["spec"])
             if moment := self._steps.restart(
                 namespace, chosen.workload, chosen.document, chosen.waiting, paced, cause, {trial}
             ):

@@ -36,7 +36,9 @@ class Versions:
         """Forget the store's responses, and return the running canaries by secret, or {} if listing them is
         forbidden.
         """
-        self._secrets, self._histories, self._ended = {}, {}, {}
+        self._secrets = {}
+        self._histories = {}
+        self._ended = {}
         try:
             canaries = self._store.canaries()
         except ClientError as error:

@@ -104,8 +104,10 @@ def retain_command(namespace: str, name: str) -> str:
 
 def warnings(resource: Resource) -> dict[str, str]:
     """Return the warnings about deleting and recreating the resource, by the reason of their Event."""
-    metadata, found = resource["metadata"], {}
-    namespace, name = metadata["namespace"], metadata["name"]
+    metadata = resource["metadata"]
+    found = {}
+    namespace = metadata["namespace"]
+    name = metadata["name"]
     if replaced := (resource.get("status") or {}).get(REPLACED_VERSION):
         found["Regenerated"] = (
             "the generated values are new, because the secret had been deleted; to restore the old ones: "

@@ -49,11 +49,15 @@ def expected(resource: reconcile.Resource) -> set[str]:
 
 class WriteEvents:
     def __init__(self, api: Api, store: Store, store_namespace: str) -> None:
-        self._api, self._store, self._store_namespace = api, store, store_namespace
+        self._api = api
+        self._store = store
+        self._store_namespace = store_namespace
         self._recent_pods = functools.lru_cache(maxsize=16)(self._list_pods)
 
     def before(self, write: Write) -> dict[str, str]:
-        notes, stored, canary = list(_write_notes.before(write)), write.stored, write.request.canary
+        notes = list(_write_notes.before(write))
+        stored = write.stored
+        canary = write.request.canary
         if stored and (changes := _write_notes.maybe_unread(stored, write.sizes, canary=canary)).written:
             consumers = self._store.consumers(write.name) if stored.grants else Consumers()
             notes += _write_notes.about_unread_fields(stored, changes, consumers, canary=canary)
@@ -69,7 +73,8 @@ class WriteEvents:
     def about_pods(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
         if answer.result == "unchanged" or not (write.grants or write.may_be_missed(answer)):
             return {}
-        name, namespace = write.name, write.name.partition("/")[0]
+        name = write.name
+        namespace = write.name.partition("/")[0]
         pods = self._recent_pods(namespace, int(time.monotonic() / _REUSE_SECONDS))
         users = pods.users.get(name, ()) if write.may_be_missed(answer) else ()
         unasked = unrequested.describe(pods.readers, {name: write.grants or ()})

@@ -83,7 +83,10 @@ class CanaryEvents:
     """
 
     def __init__(self, api: Api, store: Store, served: Container[str], wall: Callable[[], float] = time.time) -> None:
-        self._api, self._store, self._served, self._wall = api, store, served, wall
+        self._api = api
+        self._store = store
+        self._served = served
+        self._wall = wall
         # The names of the Events that this replica has written for the canaries' current steps.
         self._written: set[str] = set()
         self._running: set[str] = set()  # secrets whose canary was seen running, until its outcome is checked

@@ -330,7 +330,8 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
     """Return the status of a resource that is on trial: passed, still running, or undone. A version that was replaced
     or deleted during its canary counts as undone.
     """
-    version, canary = resource["status"]["version"], None if stored is None else stored.canary
+    version = resource["status"]["version"]
+    canary = None if stored is None else stored.canary
     own_canary = canary if canary is not None and canary.version == version else None
     # The status already says that it was undone, which is final until the spec changes.
     if ready_condition(resource["status"]).get("reason") == UNDONE:
@@ -367,7 +368,8 @@ def with_refusal(resource: Resource, status: Mapping[str, Any], refusal: str, no
 
     Any other reason stays, such as that of a canary.
     """
-    reason, resource = ready_condition(status).get("reason"), {**resource, "status": status}
+    reason = ready_condition(status).get("reason")
+    resource = {**resource, "status": status}
     if refusal and reason in (STORED, REFUSED):
         return _with_ready_condition(resource, False, REFUSED, refusal, now)
     return _stored_status(resource, status["version"], now) if reason == REFUSED else dict(status)
@@ -441,7 +443,8 @@ def _with_ready_condition(
     RFC 3339. The transition time changes only with the condition's status.
     """
     status = dict(resource.get("status") or {})
-    condition_status, previous = "Unknown" if is_ready is None else str(is_ready), ready_condition(status)
+    condition_status = "Unknown" if is_ready is None else str(is_ready)
+    previous = ready_condition(status)
     condition = {
         "type": "Ready",
         "status": condition_status,

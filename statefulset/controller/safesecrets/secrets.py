@@ -73,7 +73,9 @@ class SecretReconciler:
     """Keeps the store's secrets in sync with SafeSecrets, and writes their status."""
 
     def __init__(self, api: Api, store: Store, now: Callable[[], str] = utc_now, namespace: str = NAMESPACE) -> None:
-        self._api, self._store, self._now = api, store, now
+        self._api = api
+        self._store = store
+        self._now = now
         # Asks the API server about the pods that the store's nodes cannot account for.
         self._pods = PodLookup(api.items, namespace)
         self._write_events = _write_events.WriteEvents(api, store, namespace)
@@ -192,14 +194,13 @@ class SecretReconciler:
         """
         if status == resource.get("status"):
             return True
-        path, metadata = path_of(reconcile.name_of(resource)), resource["metadata"]
+        path = path_of(reconcile.name_of(resource))
+        metadata = resource["metadata"]
         for _ in range(MAX_STEPS):
             patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
             if written := self._api.patch(kube_paths.below(path, "status"), patch):
-                resource["status"], metadata["resourceVersion"] = (
-                    written["status"],
-                    written["metadata"]["resourceVersion"],
-                )
+                resource["status"] = written["status"]
+                metadata["resourceVersion"] = written["metadata"]["resourceVersion"]
                 return True
             if (current := self._api.get(path)) is None or current["metadata"]["uid"] != metadata["uid"]:
                 break
@@ -250,7 +251,8 @@ class SecretReconciler:
 
     def _warn(self, metadata: Document, reason: str, text: str) -> None:
         """Log a warning and record it as an Event on the resource. Repetitions of a reason update one Event."""
-        namespace, name = metadata["namespace"], metadata["name"]
+        namespace = metadata["namespace"]
+        name = metadata["name"]
         trouble = Trouble(namespace, name, metadata.get("uid") or "", reason, text)
         log.warning("%s/%s: %s", namespace, name, text)
         try:
@@ -265,7 +267,8 @@ class SecretReconciler:
             status = self._with_gaps(resource, status)
         self._report_progress(resource, status, stored)
         if stored is not None and stored.untried and stored.version == status["version"]:
-            name, uid = reconcile.name_of(resource), resource["metadata"].get("uid") or ""
+            name = reconcile.name_of(resource)
+            uid = resource["metadata"].get("uid") or ""
             log.warning("%s: %s", name, describe_untried(stored.version))
             try:
                 write_event(self._api, untried_event(name, stored.version, uid, self._now()))

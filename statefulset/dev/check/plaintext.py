@@ -56,7 +56,8 @@ def files_below(folders_: Iterable[Path]) -> Iterator[Path]:
 
 def search(paths: Iterable[Path], wanted: set[bytes]) -> tuple[list[Path], int]:
     """Return the files that contain any of `wanted`, and the number of bytes searched."""
-    matches, searched = [], 0
+    matches = []
+    searched = 0
     for path in paths:
         try:
             data = path.read_bytes()

@@ -30,7 +30,8 @@ def cases(context: Context) -> list[Case]:
     """Build one case for each way in which a credential can be wrong."""
     issuer = context.cluster.issuer
     # Neither key is the issuer's. The forged one claims the ID of the issuer's key.
-    forged, unknown = SigningKey(issuer.key.id), SigningKey()
+    forged = SigningKey(issuer.key.id)
+    unknown = SigningKey()
 
     def web(**other: object) -> str:
         """Sign a token for the service account `web`. It is valid, except for what `other` overrides."""

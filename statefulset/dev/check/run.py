@@ -62,7 +62,8 @@ def run(options: Options, as_json: bool) -> int:
     """Run the check, and return its exit code: 0, 1, or 128 plus the number of the signal that stopped it."""
     log = Log(as_json)
     cluster = DevCluster(options)
-    ok, stop_signal = False, 0
+    ok = False
+    stop_signal = 0
     try:
         ok = _start(cluster, log) and _run_steps(Context(cluster, os.urandom), log)
     except signals.Stopped as signal:

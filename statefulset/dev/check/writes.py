@@ -46,7 +46,8 @@ def _reported(context: Context) -> dict[str, int]:
 
 def fast(context: Context) -> StepResult:
     """b: a new value is in the file without anybody polling."""
-    file_lags, put_durations = [], []
+    file_lags = []
+    put_durations = []
     # Each round times the put until its acknowledgement, and the delay from then until the value is in the file.
     with context.watch("rotating") as watcher:
         for _ in range(ROUNDS + 1):
@@ -57,7 +58,9 @@ def fast(context: Context) -> StepResult:
         method = watcher.method
     node = context.sidecar_status(context.web).get("node", "")
     role = "the leader" if node == context.cluster.leader() else "a follower"
-    file_lags, put_durations = file_lags[1:], put_durations[1:]  # the first opens the connection
+    # The first opens the connection.
+    file_lags = file_lags[1:]
+    put_durations = put_durations[1:]
     lag = {"median": ms(statistics.median(file_lags)), "worst": ms(max(file_lags))}
     put_ms = {"median": ms(statistics.median(put_durations)), "worst": ms(max(put_durations))}
     line = (

@@ -119,7 +119,8 @@ def _not_started_remedy(facts: Facts, secret: Secret) -> str:
         return ""
     own_pods = {(pod.namespace, pod.pod) for pod in facts.sidecars if account_of(pod) == secret.applier}
     for pod, _ in pending:
-        namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+        namespace = pod["metadata"]["namespace"]
+        name = pod["metadata"]["name"]
         if (namespace, name) in own_pods and (problem := pod_status.problem(pod)):
             return f"{namespace}/{name} does not start ({problem}); see {on_pod('describe pod', namespace, name)}"
     return ""

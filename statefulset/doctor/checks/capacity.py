@@ -99,7 +99,8 @@ def priority(facts: Facts, installed: Installed) -> Iterator[Finding]:
     if not own or not all(outages.own_pods(installed)):
         yield Finding("priority", "skipped", "the store's pods are missing or cannot be listed")
         return
-    lowest, highest = min(own.values()), max(clients.values(), default=0)
+    lowest = min(own.values())
+    highest = max(clients.values(), default=0)
     higher = sorted((name for name in clients if clients[name] > lowest), key=lambda name: (-clients[name], name))
     if not higher:
         yield Finding("priority", "ok", f"no injected pod outranks the store (priority {lowest})")

@@ -24,7 +24,8 @@ def dns(facts: Facts) -> Iterator[Finding]:
     installed = facts.installed
     if not isinstance(installed, Installed) or _is_service_broken(facts, installed):
         return
-    members, pods = _members_without_dns(facts, installed), _pods_without_dns(facts, installed)
+    members = _members_without_dns(facts, installed)
+    pods = _pods_without_dns(facts, installed)
     effects = [f"{few(members)} cannot resolve the names of running members"] if members else []
     effects += [f"{few(pods)} cannot resolve the store's Service, and cannot start"] if pods else []
     if effects:

@@ -37,7 +37,8 @@ def expiry(facts: Facts) -> Iterator[Finding]:
 
 def _finding(name: str, end: Expiry, now_ms: int) -> Finding:
     """Build the warning for one expiry: a certificate's if it names a field, otherwise the validity window's."""
-    when, unused = expiries.describe_expiry(end, now_ms), f"if it is no longer used: safe delete {name}"
+    when = expiries.describe_expiry(end, now_ms)
+    unused = f"if it is no longer used: safe delete {name}"
     if end.field:
         return Finding("expiry", "warn", f"the certificate in {end.field} of {name} {when}", f"renew it; {unused}")
     remedy = f"put a new value, or extend it with `safe patch {name} --expires TIME`; {unused}"

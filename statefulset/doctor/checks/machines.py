@@ -67,7 +67,8 @@ def _member_outage_finding(
             installed, [outage]
         )
     else:  # members take 3 s to notice a loss
-        lost, remedy_prefix = list(outage.members), "if they lose their connection to it, to replace it immediately"
+        lost = list(outage.members)
+        remedy_prefix = "if they lose their connection to it, to replace it immediately"
         what += f": the other members are still connected to {few(lost)}"
     members_down = sum(len(other.members) for other in all_outages)
     # The quorum is lost if no responding member has one. If none responds, at least half must be known to be down.
@@ -185,7 +186,8 @@ def _check_sharing(facts: Facts, installed: Installed, voters: Sequence[Any], le
         risk = "; their volumes are local, so deleting all of their nodes at once deletes all data" if are_local else ""
         return Finding("spread", "ok", f"no two voters share a Kubernetes node{risk}")
     sharing = few([f"{' and '.join(names)} share Kubernetes node {machine}" for machine, names in shared.items()])
-    names, free = max(shared.values(), key=len), installed.free_nodes
+    names = max(shared.values(), key=len)
+    free = installed.free_nodes
     holds_quorum = 2 * len(names) >= len(voters)
     cost = "losing that node would cost " + ("the quorum" if holds_quorum else f"{len(names)} voters")
     if len(names) == len(voters):

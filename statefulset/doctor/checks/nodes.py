@@ -52,7 +52,8 @@ def _no_quorum(statuses: Sequence[Status]) -> Finding:
     """Build the finding for a lost quorum. Advise waiting unless too many disks are empty to form a majority."""
     # A node with an empty disk may know no voters, so use the status that lists the most.
     informed = max(statuses, key=lambda status: len(status.voters))
-    emptied, voters = informed.emptied, informed.voters
+    emptied = informed.emptied
+    voters = informed.voters
     if emptied and 2 * (len(voters) - len(emptied)) <= len(voters):
         what = f"the majority is permanently lost: the disks of {few(emptied)} are new and empty; writes are refused"
         remedy = f"`safe recover` recovers the store from {informed.node}, and shows first what may be missing"
@@ -73,7 +74,8 @@ def members(facts: Facts) -> Iterator[Finding]:
         return
     # Trust a node with a quorum, and among those the one with the highest term.
     newest = max(statuses, key=lambda status: (status.quorum, status.term))
-    expected, remedy = newest.size, "run `safe status`, and check the pod's log"
+    expected = newest.size
+    remedy = "run `safe status`, and check the pod's log"
     problems = []
     if isinstance(facts.installed, Installed):
         replicas = facts.installed.documents.get("StatefulSet safe", {}).get("spec", {}).get("replicas")
@@ -187,7 +189,8 @@ def clocks(facts: Facts) -> Iterator[Finding]:
         return
     # Each skew is a range. `spread_ms` is the least that two nodes can be apart, and `local_offset_ms` the least that
     # the local clock can be from the closest node.
-    earliest, latest = min(nodes, key=_highest_skew_ms), max(nodes, key=_lowest_skew_ms)
+    earliest = min(nodes, key=_highest_skew_ms)
+    latest = max(nodes, key=_lowest_skew_ms)
     spread_ms = _lowest_skew_ms(latest) - _highest_skew_ms(earliest)
     local_offset_ms = min(max(0.0, abs(node.skew_ms or 0) - node.uncertainty_ms) for node in nodes)
     if spread_ms > WARN_SKEW_MS:

@@ -34,5 +34,6 @@ def limits(sidecars: Sequence[Sidecar]) -> Iterator[Finding]:
 
 
 def _finding(sidecars: Sequence[Sidecar], limit: str) -> Finding:
-    count, pods = output.counted(len(sidecars), "pod has", "pods have"), few(sorted(map(full_name, sidecars)))
+    count = output.counted(len(sidecars), "pod has", "pods have")
+    pods = few(sorted(map(full_name, sidecars)))
     return Finding("sidecars", "warn", f"{count} a sidecar before 0.4.0, which {limit}: {pods}", REMEDY)

@@ -56,7 +56,9 @@ REMEDIES: Final = (
 @installation_check("pods")
 def pods(facts: Facts, installed: Installed) -> Iterator[Finding]:
     """Report the pods that are missing or not ready. It is a failure if too few are ready to serve requests."""
-    healthy, running, down = True, 0, outages.down_nodes(facts)
+    healthy = True
+    running = 0
+    down = outages.down_nodes(facts)
     workloads = (f"StatefulSet {STATEFULSET}", installed.pods), (f"Deployment {CONTROL}", installed.control)
     for name, owned_pods in workloads:
         document = installed.documents.get(name)
@@ -100,7 +102,8 @@ def _pod_problems(
     facts: Facts, installed: Installed, name: str, owned_pods: Sequence[Any], down: Container[str]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield (pod or owner, problem, remedy) for the StatefulSet or Deployment called `name`."""
-    document, owner = installed.documents[name], name.replace(" ", "/").lower()
+    document = installed.documents[name]
+    owner = name.replace(" ", "/").lower()
     wanted = document["spec"].get("replicas", 1)
     if not wanted:
         # The manifests have two replicas of safe-control.
@@ -158,7 +161,8 @@ def _why_not_ready(facts: Facts, installed: Installed, pod: Any) -> str:
 
 def _disruption(pod: Any) -> str:
     """Describe the preemption, eviction or reboot that stopped a pod, or return ""."""
-    status, target = pod.get("status") or {}, pod_status.condition(pod, "DisruptionTarget")
+    status = pod.get("status") or {}
+    target = pod_status.condition(pod, "DisruptionTarget")
     if target.get("status") == "True" and target.get("reason") == "PreemptionByScheduler":
         return _PREEMPTED
     if status.get("reason") == "Evicted" and status.get("message"):

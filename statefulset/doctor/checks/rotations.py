@@ -48,7 +48,9 @@ def _misgenerated(secrets: Sequence[Secret]) -> Iterator[Finding]:
 
 def _doubtful_patterns(secrets: Sequence[Secret]) -> Iterator[Finding]:
     """Warn about patterns that are invalid, weak, or contain regular expression syntax."""
-    weak, literal, invalid = [], [], []
+    weak = []
+    literal = []
+    invalid = []
     for secret in secrets:
         try:
             patterns.parse_all(secret.patterns)

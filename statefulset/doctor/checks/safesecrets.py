@@ -20,10 +20,13 @@ def safesecrets(facts: Facts, installed: Installed) -> Iterator[Finding]:
     if isinstance(installed.safesecrets, Unknown):
         yield Finding("safesecrets", "skipped", installed.safesecrets.why)
         return
-    not_ready, not_reconciled, terminating = [], [], []
+    not_ready = []
+    not_reconciled = []
+    terminating = []
     for item in installed.safesecrets:
         conditions = {entry["type"]: entry for entry in (item.get("status") or {}).get("conditions") or ()}
-        ready, name = conditions.get("Ready"), namespaced_name(item)
+        ready = conditions.get("Ready")
+        name = namespaced_name(item)
         if facts.now_ms - _deleted_ms(item, facts.now_ms) > DELETION_GRACE_MS:
             terminating.append(name)
         elif ready is None or _has_changed_since(ready, item["metadata"]):

@@ -52,7 +52,8 @@ def _expand_remedy(facts: Facts, disks: Disks, can_purge: bool = True) -> str:
     name = max(disks, key=lambda node: disks[node].needed_bytes)
     command = f" ({commands.kubectl(facts, f'edit pvc data-{name}')})" if isinstance(facts.installed, Installed) else ""
     size = pvc_size(max(disks[name].needed_bytes, disks[name].volume_bytes))
-    expand, remove = f"expand it to at least {size}{command}", "remove files that are not the store's"
+    expand = f"expand it to at least {size}{command}"
+    remove = "remove files that are not the store's"
     return f"{expand}, {remove}, or purge secrets" if can_purge else f"{expand}, or {remove}"
 
 
@@ -179,7 +180,8 @@ def _check_backup_space(facts: Facts, backup_bytes: int) -> Iterator[Finding]:
 
     It needs room for one more than the job keeps, because a new backup is written before the oldest is removed.
     """
-    claim, keep = None, DEFAULT_BACKUPS_KEPT
+    claim = None
+    keep = DEFAULT_BACKUPS_KEPT
     for item in _backup_objects(facts):
         if (job := item["spec"].get("jobTemplate")) is None:
             claim = item
@@ -190,11 +192,13 @@ def _check_backup_space(facts: Facts, backup_bytes: int) -> Iterator[Finding]:
     if claim is None:
         return
     capacity = ((claim.get("status") or {}).get("capacity") or claim["spec"]["resources"]["requests"])["storage"]
-    needed, name = (keep + 1) * backup_bytes, claim["metadata"]["name"]
+    needed = (keep + 1) * backup_bytes
+    name = claim["metadata"]["name"]
     if needed > NEARLY_FULL * parse_bytes(capacity):
         backups = output.counted(keep, "backup")
         what = f"{backups} of {math.ceil(backup_bytes / MIB)} MiB and the next one take {math.ceil(needed / MIB)} MiB"
-        edit, wanted = commands.kubectl(facts, f"edit pvc {name}"), pvc_size(needed * BACKUP_GROWTH_FACTOR)
+        edit = commands.kubectl(facts, f"edit pvc {name}")
+        wanted = pvc_size(needed * BACKUP_GROWTH_FACTOR)
         remedy = f"expand it to {wanted} ({edit}, then `--backup-storage-size {wanted}`), or lower `--backup-keep`"
         yield Finding("backups", "warn", f"{what}, and the PVC {name} has {capacity}", remedy)
 

@@ -73,7 +73,8 @@ def _present_sidecars(facts: Facts, reported: Sequence[Sidecar]) -> list[Sidecar
 
     The machines check reports the latter.
     """
-    census, down = _census(facts), outages.down_nodes(facts)
+    census = _census(facts)
+    down = outages.down_nodes(facts)
     stranded = {name for name, pod in census.pods.items() if pod is not None and pod.machine in down}
     existing = [sidecar for sidecar in reported if not sidecar.left and not census.is_gone(sidecar)]
     return [sidecar for sidecar in existing if not (is_lost(sidecar) and name_of(sidecar) in stranded)]
@@ -101,7 +102,8 @@ def _check_former_store(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Fi
     """Report pods that kept the files of a lost store. It is a failure if they request those secrets by name."""
     if not (holders := [sidecar for sidecar in present if sidecar.former]):
         return
-    pods, names = sorted(map(full_name, holders)), sorted({name for sidecar in holders for name in sidecar.former})
+    pods = sorted(map(full_name, holders))
+    names = sorted({name for sidecar in holders for name in sidecar.former})
     what = f"{output.counted(len(pods), 'pod holds', 'pods hold')} secrets of a former store ({few(names)})"
     remedy = (
         f"restore its backup: {commands.safe(facts, 'backup restore FILE')} ({DOCS}/backup.md#restore); without a "
@@ -141,7 +143,8 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = reasons.grant_remedy(name, workload, f"`safe grant {name} {workload}`")
         # A node before 0.5.0 gives no code for this wait.
         elif verdict.code in (reasons.APPLIER, "") and (secret := appliers.awaiting_first_version(facts, name)):
-            why, remedy = f"it waits for the applier {secret.applier}", appliers.waiting_remedy(facts, secret)
+            why = f"it waits for the applier {secret.applier}"
+            remedy = appliers.waiting_remedy(facts, secret)
         elif verdict.hint:
             remedy = verdict.hint
         else:
@@ -214,7 +217,8 @@ def _blocked_finding(pod: str, policy: str, symptom: str) -> Finding:
 
 def _image_remedy(facts: Facts, pod: Any) -> str:
     """Return the remedy for a sidecar image that cannot be pulled."""
-    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    namespace = pod["metadata"]["namespace"]
+    name = pod["metadata"]["name"]
     delete = commands.on_pod("delete pod", namespace, name)
     current_image = commands.sidecar_image(facts)
     if current_image and current_image not in [
@@ -297,7 +301,8 @@ def _check_disconnected(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Fi
     `present` includes the pods that the store rejects, which another check reports.
     """
     installed = facts.installed if isinstance(facts.installed, Installed) else Installed()
-    policies, causes = installed.blocking_policies, _cut_off_causes(facts, installed)
+    policies = installed.blocking_policies
+    causes = _cut_off_causes(facts, installed)
     lost = {full_name(sidecar) for sidecar in present if not sidecar.connected}
     rejected = {full_name(sidecar) for sidecar in present if _is_ahead_of_store(sidecar)}
     by_cause: dict[str, list[str]] = {}
@@ -332,7 +337,8 @@ def _cut_off_causes(facts: Facts, installed: Installed) -> dict[str, str]:
 
 def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:
     """Report the pods that are unhealthy with their files. Appliers are listed apart, because their remedy differs."""
-    applications, applier_pods = [], []
+    applications = []
+    applier_pods = []
     for pod in sorted(present, key=full_name):
         if not pod.connected or not (why := merge.unhealthy_reason(pod)):
             continue
@@ -372,9 +378,11 @@ def _check_notification_targets(facts: Facts, present: Sequence[Sidecar]) -> Ite
     """
     listed = facts.installed.injected_pods if isinstance(facts.installed, Installed) else {}
     pods = {namespaced_name(pod): pod for namespace_pods in listed.values() for pod in namespace_pods}
-    certain, uncertain = {}, {}
+    certain = {}
+    uncertain = {}
     for receipt in notify_checks.failing(present):
-        name, problem = full_name(receipt), receipt.notify_check or ""
+        name = full_name(receipt)
+        problem = receipt.notify_check or ""
         if receipt.namespace in listed:
             if name in pods and notify_checks.is_confirmed(receipt, pods[name], facts.now_ms):
                 certain[name] = problem

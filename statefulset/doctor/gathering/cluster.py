@@ -63,7 +63,8 @@ def _clients(
     must be connected.
     """
     address = delivery_address(namespace)  # a cluster may have several stores
-    priorities, running = {}, []
+    priorities = {}
+    running = []
     readers: set[unrequested.Reader] = set()
     # Small pages, because whole pods are large, and another list of them is read at the same time.
     for listed in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):

@@ -78,7 +78,9 @@ ACCESS: Final = {
 
 def gather_from(target: Target, timeout: float, namespace: str = "") -> Facts:
     """Like `gather`, for a target that is already found. A team gets what it may see in `namespace`."""
-    cluster, found, user = target.cluster, target.store, target.user
+    cluster = target.cluster
+    found = target.store
+    user = target.user
     forward_timeout = max(MIN_FORWARD_TIMEOUT_SECONDS, timeout / 4)
     store_query = BackgroundCall(
         lambda: (
@@ -189,7 +191,8 @@ def _node_facts(result: Answer[Status] | Failure, target: Connection, server: st
     )
     begins, expires = validity or (None, None)
     if not isinstance(result, Answer):
-        name, failure = result.server.removeprefix("pod "), result.message
+        name = result.server.removeprefix("pod ")
+        failure = result.message
         return Node(name, None, failure, skew_ms, uncertainty_ms, expires, begins, result.no_kubelet, result.subcode)
     # Assume that the node read its clock halfway through the request. The error is then at most half the round trip.
     began, ended = result.span
@@ -210,7 +213,8 @@ def _probe_server(
     parts = urlsplit(server)
     host = parts.hostname or ""
     name = host if target.tunnel is None else connection.TUNNEL_NAME
-    context, validity = tls(target), None
+    context = tls(target)
+    validity = None
     context.verify_flags |= NO_CHECK_TIME
     try:
         transport = (
@@ -298,11 +302,15 @@ def _read_installation(
     """
     from statefulset.kube.api import NAMES_ONLY
 
-    api, namespace, budget = user.api, cluster.namespace, Budget()
+    api = user.api
+    namespace = cluster.namespace
+    budget = Budget()
     pending_query = BackgroundCall(functools.partial(gather_pods.pending_pods, api, namespace, budget))
     cluster_query = BackgroundCall(functools.partial(gather_cluster.read, api, namespace, budget))
     # Read the live form of each object that `safe install` creates.
-    absent, unread, documents = [], [], {}
+    absent = []
+    unread = []
+    documents = {}
     for document in manifests.install(copy.deepcopy(list(default_manifests())), manifests.Options(namespace=namespace)):
         name = f"{document['kind']} {document['metadata']['name']}"
         try:
@@ -314,7 +322,8 @@ def _read_installation(
             absent.append(name)
         else:
             documents[name] = live
-    pods, secrets = kube_paths.PODS.within(namespace), kube_paths.SECRETS.within(namespace)
+    pods = kube_paths.PODS.within(namespace)
+    secrets = kube_paths.SECRETS.within(namespace)
     control = list_objects(api, pods, "pods", labelSelector=CONTROL_SELECTOR)
     configuration = documents.get(f"MutatingWebhookConfiguration {webhook_name(namespace)}")
     handshakes = Handshakes(user, namespace, control, configuration, forward_timeout)
@@ -337,7 +346,8 @@ def _read_installation(
         secrets=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY) if with_kms else (),
         identity=list_objects(api, secrets, "Secrets", accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(IDENTITY)),
     )
-    pending, sidecars = pending_query.result(), store.result()["sidecars"]
+    pending = pending_query.result()
+    sidecars = store.result()["sidecars"]
     installed = with_kubernetes_nodes(installed, api, namespace, sidecars)
     # If the store has responded, port-forwards work, so one that is still not open gets only a short grace period.
     verified, unreachable = handshakes.results(
@@ -377,9 +387,12 @@ def _backup_objects(api: Api, namespace: str) -> list[Any]:
 
 def path_of(document: Mapping[str, Any]) -> str:
     """Return the API path of an object. All kinds that raftsafe installs have regular plurals."""
-    api_version, kind, metadata = document["apiVersion"], document["kind"].lower(), document["metadata"]
+    api_version = document["apiVersion"]
+    kind = document["kind"].lower()
+    metadata = document["metadata"]
     plural = f"{kind[:-1]}ies" if kind.endswith("y") else f"{kind}es" if kind.endswith("s") else f"{kind}s"
-    resource, name = kube_paths.Resource(api_version, plural), metadata["name"]
+    resource = kube_paths.Resource(api_version, plural)
+    name = metadata["name"]
     return resource.one(metadata["namespace"], name) if metadata.get("namespace") else resource.named(name)
 
 

@@ -69,10 +69,8 @@ def pending_pods(api: Api, namespace: str, budget: Budget | None = None) -> list
     except ForbiddenError:
         return ALL_PODS_FORBIDDEN
     # The kubelet serves logs, and never responds if its node has lost power, so wait only briefly.
-    logs, deadline = (
-        [BackgroundCall(functools.partial(_last_log_line, api, pod)) for pod in ours[:MAX_LOOKUPS]],
-        time.monotonic() + FORWARD_GRACE_SECONDS,
-    )
+    logs = [BackgroundCall(functools.partial(_last_log_line, api, pod)) for pod in ours[:MAX_LOOKUPS]]
+    deadline = time.monotonic() + FORWARD_GRACE_SECONDS
     return [
         (pod, logs[number].result_by(deadline, "") if number < MAX_LOOKUPS else "") for number, pod in enumerate(ours)
     ]
@@ -84,7 +82,8 @@ def cut_off_pods(
     """Map each running pod without a connection to the cause, unless it is new or its Kubernetes node is NotReady."""
     if isinstance(running, Unknown) or isinstance(sidecars, Unknown):
         return {}
-    connected, now_ms = {merge.full_name(each) for each in sidecars if each.connected}, time.time_ns() // 1_000_000
+    connected = {merge.full_name(each) for each in sidecars if each.connected}
+    now_ms = time.time_ns() // 1_000_000
     absent = [pod for pod in running if pod.full_name not in connected and now_ms - pod.created_ms > _NEW_POD_MS]
     # The status of a pod that was already unready does not show that its Kubernetes node is down.
     down = PodLookup(api.items, store_namespace).not_ready_nodes(

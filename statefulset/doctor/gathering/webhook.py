@@ -34,7 +34,9 @@ class Handshakes:
     def __init__(
         self, user: KubeconfigUser, namespace: str, pods: Any, configuration: Any, step_timeout: float
     ) -> None:
-        self._user, self._namespace, self._step_timeout = user, namespace, step_timeout
+        self._user = user
+        self._namespace = namespace
+        self._step_timeout = step_timeout
         self._began = time.monotonic()
         self._opened: set[str] = set()
         """The pods to which a port-forward was established."""
@@ -86,7 +88,8 @@ class Handshakes:
         """
         if isinstance(self._known, Unknown):
             return self._known, []
-        problems, unreachable = dict(self._known), []
+        problems = dict(self._known)
+        unreachable = []
         for pod, started in self._started.items():
             result = started.result_by(self._began + seconds, port_forward_timeout())
             # Once its port-forward is open, a handshake is waited for beyond the deadline.

@@ -16,7 +16,8 @@ def about(source: Object, check: str, level: Level, what: str, remedy: str = "",
     A hook that is not run now cannot fail this deployment, but may fail a later rollback or uninstallation.
     """
     if source.is_idle_hook and level == "FAIL":
-        level, what = "warn", f"{what}; this hook does not run now, but on {', '.join(sorted(source.hooks))}"
+        level = "warn"
+        what = f"{what}; this hook does not run now, but on {', '.join(sorted(source.hooks))}"
         cause += ", in a hook that does not run"
     return Finding(check, level, what, remedy, cause=cause, label=source.title)
 

@@ -33,7 +33,8 @@ def _by_cause(findings: Iterable[Finding]) -> list[list[Finding]]:
 
 def _entry(findings: Sequence[Finding], width: int) -> Iterator[str]:
     """Yield the first finding in full, the names of the others, and each remedy once."""
-    first, indent = findings[0], " " * width
+    first = findings[0]
+    indent = " " * width
     yield output.wrapped(f"{_joined(each.check for each in findings)}: {first.what}", first.level.ljust(width), indent)
     if others := _joined(each.label for each in findings if each.label != first.label):
         yield output.wrapped(others, f"{indent}also: ", f"{indent}      ")

@@ -32,7 +32,8 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         for name, reference in sorted(required.items()):
             if reference.use != "replaceable" or name in replaced or leftovers.is_stored(scene, name):
                 continue  # `leftovers` reports these
-            subject, short_name = source.at(*reference.path), name.partition("/")[2]
+            subject = source.at(*reference.path)
+            short_name = name.partition("/")[2]
             is_declared = name in (declared_later if source.is_idle_hook else declared)
             if not is_declared and scene.has_kubernetes_secret(name) is False:
                 what = f"{subject} needs the Secret {short_name}, which is in neither the cluster nor the input"

@@ -59,7 +59,9 @@ def _will_be_replaced(pod: Object, owner: Object | None) -> bool:
 
 def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report references to Secrets that are replaced elsewhere, or that have a copy in the store."""
-    replaced, kept, on_purpose = replaced_secrets(workloads), set(), []
+    replaced = replaced_secrets(workloads)
+    kept = set()
+    on_purpose = []
     for source, reference in _remaining(scene):
         if _is_kept_on_purpose(scene, source, reference):
             on_purpose.append(f"{source.title} reads {reference.secret}")
@@ -109,7 +111,8 @@ def _is_broken(scene: Scene, reference: Reference) -> bool:
 
 
 def _reference_finding(scene: Scene, source: Object, reference: Reference, *, is_replaced: bool) -> Finding:
-    name, is_broken = reference.secret.partition("/")[2], _is_broken(scene, reference)
+    name = reference.secret.partition("/")[2]
+    is_broken = _is_broken(scene, reference)
     verb = "may still need" if reference.use == "possible" else "still needs"
     what = f"{source.at(*reference.path)} {verb} the Kubernetes Secret {name}"
     what += f"{', which does not exist,' if is_broken else ''} in {reference.field}"
@@ -203,7 +206,8 @@ def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     moved = replaced_secrets([Workload(each) for each in scene.live if each.template_path])
     remaining = []
     for name in sorted(replaced_secrets(workloads)):
-        live, source = scene.live_secrets.get(name), declared.get(name)
+        live = scene.live_secrets.get(name)
+        source = declared.get(name)
         writer = live.writer if live else None
         if source and source.kind != "Secret":
             yield _controller_finding(name, source.at())

@@ -129,7 +129,8 @@ class Object:
         """Return whether this object exists when the workload's pods start."""
         if self.is_live or workload.is_live:
             return not self.is_idle_hook
-        own, other = self._phase(), workload._phase()
+        own = self._phase()
+        other = workload._phase()
         if own != other or not (self.hooks and workload.hooks):
             return own <= other
         return self._hook_order() < workload._hook_order()

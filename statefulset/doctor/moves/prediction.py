@@ -128,7 +128,8 @@ def specs(scene: Scene, workload: Workload) -> tuple[dict[str, Any], dict[str, A
     twin = pod["spec"]
     if workload.options is None or any(map(pods.is_ours, pods.containers(pod))):
         return twin, twin
-    fit, mode = resources.fit(pod, workload.options), workload.options.mode
+    fit = resources.fit(pod, workload.options)
+    mode = workload.options.mode
     sidecar = {"resources": fit.container, "restartPolicy": "Always" if mode == "native" else None}
     return twin | {
         "initContainers": [sidecar, *(twin.get("initContainers") or ())],

@@ -64,7 +64,8 @@ def _is_generated(new: bytes, old: bytes, inputs: bytes) -> bool:
     with contextlib.suppress(ValueError):  # charts often encode twice
         if _has_input(base64.b64decode(new, validate=True), base64.b64decode(old, validate=True), inputs):
             return False
-    new, old = _PEM_BODY.sub(b"", new), _PEM_BODY.sub(b"", old)
+    new = _PEM_BODY.sub(b"", new)
+    old = _PEM_BODY.sub(b"", old)
     parts = _differences(new, old)
     is_shaped = len(new) == len(old) and all(len(part) >= _MIN_RANDOM for part in parts)
     return is_shaped and sum(map(len, parts)) <= _MAX_RANDOM and not _has_input(new, old, inputs)

@@ -92,7 +92,8 @@ def quotas(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
 
 
 def _in_namespace(scene: Scene, workloads: Sequence[Workload], live: Sequence[LivePod]) -> Iterator[Finding]:
-    demands, others = [], list(live)
+    demands = []
+    others = list(live)
     for workload in workloads:
         demands.append(_demand(scene, workload, [pod for pod in others if _owns(workload, pod)]))
         others = [pod for pod in others if not _owns(workload, pod)]
@@ -205,7 +206,8 @@ def _unchanged(live: Sequence[LivePod]) -> list[_Pods]:
 
 
 def _owns(workload: Workload, pod: LivePod) -> bool:
-    source, (_, name) = workload.source, pod.workload
+    source = workload.source
+    (_, name) = pod.workload
     if source.kind in _BUILT_IN:
         return pod.workload == (source.kind, source.name)
     # The controller of a custom resource may create its pods through any other object.
@@ -216,7 +218,8 @@ def _owns(workload: Workload, pod: LivePod) -> bool:
 def _demand(scene: Scene, workload: Workload, old: Sequence[LivePod]) -> _Demand:
     source = workload.source
     number = _number(scene, source, len(old))
-    surge, needs_surge = 0, False
+    surge = 0
+    needs_surge = False
     if (
         number
         and source.kind in ("Deployment", "DaemonSet")
@@ -224,7 +227,8 @@ def _demand(scene: Scene, workload: Workload, old: Sequence[LivePod]) -> _Demand
     ):
         sized = {"spec": source.body["spec"] | {"replicas": number}, "status": {"desiredNumberScheduled": number}}
         step = rolling_update.first_step(source.kind, sized)
-        surge, needs_surge = step.started - step.stopped, not step.stopped
+        surge = step.started - step.stopped
+        needs_surge = not step.stopped
     full, _ = _charges(scene, _with_ample_quotas(workload))
     return _Demand(source, _Pods(number, *_charges(scene, workload), full), _unchanged(old), surge, needs_surge)
 
@@ -261,7 +265,8 @@ def _charges(scene: Scene, workload: Workload) -> tuple[Charge, Charge]:
     has_new_defaults = any(each.kind == "LimitRange" for each in scene.new_policies_for(workload.source))
     if not isinstance(trial, Trial) or trial.twin.charge is None or has_new_defaults:
         return moved, twin
-    real, zero = trial.twin.charge, Decimal(0)
+    real = trial.twin.charge
+    zero = Decimal(0)
     amounts = {
         name: real.amounts.get(name, zero) + moved.amounts.get(name, zero) - twin.amounts.get(name, zero)
         for name in {*real.amounts, *moved.amounts}

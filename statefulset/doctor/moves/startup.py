@@ -120,7 +120,8 @@ def network(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
 
 def _pod_labels(workload: Workload) -> dict[str, str]:
     """Return the labels of a workload's first pod. "?" stands for a value that no selector can know."""
-    kind, name = workload.source.kind, workload.source.name
+    kind = workload.source.kind
+    name = workload.source.name
     job_labels = ("job-name", "batch.kubernetes.io/job-name")
     added = {
         "Deployment": {"pod-template-hash": "?"},
@@ -134,11 +135,13 @@ def _pod_labels(workload: Workload) -> dict[str, str]:
 def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report an annotated entrypoint that fails in a pod, or that was written for another image."""
     failing = [each for each in scene.live if each.kind == "Pod" and any(launch_failures(each))]
-    remedy, unverified = f"{ENTRYPOINT} must be the output of {_INSPECT}", set()
+    remedy = f"{ENTRYPOINT} must be the output of {_INSPECT}"
+    unverified = set()
     for workload in workloads:
         if not (images := _annotated_images(workload)):
             continue
-        codes, place = _exit_codes(failing, workload, images), workload.at_annotation(ENTRYPOINT)
+        codes = _exit_codes(failing, workload, images)
+        place = workload.at_annotation(ENTRYPOINT)
         earlier = scene.live_objects.get(workload.source.key)
         if earlier and Workload(earlier).annotations.get(ENTRYPOINT) != workload.annotations[ENTRYPOINT]:
             earlier = None

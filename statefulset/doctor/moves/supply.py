@@ -50,7 +50,8 @@ class _Offer(NamedTuple):
 
 def needs(workload: Workload) -> dict[str, _Need]:
     """Return what the workload's sidecar would request by name."""
-    options, namespace = workload.options, workload.source.namespace
+    options = workload.options
+    namespace = workload.source.namespace
     if options is None:
         return {}
     found = _replacement_needs(workload.plan) if workload.plan else {}
@@ -106,7 +107,8 @@ def accounts(scene: Scene) -> Iterator[Finding]:
 
 
 def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
-    source, name = workload.source, workload.account_name
+    source = workload.source
+    name = workload.account_name
     if name == "default" or scene.why_unread("ServiceAccount", source.namespace):
         return
     if name not in scene.seen_by(source, "ServiceAccount"):
@@ -123,13 +125,15 @@ def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
 
 def _offer(scene: Scene, workload: Workload, name: str) -> _Offer | None:
     """Return the store's secret, as a SafeSecret among the manifests would change it."""
-    secret, declared = scene.secret(name), scene.secret_object("SafeSecret", name)
+    secret = scene.secret(name)
+    declared = scene.secret_object("SafeSecret", name)
     offer = None
     if isinstance(secret, Secret) and not secret.deleted:
         offer = _Offer(frozenset(each.name for each in secret.fields), secret.grants, declared)
     if declared is None or declared.is_live or not declared.exists_for(workload.source):
         return offer
-    spec, current = declared.body["spec"], offer or _Offer(frozenset(), (), None)
+    spec = declared.body["spec"]
+    current = offer or _Offer(frozenset(), (), None)
     suffixes = ("", ".next", ".previous") if spec.get("overlap") else ("",)
     keys = {*spec.get("sealed", ()), *(key + suffix for key in spec.get("generate", ()) for suffix in suffixes)}
     if not keys and offer is None:
@@ -223,7 +227,8 @@ def _why_withheld(secret: Secret, workload: Workload, now_ms: int) -> str:
 
 def _missing_keys(scene: Scene, workload: Workload, name: str, need: _Need, offer: _Offer) -> Iterator[Finding]:
     """Report the keys that the workload requires, or that it would get from the Kubernetes Secret."""
-    original, live = scene.secret_object("Secret", name), scene.live_secrets.get(name)
+    original = scene.secret_object("Secret", name)
+    live = scene.live_secrets.get(name)
     original_keys = set(original.body["keys"]) if original else set()
     wanted = need.keys | (original_keys if need.takes_all_keys else original_keys & need.optional_keys)
     if missing := wanted - offer.keys:

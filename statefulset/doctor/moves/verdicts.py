@@ -51,7 +51,8 @@ def _why_unproven(scene: Scene, workload: Workload, trial: Trial | Unknown) -> s
 
 
 def _denial(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Finding]:
-    place, denial = workload.source.at(), trial.moved.denial
+    place = workload.source.at()
+    denial = trial.moved.denial
     if denial and not trial.twin.denial:
         message = quoted(scene, workload.source, denial)
         what = f"{place}: the API server denies its pods, but not without raftsafe: {message}"

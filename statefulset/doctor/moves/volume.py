@@ -30,7 +30,8 @@ def too_small(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         if workload.options is None:
             continue
         sizes = [_bytes_of(secret, workload.plan) for secret in _delivered(scene, workload)]
-        available, at_start = parse_bytes(workload.options.size), sum(sizes)
+        available = parse_bytes(workload.options.size)
+        at_start = sum(sizes)
         at_change = at_start + (0 if workload.options.mode == "init" else max(sizes, default=0))
         if at_change <= available:
             continue
@@ -44,7 +45,8 @@ def too_small(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
 
 
 def _delivered(scene: Scene, workload: Workload) -> list[Secret]:
-    options, named = workload.options, supply.needs(workload)
+    options = workload.options
+    named = supply.needs(workload)
     excluded = workload.plan.excluded(named) if workload.plan else ()
     return [
         secret

@@ -82,9 +82,11 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
 def _rewrite_env_from(entries: Sequence[Document], replaced: Mapping[str, str], sources: Sources) -> list[Document]:
     """Return the rewritten entries, followed by their markers, and add the replaced ones to `sources`."""
     kept: list[Document] = []
-    markers, labels = [], stand_ins.labels([entry for entry in entries if not is_replaced(entry, replaced)])
+    markers = []
+    labels = stand_ins.labels([entry for entry in entries if not is_replaced(entry, replaced)])
     for position, entry in enumerate(entries):
-        reference, prefix = _secret_reference(entry), entry.get("prefix") or ""
+        reference = _secret_reference(entry)
+        prefix = entry.get("prefix") or ""
         if secret := replaced.get(reference.get("name", "")):
             anchor = stand_ins.anchor(labels, position - len(sources.all))
             sources.add(VariableSource(position, prefix, secret, "", bool(reference.get("optional")), anchor))
@@ -101,17 +103,17 @@ def _rewrite_env(
 ) -> list[Document]:
     """Return the rewritten entries, followed by their markers, and add to `sources` what the launcher must know."""
     kept: list[Document] = []
-    markers, labels = [], stand_ins.labels(entries)
+    markers = []
+    labels = stand_ins.labels(entries)
     for position, entry in enumerate(entries, FIRST_ENV_POSITION):
-        name, value_from = entry["name"], entry.get("valueFrom") or {}
+        name = entry["name"]
+        value_from = entry.get("valueFrom") or {}
         reference = _secret_reference(entry)
         if secret := replaced.get(reference.get("name", "")):
             if not reference.get("key"):
                 raise PodDenied(f"the variable {name[:100]} has a secretKeyRef without a key")
-            is_optional, anchor = (
-                bool(reference.get("optional")),
-                stand_ins.anchor(labels, position - FIRST_ENV_POSITION),
-            )
+            is_optional = bool(reference.get("optional"))
+            anchor = stand_ins.anchor(labels, position - FIRST_ENV_POSITION)
             sources.add(VariableSource(position, name, secret, reference["key"], is_optional, anchor))
             kept.append(stand_ins.stand_in(sources.all[-1]))
             continue
@@ -169,7 +171,8 @@ def _check_sub_path_expressions(container: Container, sources: Sources) -> None:
     with_placeholder = _variables_with_placeholders(container)
     for mount in container.get("volumeMounts") or ():
         for name in pods.references(mount.get("subPathExpr") or ""):
-            source, has_other_source = sources.last(name), name in declared or prefixes.of(name)
+            source = sources.last(name)
+            has_other_source = name in declared or prefixes.of(name)
             is_secret = source is not None and source.secret and (source.key or not has_other_source)
             if name in with_placeholder or is_secret:
                 raise PodDenied(

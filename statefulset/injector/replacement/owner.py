@@ -19,7 +19,9 @@ from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, Options
 from statefulset.injector.pods import Container, Pod
 
-_OWNER_READS, _GROUP_READS, _ALL_READ = 0o400, 0o040, 0o004
+_OWNER_READS = 0o400
+_GROUP_READS = 0o040
+_ALL_READ = 0o004
 _NEED_OWN_USER: Final = frozenset({"SAFE_FILE_MODE", "SAFE_FILE_GROUP"})
 """The settings with which the pod's author relies on the sidecar's usual user and group."""
 _TOO_OPEN_FOR_POSTGRESQL: Final = 0o037
@@ -100,7 +102,8 @@ def _unreadable(
     """Yield each volume, container and mode for which it matters that the files get this user and group."""
     shares_group_0 = 0 in (pods.security_context(pod).get("supplementalGroups") or ())
     for container, modes in _restricted_files(pod, replaced):
-        container_user, overrides = pods.user(pod, container), overrides_permissions(container)
+        container_user = pods.user(pod, container)
+        overrides = overrides_permissions(container)
         is_plain_root = _may_be_root(pod, container) and not overrides
         # A user gets group 0 if the image does not list it.
         is_in_group_0 = shares_group_0 or not pods.security_setting(pod, container, "runAsGroup")

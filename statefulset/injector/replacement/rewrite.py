@@ -198,10 +198,12 @@ def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
 def _restore(draft: Document, earlier: Replacement, options: Options) -> list[str]:
     """Give the draft the references that an earlier review has replaced, and return warnings. Raises PodDenied."""
     known = stand_ins.by_tag(source for sources in earlier.containers.values() for source in sources)
-    warnings, after_sidecar = [], {container["name"] for container in pods.targets(draft, ())}
+    warnings = []
+    after_sidecar = {container["name"] for container in pods.targets(draft, ())}
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
-            name, sources = container["name"], earlier.containers.get(container["name"], ())
+            name = container["name"]
+            sources = earlier.containers.get(container["name"], ())
             has_copies = not pods.is_injected(container) and environment.has_stand_ins(container, known)
             if sources or (has_copies and name in after_sidecar and _has_own_command(container, options)):
                 containers[position] = environment.restore(container, sources, known)

@@ -35,7 +35,8 @@ class Shadows:
 
     def of_variable(self, entry: Document, position: int, is_secret: Callable[[str], bool]) -> list[Document]:
         """Return the shadow that must precede an entry that is not replaced, if it needs one."""
-        name, value = f"ENV_{entry['name']}", entry.get("value") or ""
+        name = f"ENV_{entry['name']}"
+        value = entry.get("value") or ""
         text = self._text(value, position, is_secret)
         if text == value and name not in self._listed:
             return []

@@ -30,7 +30,8 @@ def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, V
 
     `replaced` maps each Secret to the full name of the store's secret. Raises PodDenied.
     """
-    found, mounted = {}, mounts_by_volume(pod)
+    found = {}
+    mounted = mounts_by_volume(pod)
     paths = {
         id(container): Prefixes(_mount_path(mount) for mount in container["volumeMounts"])
         for container in pods.containers(pod)
@@ -79,7 +80,8 @@ def _remedy(volume: Mapping[str, Any], replaced: Mapping[str, str]) -> str:
 
 def _sources(pod: Pod, volume: Mapping[str, Any], replaced: Mapping[str, str]) -> tuple[VolumeSource, ...]:
     """Return the volume's sources if they are replaced Secrets. Raises PodDenied if only some are."""
-    body, projections = volume.get("secret") or volume.get("projected") or {}, _projections(volume)
+    body = volume.get("secret") or volume.get("projected") or {}
+    projections = _projections(volume)
     secrets = [secret for each in projections if (secret := each.get("secret") or {}).get("name") in replaced]
     if secrets and len(secrets) < len(projections):
         raise PodDenied(

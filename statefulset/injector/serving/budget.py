@@ -40,7 +40,8 @@ def run(review: Callable[[], _Result]) -> _Result:
     """
     if threading.current_thread() is not threading.main_thread():
         return review()
-    deadline, ceiling = time.thread_time() + _CPU_SECONDS, 0
+    deadline = time.thread_time() + _CPU_SECONDS
+    ceiling = 0
 
     def check(_: int, frame: FrameType | None) -> None:
         nonlocal deadline, ceiling

@@ -57,7 +57,9 @@ class Certificate:
     """One replica's serving certificate. `context` and `authority` are valid after the first `refresh`."""
 
     def __init__(self, api: Api, namespace: str, names: list[str]) -> None:
-        self._api, self._namespace, self._names = api, namespace, names
+        self._api = api
+        self._namespace = namespace
+        self._names = names
         self._stored_ca: dict[str, str] = {}
         """The CA that issued the current certificate, as it was in the Secret."""
         # When the current certificate was issued and when it ends, in seconds since the epoch.
@@ -99,7 +101,9 @@ class Certificate:
         issued = issue(self._names, stored_ca | extended)
         tls_key.load(self.context, (issued["key"] + issued["certificate"]).encode())
         self.authority = issued["authority"]["certificate"]
-        self._issued_at, self._ends_at, self._stored_ca = now, issued["not_after"], stored_ca
+        self._issued_at = now
+        self._ends_at = issued["not_after"]
+        self._stored_ca = stored_ca
 
     def load_placeholder(self) -> None:
         """Load an untrusted certificate if there is none yet, so that probes succeed while the API server is

@@ -55,7 +55,8 @@ def _missing(pod: Pod) -> set[tuple[str, str]]:
     """Return each kind and resource that all of the application's containers have, and an injected one lacks."""
     if not _can_be_corrected(pod):
         return set()
-    own, injected = _without_injected(pod), list(filter(pods.is_ours, pods.containers(pod)))
+    own = _without_injected(pod)
+    injected = list(filter(pods.is_ours, pods.containers(pod)))
     return {
         (kind, resource)
         for kind in KINDS
@@ -68,7 +69,8 @@ def _too_large(pod: Pod, options: Options) -> list[str]:
     """Return the resources of which an injected container has more than the policies leave to the pod."""
     if not options.policies or not _can_be_corrected(pod):
         return []
-    own, injected = _without_injected(pod), list(filter(pods.is_ours, pods.containers(pod)))
+    own = _without_injected(pod)
+    injected = list(filter(pods.is_ours, pods.containers(pod)))
     left = (Constraints(own, options, resource, counts_usage=True) for resource in (*SCALE, "ephemeral-storage"))
     return [
         each.resource for each in left if not all(each.allows_totals(_size(one, each.resource)) for one in injected)

@@ -54,7 +54,9 @@ class Constraints:
     """
 
     def __init__(self, pod: Pod, options: Options, resource: str, counts_usage: bool = False) -> None:
-        self._pod, self._mode, self.resource = pod, options.mode, resource
+        self._pod = pod
+        self._mode = options.mode
+        self.resource = resource
         # The pod-level request and limit, each None if it is unset.
         self._pod_level = {kind: declared_amount(pod["spec"], kind, resource) for kind in KINDS}
         policies = options.policies or ()

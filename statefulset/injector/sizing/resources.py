@@ -59,7 +59,8 @@ class Fit(NamedTuple):
 def fit(pod: Pod, options: Options) -> Fit:
     """Choose the sidecar's `resources`, preserving the pod's QoS class where the namespace's policies allow it."""
     sidecar: dict[str, dict[str, str]] = {kind: {} for kind in KINDS}
-    declared, pod_resources = pod["spec"].get("resources") or {}, _with_requests_from_limits(pod)
+    declared = pod["spec"].get("resources") or {}
+    pod_resources = _with_requests_from_limits(pod)
     if declared.get("limits"):
         pod = {**pod, "spec": {**pod["spec"], "resources": {**declared, "requests": pod_level_requests(pod)}}}
     warnings: list[str] = []
@@ -90,7 +91,8 @@ def fit(pod: Pod, options: Options) -> Fit:
 
 def _small_pod_limit_warnings(pod: Pod) -> Iterator[str]:
     """Warn if the sidecar may need half of the pod-level memory limit, which it shares with the application."""
-    limit, needed = declared_amount(pod["spec"], "limits", "memory"), MIN_LIMITS["memory"]
+    limit = declared_amount(pod["spec"], "limits", "memory")
+    needed = MIN_LIMITS["memory"]
     if limit and limit <= 2 * needed:
         yield (
             f"the sidecar needs up to {for_reading('memory', needed)} of the pod's resources.limits.memory, which is "
@@ -105,7 +107,8 @@ def _with_requests_from_limits(pod: Pod) -> dict[str, Any] | None:
     sidecar adds nothing to that, and the containers of a later webhook must still count.
     """
     own = pod["spec"].get("resources") or {}
-    limits, requests = own.get("limits") or {}, own.get("requests") or {}
+    limits = own.get("limits") or {}
+    requests = own.get("requests") or {}
     unset = [resource for resource in SCALE if resource in limits and resource not in requests]
     missing = {resource: limits[resource] for resource in unset if resource not in container_requests(pod)}
     return {**own, "requests": {**requests, **missing}} if missing else None
@@ -119,7 +122,8 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
     request, limit = (parse_amount(_STORAGE, given.get(_STORAGE)) for given in (options.requests, options.limits))
     if request is None and limit is None and not any(all_set(pod, kind, _STORAGE) for kind in KINDS):
         return {}
-    constraints, needs_limit = Constraints(pod, options, _STORAGE), all_set(pod, "limits", _STORAGE)
+    constraints = Constraints(pod, options, _STORAGE)
+    needs_limit = all_set(pod, "limits", _STORAGE)
     if request is None and limit is None and constraints.has_quota:
         return _quantities(pod, options, _STORAGE, _least_storage(pod, constraints, options, warnings))
     if limit is None and needs_limit:
@@ -156,12 +160,14 @@ def _choose_size(
     pod: Pod, constraints: Constraints, options: Options, wanted: Size, best_effort: bool, warnings: list[str]
 ) -> Size:
     """Return the full size, or a smaller one if the sidecar has to yield. Add the warnings about the result."""
-    resource, reasons = constraints.resource, list[str]()
+    resource = constraints.resource
+    reasons = list[str]()
     size = _full_size(constraints, options, wanted, best_effort, reasons)
     left = Constraints(pod, options, resource, counts_usage=True) if constraints.has_quota else None
     if left and not left.allows(size) and (smaller := _closest_allowed(left, options, wanted, best_effort)):
         cause = f"a ResourceQuota is nearly full, so {_describe(resource, smaller)}"
-        size, reasons = smaller, [f"{YIELDS}: {cause}; raise the quota, or see {PREFIX}resources"]
+        size = smaller
+        reasons = [f"{YIELDS}: {cause}; raise the quota, or see {PREFIX}resources"]
     warnings += reasons
     return size
 
@@ -241,7 +247,8 @@ def _best_effort_is_full(policy: Mapping[str, Any]) -> bool:
     """Return whether this is a quota that admits no more BestEffort pods. A sidecar with requests takes the pod out of
     its scope.
     """
-    spec, status = policy.get("spec") or {}, policy.get("status") or {}
+    spec = policy.get("spec") or {}
+    status = policy.get("status") or {}
     selected = (
         expression["scopeName"] for expression in (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
     )
@@ -253,10 +260,8 @@ def _best_effort_is_full(policy: Mapping[str, Any]) -> bool:
 
 def _wanted_size(pod: Pod, options: Options, resource: str) -> Size:
     """Return the request and limit from the annotation, with defaults for what it omits."""
-    request, limit = (
-        parse_amount(resource, options.requests.get(resource)),
-        parse_amount(resource, options.limits.get(resource)),
-    )
+    request = parse_amount(resource, options.requests.get(resource))
+    limit = parse_amount(resource, options.limits.get(resource))
     if request is None:
         # The default request must not exceed the limit. 1 << 62 stands for no limit.
         request = min(parse_amount(resource, DEFAULT_REQUESTS[resource]) or 0, limit or 1 << 62)

@@ -42,7 +42,8 @@ def complete(target: Target, scene: Scene, workloads: Sequence[Workload]) -> Sce
     sources = [each.source for each in workloads if each.asks and not (each.denial or each.unserved)]
     if target.user is None or not sources:  # without a user, every check is already reported as incomplete
         return scene
-    session, dry_runs = target.user.session, _DryRuns(target.user.session, scene)
+    session = target.user.session
+    dry_runs = _DryRuns(target.user.session, scene)
     with ThreadPoolExecutor(MAX_IDLE) as threads:
         trials = dict(zip(sources, threads.map(dry_runs.trial, sources), strict=True))
     limited = {each.namespace for each in scene.objects.values() if each.kind == "ResourceQuota"}
@@ -72,7 +73,8 @@ def _unknown(error: UnavailableError | ForbiddenError, refusal: str) -> Unknown:
 
 class _DryRuns:
     def __init__(self, session: Session, scene: Scene) -> None:
-        self._session, self._scene = session, scene
+        self._session = session
+        self._scene = scene
         self._outage: Unknown | None = None
         """Why no further request is made. Each could wait for a timeout."""
 
@@ -81,7 +83,8 @@ class _DryRuns:
             return self._outage
         pod = first_pod.moved(source, self._scene.live_objects.get(source.key))
         path = kube_paths.PODS.within(source.namespace)
-        answers, statuses = [], []
+        answers = []
+        statuses = []
         try:
             for each in (pod, first_pod.twin(pod)):
                 status, document, warnings = self._session.dry_run(path, each)

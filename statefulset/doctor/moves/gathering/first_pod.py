@@ -63,7 +63,8 @@ def _give_identity(pod: dict[str, Any], source: Object, live: Object | None) -> 
     """Make it the StatefulSet's next pod, with its claims. The API server does not return a pod whose name is taken."""
     counts = dig(source.body, "spec", "ordinals", "start"), live and dig(live.body, "spec", "replicas")
     ordinal = sum(each for each in counts if isinstance(each, int))
-    metadata, spec = pod["metadata"], pod["spec"]
+    metadata = pod["metadata"]
+    spec = pod["spec"]
     name = metadata["name"] = spec["hostname"] = f"{source.name}-{ordinal}"
     spec["subdomain"] = dig(source.body, "spec", "serviceName") or ""
     metadata["labels"] |= {

@@ -106,7 +106,8 @@ class _Cluster:
 
     def _read(self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[_Item]]) -> list[_Item]:
         """Return the results of a request, which gets the path of the list. Return none if it fails."""
-        resource, is_scoped = _RESOURCES[kind], namespace and kind != "Namespace"
+        resource = _RESOURCES[kind]
+        is_scoped = namespace and kind != "Namespace"
         path = resource.within(namespace) if is_scoped else resource.everywhere()
         try:
             if self._user and not self.outage:
@@ -177,7 +178,8 @@ class _Cluster:
             from statefulset.kube.api import NAMES_ONLY
 
             for row in api.rows(path, fieldSelector="type!=helm.sh/release.v1"):
-                name, selector = f"{namespace}/{row['Name']}", kube_paths.by_name(row["Name"])
+                name = f"{namespace}/{row['Name']}"
+                selector = kube_paths.by_name(row["Name"])
                 found = api.items(path, NAMES_ONLY, fieldSelector=selector) if name in replaced else ()
                 metadata: Mapping[str, Any] = next((each["metadata"] for each in found), {})
                 yield name, LiveSecret(row["Data"], writer_of(metadata), _written_ms(metadata))
@@ -247,7 +249,8 @@ def for_cluster(target: Target, namespace: str, facts: Facts, timeout: float) ->
 
 def for_references(target: Target, namespace: str) -> Scene:
     """Read only a namespace's workloads and pods, which is enough to find the users of a Secret."""
-    cluster, store = _Cluster(target), target.cluster.namespace
+    cluster = _Cluster(target)
+    store = target.cluster.namespace
     live = cluster.objects([*_WORKLOADS, "Pod"], [namespace])
     return Scene(Destination(store), _injector_settings((), store), 0, live=live, unread=cluster.gaps())
 

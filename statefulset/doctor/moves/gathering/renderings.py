@@ -26,7 +26,8 @@ def changes(
     """Return what the manifests change in the keys that pods take from each replaced Secret. Raises ClientError."""
     found: dict[str, Mapping[str, Change] | Unknown] = {}
     for name in sorted(leftovers.replaced_secrets(workloads)):
-        source, stored = scene.secret_object("Secret", name), scene.secret(name)
+        source = scene.secret_object("Secret", name)
+        stored = scene.secret(name)
         if not (source and source.rendering and isinstance(stored, Secret)) or stored.deleted:
             continue  # the check `secrets` reports what the store lacks
         previous = _previous(target, name, source.rendering)
