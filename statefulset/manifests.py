@@ -36,6 +36,7 @@ from typing import Any, Final
 
 import yaml
 
+from node.model._documents import MutableDocument
 from node.model.quota import parse_quota
 from statefulset import kms_plugin
 from statefulset.installation import (
@@ -51,8 +52,6 @@ from statefulset.installation import (
     installed_name,
     pod_names,
 )
-
-Document = dict[str, Any]
 
 BASE: Final = Path(__file__).parent / "base"
 MONITORING: Final = Path(__file__).parent / "components" / "monitoring"
@@ -140,7 +139,7 @@ class Options:
     """Leave the pods' user and group to the platform."""
     monitor_labels: tuple[str, ...] = ()
     """KEY=VALUE labels by which Prometheus and Grafana select the monitoring objects."""
-    kms: Document | None = None
+    kms: MutableDocument | None = None
     """The KMS plugin; see kms_plugin.FIELDS."""
     backup_time_zone: str | None = None
     """The time zone of the backup schedule. None: that of kube-controller-manager."""
@@ -212,7 +211,7 @@ def _check_quota(text: str | None) -> None:
         raise ManifestError(f"--quota: {error}") from None
 
 
-def _check_kms(plugin: Document | None) -> None:
+def _check_kms(plugin: MutableDocument | None) -> None:
     if plugin is not None and (problem := kms_plugin.problem(plugin)):
         raise ManifestError(f"the --kms file is not valid: {problem.message}")
 
@@ -236,19 +235,19 @@ def labels(given: Iterable[str]) -> dict[str, str]:
     return parsed
 
 
-def load(folder: Path = BASE) -> list[Document]:
+def load(folder: Path = BASE) -> list[MutableDocument]:
     """Return the objects of a kustomization, in its order. Raise ManifestError if it does more than list resources."""
     listing = _parse(folder / "kustomization.yaml")
     if len(listing) != 1 or not set(listing[0]) <= _PLAIN_KEYS:
         raise ManifestError(f"{folder.name}/kustomization.yaml may contain only {', '.join(sorted(_PLAIN_KEYS))}")
-    documents: list[Document] = []
+    documents: list[MutableDocument] = []
     for name in listing[0]["resources"]:
         path = folder / name
         documents += load(path) if path.is_dir() else _parse(path)
     return documents
 
 
-def _parse(path: Path) -> list[Document]:
+def _parse(path: Path) -> list[MutableDocument]:
     with path.open("rb") as file:
         data = file.read(MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
@@ -259,7 +258,7 @@ def _parse(path: Path) -> list[Document]:
     return documents
 
 
-def install(documents: list[Document], options: Options) -> list[Document]:
+def install(documents: list[MutableDocument], options: Options) -> list[MutableDocument]:
     """Apply `options` to `documents` in place, and return them together with the optional components."""
     if options.monitor is not None:
         monitoring = _allow_prometheus(load(MONITORING), *options.monitor.split("/"))
@@ -288,7 +287,7 @@ def install(documents: list[Document], options: Options) -> list[Document]:
     return documents
 
 
-def _edit_network_policy(name: str, spec: Document, options: Options) -> None:
+def _edit_network_policy(name: str, spec: MutableDocument, options: Options) -> None:
     """Open the webhook's port in the policy of safe-control, and the KMS plugin's egress in that of the nodes."""
     if name == CONTROL and options.webhook_port:
         # The other ports stay open for the pods that still serve on them during the rollout.
@@ -297,7 +296,7 @@ def _edit_network_policy(name: str, spec: Document, options: Options) -> None:
         kms_plugin.add_to_policy(spec, options.kms)
 
 
-def render(documents: list[Document]) -> str:
+def render(documents: list[MutableDocument]) -> str:
     """Serialize objects as one YAML stream. The output is deterministic, and strings stay strings in every YAML
     version.
     """
@@ -321,7 +320,7 @@ def peers(replicas: int) -> str:
     return ",".join(f"{pod}={pod}.safe-peers:{PEER_PORT}" for pod in pod_names(replicas))
 
 
-def webhook(name: str, kind: str = MUTATING) -> Document:
+def webhook(name: str, kind: str = MUTATING) -> MutableDocument:
     """Return the webhook configuration with this name and kind, without the CA that a running store adds. The name
     tells the store's namespace: it is `raftsafe` for the default one, and `raftsafe-NAMESPACE` for any other.
     """
@@ -331,7 +330,7 @@ def webhook(name: str, kind: str = MUTATING) -> Document:
     return configuration
 
 
-def _move(document: Document, namespace: str) -> None:
+def _move(document: MutableDocument, namespace: str) -> None:
     """Move an object to `namespace`. A cluster-scoped one gets the namespace in its name, so that two stores do not
     collide.
     """
@@ -350,7 +349,7 @@ def _move(document: Document, namespace: str) -> None:
         pod["priorityClassName"] = installed_name(PRIORITY_CLASS, namespace)
 
 
-def _update_references(document: Document, namespace: str) -> None:
+def _update_references(document: MutableDocument, namespace: str) -> None:
     """Update an object's references to the installation's other objects, after they have moved to `namespace`."""
     reference = document.get("roleRef", {})
     if reference.get("kind") == "ClusterRole" and reference["name"].startswith("raftsafe"):
@@ -379,7 +378,7 @@ def _update_references(document: Document, namespace: str) -> None:
         spec["policyName"] = installed_name(spec["policyName"], namespace)
 
 
-def _update_policy(spec: Document, namespace: str) -> None:
+def _update_policy(spec: MutableDocument, namespace: str) -> None:
     """Replace the default namespace in an admission policy's selector, and in a variable that has it as a string."""
     _update_selector(spec["matchConstraints"].get("namespaceSelector", {}), namespace)
     for variable in spec.get("variables", ()):
@@ -387,13 +386,13 @@ def _update_policy(spec: Document, namespace: str) -> None:
             variable["expression"] = f"'{namespace}'"
 
 
-def _update_selector(selector: Document, namespace: str) -> None:
+def _update_selector(selector: MutableDocument, namespace: str) -> None:
     for expression in selector.get("matchExpressions", ()):
         if "values" in expression:
             expression["values"] = [namespace if value == NAMESPACE else value for value in expression["values"]]
 
 
-def _allow_prometheus(documents: list[Document], namespace: str, account: str) -> list[Document]:
+def _allow_prometheus(documents: list[MutableDocument], namespace: str, account: str) -> list[MutableDocument]:
     """Give the Prometheus with this namespace and service account access in the monitoring objects."""
     for document in documents:
         for subject in document.get("subjects", ()):
@@ -405,14 +404,14 @@ def _allow_prometheus(documents: list[Document], namespace: str, account: str) -
     return documents
 
 
-def _edit_user(pod: Document, options: Options) -> None:
+def _edit_user(pod: MutableDocument, options: Options) -> None:
     """Remove the pod's fixed user and group if the platform assigns them, as OpenShift does."""
     if options.assigned_user:
         for key in ("runAsUser", "runAsGroup", "fsGroup"):
             del pod["securityContext"][key]
 
 
-def _edit_control(pod: Document, options: Options) -> None:
+def _edit_control(pod: MutableDocument, options: Options) -> None:
     _edit_user(pod, options)
     if options.kms:
         kms_plugin.add_to_client(pod)
@@ -431,7 +430,7 @@ def _edit_control(pod: Document, options: Options) -> None:
         port["containerPort"] = options.webhook_port
 
 
-def _edit_nodes(spec: Document, options: Options) -> None:
+def _edit_nodes(spec: MutableDocument, options: Options) -> None:
     pod = spec["template"]["spec"]
     _edit_user(pod, options)
     spec["replicas"] = options.replicas
@@ -452,14 +451,14 @@ def _edit_nodes(spec: Document, options: Options) -> None:
         kms_plugin.add_to_pod(pod, options.kms)
 
 
-def _edit_pvc(spec: Document, storage_class: str | None, size: str | None) -> None:
+def _edit_pvc(spec: MutableDocument, storage_class: str | None, size: str | None) -> None:
     if storage_class is not None:
         spec["storageClassName"] = storage_class
     if size is not None:
         spec["resources"]["requests"].update(storage=size)
 
 
-def _edit_backup(spec: Document, options: Options) -> None:
+def _edit_backup(spec: MutableDocument, options: Options) -> None:
     spec["schedule"] = options.backup
     if options.backup_time_zone is not None:
         spec["timeZone"] = options.backup_time_zone
@@ -475,7 +474,7 @@ def _edit_backup(spec: Document, options: Options) -> None:
         command[command.index("--keep") + 1] = str(options.backup_keep)
 
 
-def _containers_of_image(pod: Document, repository: str) -> Iterator[Document]:
+def _containers_of_image(pod: MutableDocument, repository: str) -> Iterator[MutableDocument]:
     """Yield the pod's containers that use this image repository. Raise ManifestError if there is none."""
     containers = [container for key in ("initContainers", "containers") for container in pod.get(key, ())]
     containers = [container for container in containers if container["image"].rpartition(":")[0] == repository]
@@ -484,10 +483,15 @@ def _containers_of_image(pod: Document, repository: str) -> Iterator[Document]:
     yield from containers
 
 
-def _variable(pod: Document, name: str) -> Document:
+def _variable(pod: MutableDocument, name: str) -> MutableDocument:
     """Return the first container's environment variable with this name, which must occur exactly once."""
     entries = [variable for variable in pod["containers"][0]["env"] if variable["name"] == name]
     if len(entries) != 1:
         raise ManifestError(f"the container sets {name} {len(entries)} times, not once")
-    entry: Document = entries[0]
+    entry: MutableDocument = entries[0]
     return entry
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
-Document = dict[str, Any]
+from node.model._documents import MutableDocument
+
 HEAD: Final = ("WHO", "WHERE", "MAY", "WHAT", "NAMED")
 
 
-def table(documents: list[Document]) -> list[tuple[str, str, str, str, str]]:
+def table(documents: list[MutableDocument]) -> list[tuple[str, str, str, str, str]]:
     """Return one row for each rule and subject: the subject, the namespace or `everywhere`, the verbs, the resources,
     and the object names or `any`.
     """
@@ -29,18 +30,18 @@ def table(documents: list[Document]) -> list[tuple[str, str, str, str, str]]:
     return rows
 
 
-def _key(role: Document) -> tuple[str, str, str]:
+def _key(role: MutableDocument) -> tuple[str, str, str]:
     """Return what identifies a role: its kind, its namespace ("" for a ClusterRole) and its name."""
     return role["kind"], role["metadata"].get("namespace", ""), role["metadata"]["name"]
 
 
-def _who(subject: Document) -> str:
+def _who(subject: MutableDocument) -> str:
     if subject["kind"] == "ServiceAccount":
         return f"{subject['namespace']}/{subject['name']}"
     return f"{subject['kind']} {subject['name']}"
 
 
-def _rows(who: str, where: str, role: Document | None, name: str) -> Iterator[tuple[str, str, str, str, str]]:
+def _rows(who: str, where: str, role: MutableDocument | None, name: str) -> Iterator[tuple[str, str, str, str, str]]:
     """Yield a table row for each rule of the role `name`. `role` is None if a binding refers to a role that is not
     among the installation's objects, whose rules are therefore unknown.
     """
@@ -58,3 +59,8 @@ def _rows(who: str, where: str, role: Document | None, name: str) -> Iterator[tu
             for resource in rule["resources"]
         )
         yield who, where, verbs, what, ",".join(name or '""' for name in rule.get("resourceNames", ())) or "any"
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

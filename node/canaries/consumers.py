@@ -20,10 +20,11 @@ from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
 from node.canaries.updates import is_unready
-from node.canaries.workloads import MAX_WORKLOADS, Document, compare, read_documents
+from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
 from node.model import cut_off, kube_paths, pods, rolling_update
+from node.model._documents import Document
 from node.model._timestamps import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers

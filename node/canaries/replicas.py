@@ -7,9 +7,10 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from node.canaries.workloads import WORKLOADS_PER_PAGE, Document
+from node.canaries.workloads import WORKLOADS_PER_PAGE
 from node.clock import Clock
 from node.model import kube_paths, rolling_update, weight
+from node.model._documents import Document
 from node.model.evidence import NoFirstPod
 from node.model.labels import selects
 from node.model.workloads import waits_for_unready_pods

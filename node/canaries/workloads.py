@@ -14,6 +14,7 @@ import msgspec
 
 from node.clock import Clock
 from node.model import kube_paths, weight
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.evidence import RESTARTABLE_KINDS
 from node.model.workloads import RESTARTED_AT, not_replaced, restart_mark, restarted_at, wants_pods
 from node.rotations.census import Pod, scopes
@@ -27,7 +28,6 @@ WORKLOADS_PER_PAGE: Final = 100
 MAX_RESPONSE_BYTES: Final = 4 << 20
 
 Spec = Mapping[str, Any]
-Document = Mapping[str, Any]
 _NEEDED: Final = (
     "replicas",
     "paused",

@@ -28,11 +28,12 @@ from node.crypto.encrypted_identity import EncryptedIdentity, Label
 from node.crypto.rings import ROOT, Rings
 from node.errors import Retry
 from node.keys import identity_secret as stored
-from node.keys.identity_secret import NAME, Data, Document, Plural, data_of, secret_data
+from node.keys.identity_secret import NAME, Data, Plural, data_of, secret_data
 from node.keys.kms import KmsError
 from node.keys.kms_monitor import KmsMonitor
 from node.keys.kms_plan import Observation, SecretAction, SecretContent, decide
 from node.keys.node_keys import CONCURRENT_CHANGE_MESSAGE, IdentityChange, NodeKeys
+from node.model._documents import MutableDocument
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 log = logging.getLogger("node.identity")
@@ -244,7 +245,7 @@ class IdentityKeeper:
         return problem
 
     async def _repair(
-        self, secret: Document | None, configmap: Document | None, observation: Observation
+        self, secret: MutableDocument | None, configmap: MutableDocument | None, observation: Observation
     ) -> str | None:
         """Write whichever of the two objects needs it. Return any problem that remains."""
         own = self._keys.rings
@@ -266,7 +267,11 @@ class IdentityKeeper:
         return _report_restore("configmaps", configmap, status) or problem
 
     def _reason_not_to_write(
-        self, secret: Document | None, configmap: Document | None, content: SecretContent, action: SecretAction
+        self,
+        secret: MutableDocument | None,
+        configmap: MutableDocument | None,
+        content: SecretContent,
+        action: SecretAction,
     ) -> str | None:
         """Return why neither the Secret nor the ConfigMap may be written, or None if they may.
 
@@ -290,7 +295,9 @@ class IdentityKeeper:
             )
         return None
 
-    async def _repair_secret(self, secret: Document | None, content: SecretContent, action: SecretAction) -> str | None:
+    async def _repair_secret(
+        self, secret: MutableDocument | None, content: SecretContent, action: SecretAction
+    ) -> str | None:
         """Carry out `action` on the Secret, and return the problem that remains, if any."""
         if action is SecretAction.NOTHING:
             return None
@@ -324,7 +331,9 @@ class IdentityKeeper:
         """
         return self._keys.root.id if root_key in {key.id for key in self._keys.rings[ROOT].keys} else root_key
 
-    async def _write_secret(self, present: Document | None, content: SecretContent, action: SecretAction) -> str | None:
+    async def _write_secret(
+        self, present: MutableDocument | None, content: SecretContent, action: SecretAction
+    ) -> str | None:
         """Write this node's identity to the Secret, after saving any unknown data in it. Audit the write.
 
         Return the problem if it fails. Raises KmsError.
@@ -376,7 +385,7 @@ class IdentityKeeper:
             rest = {name: text for name, text in data.items() if name == encrypted_identity.FILE}
         return stored.plaintext_part(rest) if self._own_encrypted(data) else rest
 
-    async def _commit(self, present: Document | None, identity: Rings) -> None:
+    async def _commit(self, present: MutableDocument | None, identity: Rings) -> None:
         """Write the next revision of the identity to the Secret, and use it. Raises Retry or ApiUnavailable."""
         encrypted = None
         if identity.kms is not None:
@@ -404,7 +413,7 @@ class IdentityKeeper:
             self._kms.mark_readable()
 
 
-def _report_restore(plural: Plural, present: Document | None, status: int) -> str | None:
+def _report_restore(plural: Plural, present: MutableDocument | None, status: int) -> str | None:
     """Log that an object was restored, or return the problem if the API server refused the write."""
     what = f"the {'Secret' if plural == 'secrets' else 'ConfigMap'} {NAME}"
     how = "gone" if present is None else "changed"

@@ -9,7 +9,7 @@ import base64
 import binascii
 import json
 from collections.abc import Mapping
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from node.crypto import encrypted_identity, rings, rootkey
 from node.crypto.encrypted_identity import EncryptedIdentity
@@ -17,6 +17,7 @@ from node.crypto.rings import ROOT, SERVER_CA, Rings
 from node.crypto.rootkey import RootKey
 from node.errors import Fatal
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 NAME: Final = "raftsafe-identity"
@@ -31,8 +32,6 @@ ENCRYPTED_LABEL: Final = "raftsafe.io/encrypted"
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 """The annotation in which `kubectl apply` repeats an object's data. It is removed because it may contain keys."""
 
-Document = dict[str, Any]
-"""A Kubernetes object, parsed from JSON."""
 Data = Mapping[str, str]
 """The `data` field of a Secret (with base64 values) or of a ConfigMap."""
 Plural = Literal["secrets", "configmaps"]
@@ -45,17 +44,17 @@ class IdentityObjects:
         self._api = api
         self._path = kube_paths.NAMESPACES.named(namespace)
 
-    async def get(self, plural: Plural) -> Document | None:
+    async def get(self, plural: Plural) -> MutableDocument | None:
         """Return the Secret or the ConfigMap, or None if it does not exist."""
         status, _, body = await self._api.request("GET", kube_paths.below(self._path, plural, NAME))
         if status == 404:
             return None
         if status != 200:
             raise ApiUnavailable(f"it returned {status}")
-        document: Document = json.loads(body)
+        document: MutableDocument = json.loads(body)
         return document
 
-    async def put(self, plural: Plural, present: Document | None, data: Data) -> int:
+    async def put(self, plural: Plural, present: MutableDocument | None, data: Data) -> int:
         """Replace the object's data, or create the object if `present` is None. Return the HTTP status.
 
         `present` is the object as it was read. The API server rejects the write if the object has changed since.
@@ -83,7 +82,7 @@ class IdentityObjects:
         )[0]
 
 
-def data_of(document: Document | None) -> Data:
+def data_of(document: MutableDocument | None) -> Data:
     return (document or {}).get("data") or {}
 
 
@@ -135,3 +134,8 @@ def configmap_data(identity: Rings) -> Data:
     """
     data = {"root-key": identity[ROOT].current.id, "ca.crt": identity[SERVER_CA].certificates.decode()}
     return data if identity.kms is None else {**data, "kms": "on"}
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

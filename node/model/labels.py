@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
-Document = Mapping[str, Any]
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 
 
 def selects(selector: Document, labels: Mapping[str, str]) -> bool:

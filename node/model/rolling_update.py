@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-Document = Mapping[str, Any]
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 
 
 class Step(NamedTuple):

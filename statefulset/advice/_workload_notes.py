@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
+from node.model._documents import Document
 from node.model._workload import template_path, workload_of
 from sidecar.wire import names
 from statefulset import output
@@ -13,11 +14,10 @@ from statefulset.advice.near_misses import near_miss
 from statefulset.kube import _secret_references, pod_status
 from statefulset.kube._secret_references import dig
 
-_Document = Mapping[str, Any]
 _MAX_NAMED: Final = 10
 
 
-def secret_users(objects: Iterable[tuple[str, _Document]]) -> dict[str, set[str]]:
+def secret_users(objects: Iterable[tuple[str, Document]]) -> dict[str, set[str]]:
     """Return the workloads that still need each Kubernetes Secret, by its full name. `objects` have their kinds.
 
     If a CronJob is not among them, the pod of its latest run stands for it, even after that has ended.
@@ -44,7 +44,7 @@ def secret_users(objects: Iterable[tuple[str, _Document]]) -> dict[str, set[str]
     return users
 
 
-def _may_run(kind: str, body: _Document) -> bool:
+def _may_run(kind: str, body: Document) -> bool:
     """A CronJob stands for its Jobs."""
     if kind == "Pod":
         return not pod_status.ended(body) and not body["metadata"].get("deletionTimestamp")
@@ -53,7 +53,7 @@ def _may_run(kind: str, body: _Document) -> bool:
     return kind != "Job" or (reached.isdisjoint({"Complete", "Failed"}) and not is_run)
 
 
-def _needed_secrets(kind: str, body: _Document) -> set[str]:
+def _needed_secrets(kind: str, body: Document) -> set[str]:
     """A pod has been through the webhook, so nothing in it will still be replaced."""
     template = body if kind == "Pod" else dig(body, *template_path(kind))
     replaced = []

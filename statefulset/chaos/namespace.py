@@ -12,9 +12,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from statefulset.chaos import resources
 from statefulset.chaos.logs import json_lines
-from statefulset.chaos.resources import LABEL, NAMESPACES, Document, Workspace
+from statefulset.chaos.resources import LABEL, NAMESPACES, Workspace
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, conflict
 from statefulset.kube import pod_status
 from statefulset.kube.api import Api
@@ -69,17 +70,17 @@ class RunNamespace:
         for folder, document in resources.other_objects(self.workspace, authority):
             self._create(folder, document)
 
-    def start(self, pod: Document) -> Document:
+    def start(self, pod: MutableDocument) -> MutableDocument:
         """Create a pod, and return it as the API server stored it. Raise ClientError."""
         return self._create(kube_paths.PODS.within(self.workspace.namespace), pod)
 
-    def _create(self, folder: str, document: Document) -> Document:
+    def _create(self, folder: str, document: MutableDocument) -> MutableDocument:
         """Create an object at the API path `folder`, with retries. Raise ClientError if it fails or another run's
         object exists.
         """
         name = document["metadata"]["name"]
         what = f"{document['kind']} {name} cannot be created"
-        answers: list[Document | None] = []
+        answers: list[MutableDocument | None] = []
 
         def attempt() -> str:
             """Create the object, or fetch it if the name is taken. Return "", which tells until() to stop."""
@@ -103,7 +104,7 @@ class RunNamespace:
 
     # -- inspecting --------------------------------------------------------------------------------------------------
 
-    def pods(self) -> dict[str, Document]:
+    def pods(self) -> dict[str, MutableDocument]:
         """Return the run's pods by name. Raise UnavailableError or ForbiddenError."""
         pods = self._api.items(
             kube_paths.PODS.within(self.workspace.namespace),
@@ -119,7 +120,7 @@ class RunNamespace:
     def lines(self, name: str) -> list[dict[str, Any]]:
         return json_lines(self.text(name))
 
-    def termination_reason(self, name: str, pod: Document) -> str:
+    def termination_reason(self, name: str, pod: MutableDocument) -> str:
         """Describe why a pod terminated, with the end of its log. Return "" if it is still running."""
         if not pod_status.ended(pod):
             return ""

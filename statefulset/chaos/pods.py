@@ -18,12 +18,13 @@ from contextlib import contextmanager
 from typing import Final
 
 from node.model import kube_paths, routes
+from node.model._documents import MutableDocument
 from statefulset import DOCS, output
 from statefulset.chaos import assignments, permissions, resources, target
 from statefulset.chaos.logs import ReaderLog, WriterLog, has_gap, reader_logs, writer_log
 from statefulset.chaos.namespace import RunNamespace, until
 from statefulset.chaos.plan import Kill, RunSettings
-from statefulset.chaos.resources import WRITER, Document, Workspace
+from statefulset.chaos.resources import WRITER, Workspace
 from statefulset.chaos.schedule import scheduled
 from statefulset.chaos.target import StoreTarget, TargetError
 from statefulset.chaos.verdict import RunRecord
@@ -214,7 +215,7 @@ class ClusterRun:
 
     # -- deleting ----------------------------------------------------------------------------------------------------
 
-    def _nodes(self) -> dict[str, Document]:
+    def _nodes(self) -> dict[str, MutableDocument]:
         """Return the store's pods by name."""
         return {pod["metadata"]["name"]: pod for pod in self._api.items(self._pods, labelSelector=NODE_SELECTOR)}
 

@@ -18,11 +18,11 @@ MAX_PRINTED_VIOLATIONS: Final = 12
 HEAD: Final = ("PHASE", "SECONDS", "WRITES", "SLOWEST WRITE", "LAG P99", "LAG WORST")
 SLOTS: Final = 120
 """The number of bars in the chart."""
+# Vertical positions in pixels: the top and the base of the bars, the row of errors, and the bottom of the chart.
 TOP = 44
 FLOOR = 244
 ERRORS = 264
 BOTTOM = 300
-"""Vertical positions in pixels: the top and the base of the bars, the row of errors, and the bottom of the chart."""
 MAX_NUMBERED_FAULTS: Final = 24
 """With more faults than this, only some get a number, so that the numbers do not overlap."""
 MAX_LISTED_VIOLATIONS: Final = 200

@@ -13,11 +13,10 @@ import json
 from typing import Any, Final
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from statefulset.chaos import assignments
 from statefulset.chaos.target import StoreTarget
 from statefulset.installation import ADMIN_AUDIENCE, NODE_LABELS, pod_admin_url
-
-Document = dict[str, Any]
 
 LABEL: Final = "raftsafe.io/chaos"
 WRITER: Final = "writer"
@@ -79,7 +78,7 @@ def new_workspace(mark: str, workloads: int, seed: int, seconds: float) -> Works
     return Workspace(f"raftsafe-chaos-{mark}", mark, readers, seed, seconds)
 
 
-def namespace(workspace: Workspace) -> Document:
+def namespace(workspace: Workspace) -> MutableDocument:
     """Build the Namespace. Its label raftsafe.io/admin lets it reach the admin port (base/network.yaml)."""
     labels = {
         LABEL: workspace.mark,
@@ -89,12 +88,12 @@ def namespace(workspace: Workspace) -> Document:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": workspace.namespace, "labels": labels}}
 
 
-def other_objects(workspace: Workspace, authority: str) -> list[tuple[str, Document]]:
+def other_objects(workspace: Workspace, authority: str) -> list[tuple[str, MutableDocument]]:
     """Return the API path and the manifest of each object except the namespace and pods. `authority` is the store's
     CA.
     """
 
-    def document(kind: str, name: str, group: str = "v1", **more: Any) -> Document:
+    def document(kind: str, name: str, group: str = "v1", **more: Any) -> MutableDocument:
         return {
             "apiVersion": group,
             "kind": kind,
@@ -126,7 +125,7 @@ def servers(store: StoreTarget) -> list[str]:
     return [pod_admin_url(node, store.namespace) for node in store.nodes]
 
 
-def writer(workspace: Workspace, store: StoreTarget) -> Document:
+def writer(workspace: Workspace, store: StoreTarget) -> MutableDocument:
     """Build the pod that runs writer.py, with a token for the admin API and the store's CA."""
     argument = {
         "servers": servers(store),
@@ -147,7 +146,7 @@ def writer(workspace: Workspace, store: StoreTarget) -> Document:
     return pod
 
 
-def reader(workspace: Workspace, store: StoreTarget, name: str) -> Document:
+def reader(workspace: Workspace, store: StoreTarget, name: str) -> MutableDocument:
     """Build a pod that gets a sidecar and runs reader.py."""
     secrets = assignments.secrets_of_pod(workspace.namespace, name)
     argument = {"pods": {name: {"mount": MOUNT, "secrets": {secret.name: secret.fields for secret in secrets}}}}
@@ -159,7 +158,9 @@ def reader(workspace: Workspace, store: StoreTarget, name: str) -> Document:
     return pod
 
 
-def _pod(workspace: Workspace, store: StoreTarget, name: str, module: str, argument: Document) -> Document:
+def _pod(
+    workspace: Workspace, store: StoreTarget, name: str, module: str, argument: MutableDocument
+) -> MutableDocument:
     """Build a restricted pod that runs `module`. It prefers the store's Kubernetes nodes, which have the image even if
     it was loaded by hand or needs a pull secret.
     """
@@ -204,3 +205,8 @@ def _pod(workspace: Workspace, store: StoreTarget, name: str, module: str, argum
         "metadata": {"name": name, "labels": {LABEL: workspace.mark}},
         "spec": spec,
     }
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

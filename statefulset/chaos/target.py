@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Iterable
+from typing import Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from statefulset.chaos.plan import RunSettings
 from statefulset.installation import NODE_LABELS, STATEFULSET, pod_names
 from statefulset.kube import pod_status
 
 NODE: Final = "node"
 """The name of the store's container."""
-Document = Mapping[str, Any]
 
 
 class TargetError(Exception):

@@ -19,10 +19,11 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from node.model._documents import MutableDocument
 from node.model.basic import MAX_INT
 from statefulset import kms_plugin, manifests
 from statefulset.installation import NAMESPACE, REPLACE_AFTER, STATEFULSET, STORE_LABEL
-from statefulset.manifests import Document, ManifestError, Options
+from statefulset.manifests import ManifestError, Options
 
 _NAMESPACE_PLACEHOLDER: Final = "release-namespace"
 _MONITOR: Final = ("monitor-namespace", "monitor-account")
@@ -148,7 +149,7 @@ def _if(condition: str, text: str) -> str:
     return f"{{{{- if {condition} }}}}\n{text}{{{{- end }}}}\n" if condition else text
 
 
-def _shared(document: Document, text: str) -> str:
+def _shared(document: MutableDocument, text: str) -> str:
     """Return the template of the CustomResourceDefinition, which all stores of a cluster share. It renders if the
     definition has no owner, if this store owns it, or if the owner's StatefulSet no longer exists.
     """

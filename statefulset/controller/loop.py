@@ -13,10 +13,11 @@ from collections.abc import Callable
 from typing import Final
 
 from node.errors import describe_unexpected
+from node.model._documents import MutableDocument
 from statefulset.controller.isolation import Pass
 from statefulset.controller.lease import Lease
 from statefulset.controller.tasks import Task, Tasks
-from statefulset.kube.api import Api, Document
+from statefulset.kube.api import Api
 from statefulset.kube.errors import ForbiddenError, ThrottledError, UnavailableError
 
 log = logging.getLogger("safe-control")
@@ -35,7 +36,7 @@ class Watch(threading.Thread):
     """Watches a collection, and calls `on_event` with the event type and each existing or changed object."""
 
     def __init__(
-        self, api: Api, path: str, on_event: Callable[[str, Document], None], stop: threading.Event, **query: str
+        self, api: Api, path: str, on_event: Callable[[str, MutableDocument], None], stop: threading.Event, **query: str
     ):
         super().__init__(name=f"watch {path}", daemon=True)
         self._api = api
@@ -44,8 +45,9 @@ class Watch(threading.Thread):
         self._stop_event = stop
         self._query = query
         self._version = FROM_START
+        """From where the next request continues."""
         self._resync_at = 0.0
-        """From where the next request continues, and the monotonic time at which it starts over regardless."""
+        """The monotonic time at which the watch starts over regardless."""
 
     def run(self) -> None:
         while not self._stop_event.is_set():

@@ -8,9 +8,10 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from statefulset.installation import CONTROL, STATEFULSET
 from statefulset.kube import ownership
-from statefulset.kube.api import NAMES_ONLY, Api, Document
+from statefulset.kube.api import NAMES_ONLY, Api
 
 log = logging.getLogger("safe-control")
 
@@ -20,7 +21,7 @@ _RECREATE_AFTER_SECONDS: Final = 5.0
 _MANAGED_BY: Final = "app.kubernetes.io/managed-by"
 
 
-def _restored(packaged: Document, statefulset: Document) -> Document:
+def _restored(packaged: MutableDocument, statefulset: MutableDocument) -> MutableDocument:
     """Return a packaged Service, marked as a part of the StatefulSet's Helm release if there is one."""
     annotations = ownership.annotations_of(statefulset)
     release = {key: annotations[key] for key in (ownership.RELEASE, ownership.RELEASE_NAMESPACE) if key in annotations}
@@ -30,7 +31,7 @@ def _restored(packaged: Document, statefulset: Document) -> Document:
     return {**packaged, "metadata": {**packaged["metadata"], "labels": labels, "annotations": release}}
 
 
-def _packaged(namespace: str) -> Mapping[str, Document]:
+def _packaged(namespace: str) -> Mapping[str, MutableDocument]:
     """Return the Services of this release's manifests, by name."""
     from statefulset import manifests  # a YAML parser costs memory, and most installations never need it
 

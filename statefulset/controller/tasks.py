@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.model import kube_paths, requests, routes
+from node.model._documents import MutableDocument
 from node.model.answers_cluster import Status
 from statefulset import installation
 from statefulset.client.errors import ClientError
@@ -44,7 +45,7 @@ from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import wants_restart
 from statefulset.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from statefulset.kube import pod_health
-from statefulset.kube.api import JSON, NAMES_ONLY, Api, Document
+from statefulset.kube.api import JSON, NAMES_ONLY, Api
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
@@ -186,14 +187,14 @@ class Tasks:
         # The webhook task runs first, because it determines which namespaces this store serves.
         self._queue.add(PeriodicTask.WEBHOOK, -1.0)
 
-    def watches(self) -> Iterator[tuple[str, Callable[[str, Document], None], dict[str, str]]]:
+    def watches(self) -> Iterator[tuple[str, Callable[[str, MutableDocument], None], dict[str, str]]]:
         """Yield the path, the event handler and the query of each watch that the controller needs."""
         yield SAFE_SECRETS_PATH, self._on_secret_event, {}
         yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
         # The role allows access only to ConfigMaps with this name.
         yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": kube_paths.by_name(bundle.BUNDLE)}
 
-    def _on_bundle_event(self, event: str, config_map: Document) -> None:
+    def _on_bundle_event(self, event: str, config_map: MutableDocument) -> None:
         """Queue a check of the CA bundle, and note whether it exists."""
         namespace = config_map["metadata"]["namespace"]
         if event == "DELETED":
@@ -202,7 +203,7 @@ class Tasks:
             self._has_bundle.add(namespace)
         self.add(BundleTask(namespace))
 
-    def _on_pod_event(self, event: str, pod: Document) -> None:
+    def _on_pod_event(self, event: str, pod: MutableDocument) -> None:
         """Queue the CA bundle for a new pod, remember its health, and note whether any pod asks for restarts.
 
         Only a new pod can be the first in its namespace. Once the bundle exists, its own watch reports changes. The
@@ -214,7 +215,7 @@ class Tasks:
         self._restart_asked = self._restart_asked or wants_restart(pod["metadata"].get("annotations"))
         self._pod_memory.record(pod_health.observe(pod, time.time_ns() // 1_000_000), deleted=event == "DELETED")
 
-    def _on_secret_event(self, event: str, resource: Document) -> None:
+    def _on_secret_event(self, event: str, resource: MutableDocument) -> None:
         """Queue a changed SafeSecret, or dequeue a deleted one. A replica without the Lease takes no tasks, so deleted
         resources would otherwise accumulate.
         """
@@ -392,11 +393,11 @@ class Tasks:
             raise UnavailableError(f"members: {error.message}") from None
         self._refusals.forget_token()
 
-    def _read_statefulset(self) -> Document | None:
+    def _read_statefulset(self) -> MutableDocument | None:
         """Return the store's StatefulSet, or None if it does not exist."""
         return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, installation.STATEFULSET))
 
-    def _delete_stuck(self, owner: Document) -> None:
+    def _delete_stuck(self, owner: MutableDocument) -> None:
         """Delete the pods and PVCs that the StatefulSet controller would never replace or remove.
 
         An object is deleted only after it has been stuck for some time, and a pod only if the store can spare it.
@@ -433,7 +434,9 @@ class Tasks:
             if self._api.delete(kube_paths.NAMESPACES.named(self._namespace, *path.split("/")), uid=uid):
                 log.warning("deleted %s: the StatefulSet has changed, and its controller has not done so", path)
 
-    def _check_pending_deletion(self, owner: Document, pods: list[Document], now_ms: int) -> list[Document]:
+    def _check_pending_deletion(
+        self, owner: MutableDocument, pods: list[MutableDocument], now_ms: int
+    ) -> list[MutableDocument]:
         """Report an update or a scale-down that must wait. If it need not, return the pod that it deletes next.
 
         After a denial, the StatefulSet controller retries when a pod changes, and otherwise with a backoff of up to
@@ -446,7 +449,7 @@ class Tasks:
             return []
         return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]
 
-    def _read_pvcs(self, owner: Document) -> list[Document]:
+    def _read_pvcs(self, owner: MutableDocument) -> list[MutableDocument]:
         """Return the existing PVCs of the StatefulSet's pods."""
         templates = [template["metadata"]["name"] for template in owner["spec"].get("volumeClaimTemplates") or ()]
         names = [

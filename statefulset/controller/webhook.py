@@ -24,9 +24,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from statefulset.installation import CONTROL, MUTATING, STATEFULSET, STORE_LABEL, VALIDATING, WEBHOOK, webhook_name
 from statefulset.kube import ownership
-from statefulset.kube.api import NAMES_ONLY, Api, Document
+from statefulset.kube.api import NAMES_ONLY, Api
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
@@ -50,7 +51,7 @@ def owner(configuration: Mapping[str, Any]) -> str:
     because a later installation may have been applied over it.
     """
     annotated = ownership.annotations_of(configuration).get(STORE_LABEL)
-    hooks: Sequence[Document] = configuration.get("webhooks") or ({},)
+    hooks: Sequence[MutableDocument] = configuration.get("webhooks") or ({},)
     return str(annotated or ((hooks[0].get("clientConfig") or {}).get("service") or {}).get("namespace") or "")
 
 
@@ -59,7 +60,7 @@ def _is_contested(configuration: Mapping[str, Any]) -> bool:
     return any("f:webhooks" in manager["fieldsV1"] for manager in ownership.tools(configuration))
 
 
-def upgraded(existing: Document, packaged: Document) -> Document:
+def upgraded(existing: MutableDocument, packaged: MutableDocument) -> MutableDocument:
     """Return a configuration that safe-control created, updated with the webhooks and annotations of `packaged`, which
     is from this release's manifests.
 
@@ -76,7 +77,7 @@ def upgraded(existing: Document, packaged: Document) -> Document:
     }
 
 
-def desired_webhooks(configuration: Mapping[str, Any], namespace: str, authority: str) -> list[Document]:
+def desired_webhooks(configuration: Mapping[str, Any], namespace: str, authority: str) -> list[MutableDocument]:
     """Return the configuration's webhooks as they were applied, set to call the store in `namespace` and to trust the
     CA `authority`.
     """
@@ -93,24 +94,24 @@ def desired_webhooks(configuration: Mapping[str, Any], namespace: str, authority
     return webhooks
 
 
-def runtime_fields(configuration: Mapping[str, Any]) -> Document:
+def runtime_fields(configuration: Mapping[str, Any]) -> MutableDocument:
     """Return the fields that safe-control sets and that no manifest has, in the format of managedFields."""
     namespace_owners = (
         reference
         for reference in configuration["metadata"].get("ownerReferences", ())
         if reference["kind"] == "Namespace"
     )
-    metadata: Document = {"f:annotations": {f"f:{STORE_LABEL}": {}}}
-    references: Document = {f'k:{{"uid":"{reference["uid"]}"}}': {} for reference in namespace_owners}
+    metadata: MutableDocument = {"f:annotations": {f"f:{STORE_LABEL}": {}}}
+    references: MutableDocument = {f'k:{{"uid":"{reference["uid"]}"}}': {} for reference in namespace_owners}
     if references:
         metadata["f:ownerReferences"] = references
-    bundle: Document = {"f:clientConfig": {"f:caBundle": {}}}
+    bundle: MutableDocument = {"f:clientConfig": {"f:caBundle": {}}}
     hooks = {f'k:{{"name":"{hook["name"]}"}}': bundle for hook in configuration.get("webhooks", ())}
     return {"f:metadata": metadata, "f:webhooks": hooks}
 
 
 @functools.cache
-def _packaged(name: str, kind: str) -> Document:
+def _packaged(name: str, kind: str) -> MutableDocument:
     """Return the configuration from this release's manifests."""
     from statefulset import manifests  # a YAML parser costs memory, and most installations never need it
 
@@ -210,7 +211,7 @@ class _Configurations:
         self._api = api
         self._namespace = namespace
         self._now = now
-        self._last_stored: dict[str, Document] = {}
+        self._last_stored: dict[str, MutableDocument] = {}
         """The last stored form of each configuration, from which a deleted one is recreated."""
         self._reconciled: dict[str, object] = {}
         """The resourceVersion and CA with which each configuration was last reconciled."""
@@ -220,7 +221,7 @@ class _Configurations:
     def _path(self, name: str) -> str:
         return kube_paths.below(API_GROUP, f"{self._kind.lower()}s", name)
 
-    def read(self, name: str) -> Document | None:
+    def read(self, name: str) -> MutableDocument | None:
         """Return a configuration or None, and track since when it has been missing."""
         existing = self._api.get(self._path(name))
         if existing is None:
@@ -229,7 +230,7 @@ class _Configurations:
             self.missing_since.pop(name, None)
         return existing
 
-    def reconcile(self, name: str, existing: Document | None, authority: str) -> None:
+    def reconcile(self, name: str, existing: MutableDocument | None, authority: str) -> None:
         """Create or update the configuration so that it matches its manifest and trusts the CA `authority`.
 
         `existing` is the configuration as it was just read, or None if it is missing.
@@ -266,7 +267,7 @@ class _Configurations:
             self._reconciled[name] = (stored["metadata"]["resourceVersion"], authority)
             self.missing_since.pop(name, None)
 
-    def _write(self, name: str, existing: Document | None, body: Document) -> Document | None:
+    def _write(self, name: str, existing: MutableDocument | None, body: MutableDocument) -> MutableDocument | None:
         """Create the configuration or replace `existing`. Return None if somebody else has changed it meanwhile."""
         if existing is None:
             metadata = {key: body["metadata"][key] for key in _RECREATED if key in body["metadata"]}
@@ -281,7 +282,7 @@ class _Configurations:
             log.info("the %s %s now matches its manifest and has the webhook's CA", self._kind, name)
         return stored
 
-    def _source(self, name: str, existing: Document | None) -> Document:
+    def _source(self, name: str, existing: MutableDocument | None) -> MutableDocument:
         """Return the document on which to base the configuration.
 
         The manifests of a store outside the namespace `raftsafe` do not include the default configuration. Such a store
@@ -293,7 +294,7 @@ class _Configurations:
             return _packaged(name, self._kind)
         return existing if ownership.is_applied(existing) else upgraded(existing, _packaged(name, self._kind))
 
-    def _release_fields(self, path: str, stored: Document, before: Document) -> Document | None:
+    def _release_fields(self, path: str, stored: MutableDocument, before: MutableDocument) -> MutableDocument | None:
         """Give up ownership of the fields that were restored, so that the next server-side apply does not conflict. The
         other field managers keep what they owned in `before`.
         """
@@ -316,7 +317,7 @@ class _Configurations:
             return True
         return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, STATEFULSET)) is None
 
-    def _metadata(self, name: str, source: Document) -> Document | None:
+    def _metadata(self, name: str, source: MutableDocument) -> MutableDocument | None:
         """Return the configuration's metadata, with the store's namespace as its owner. Return None if that namespace
         is being deleted, since a configuration created now would be left behind.
         """

@@ -6,13 +6,13 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
+
+from node.model._documents import MutableDocument
 
 API_VERSION: Final = "meta.k8s.io/v1"
 KEPT_EVENTS: Final = 20_000
 """How many events are kept. A watch that starts before the oldest one gets 410 Gone."""
-
-Document = dict[str, Any]
 
 
 class MetadataStore:
@@ -20,13 +20,13 @@ class MetadataStore:
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._objects: dict[str, Document] = {}
+        self._objects: dict[str, MutableDocument] = {}
         """The objects that exist, by UID. A change replaces an object, and never modifies it."""
         self._deleted: set[str] = set()
         """The UIDs of deleted objects, which are never used again."""
         self._version = 1
         """The resourceVersion of the last change."""
-        self._events: deque[Document] = deque(maxlen=KEPT_EVENTS)
+        self._events: deque[MutableDocument] = deque(maxlen=KEPT_EVENTS)
         """One event for each resourceVersion up to `_version`."""
 
     def add(self, namespace: str, name: str, uid: str) -> None:
@@ -62,7 +62,7 @@ class MetadataStore:
             self._events.clear()
             self._changed.notify_all()
 
-    def page(self, limit: int, continue_token: str) -> Document:
+    def page(self, limit: int, continue_token: str) -> MutableDocument:
         """Return one page of the list. The continue token has the list's resourceVersion and the last UID so far.
 
         Later pages may show later changes. A watch from the list's resourceVersion repeats them, which does no harm.
@@ -71,13 +71,13 @@ class MetadataStore:
         with self._changed:
             remaining = sorted(uid for uid in self._objects if uid > after)
             items = [self._objects[uid] for uid in remaining[:limit]]
-            metadata: Document = {"resourceVersion": version or str(self._version)}
+            metadata: MutableDocument = {"resourceVersion": version or str(self._version)}
         if len(remaining) > limit:
             metadata["continue"] = f"{metadata['resourceVersion']}/{remaining[limit - 1]}"
             metadata["remainingItemCount"] = len(remaining) - limit
         return {"kind": "PartialObjectMetadataList", "apiVersion": API_VERSION, "metadata": metadata, "items": items}
 
-    def watch(self, version: int, seconds: float) -> Iterator[list[Document]]:
+    def watch(self, version: int, seconds: float) -> Iterator[list[MutableDocument]]:
         """Yield batches of the events after a resourceVersion, for the given time."""
         deadline = time.monotonic() + seconds
         while (left := deadline - time.monotonic()) > 0:
@@ -94,7 +94,7 @@ class MetadataStore:
             if events:
                 yield events
 
-    def _record(self, kind: str, metadata: Document) -> Document:
+    def _record(self, kind: str, metadata: MutableDocument) -> MutableDocument:
         """Add an event of this kind, and return its object. The caller holds the lock."""
         self._version += 1
         metadata = {**metadata, "resourceVersion": str(self._version)}
@@ -102,3 +102,8 @@ class MetadataStore:
         self._events.append({"type": kind, "object": document})
         self._changed.notify_all()
         return document
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

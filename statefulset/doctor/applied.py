@@ -6,9 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from statefulset.kube.ownership import last_applied
-
-Document = Mapping[str, Any]
 
 IGNORED_KEYS: Final = ("apiVersion", "kind", "metadata", "status")
 """The top-level keys of an object that are not part of its desired state."""

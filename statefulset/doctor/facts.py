@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
 from node.model.answers_cluster import Quotas, Status
 from statefulset.advice.unrequested import Reader
@@ -16,8 +16,6 @@ from statefulset.rollouts.census import Census
 from statefulset.rollouts.crashes import Failure
 from statefulset.rollouts.cut_off import RunningPod
 from statefulset.rollouts.hung_pods import HungPods
-
-Document = Mapping[str, Any]
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
+from node.model._documents import Document
 from node.model.answers import Sidecar
 from node.model.answers_cluster import Status
 from statefulset import output
 from statefulset.client import merge
-from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.kube.pod_status import MAX_PROBLEM_LENGTH, ms
 
 Level = Literal["FAIL", "warn", "ok", "skipped"]

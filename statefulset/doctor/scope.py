@@ -8,8 +8,9 @@ from typing import TypeVar
 
 import msgspec
 
+from node.model._documents import Document
 from node.model.answers import Secret
-from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.rollouts.hung_pods import HungPods
 
 _Item = TypeVar("_Item")

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from node.model._documents import MutableDocument
 from node.model._workload import template_of, template_path
 from statefulset.injector import amounts, restart, tools
 from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
@@ -21,8 +22,6 @@ TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S10
 """Where the ServiceAccount admission plugin mounts the token."""
 TOKEN_VOLUME: Final = "kube-api-access"  # noqa: S105 - a volume's name
 _POD_ANNOTATIONS: Final = frozenset(PREFIX + name for name in KNOWN) - {STATUS}
-
-Document = dict[str, Any]
 
 
 def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mapping[str, Any]]) -> Pod:
@@ -58,7 +57,7 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
         yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
 
 
-def _replaced_secrets(spec: Document, annotations: Mapping[str, str]) -> set[str]:
+def _replaced_secrets(spec: MutableDocument, annotations: Mapping[str, str]) -> set[str]:
     referenced = {name for container in _containers(spec) for name in environment.secret_names(container)}
     referenced.update(name for volume in spec.get("volumes") or () for name in volumes.secret_names(volume))
     return referenced & {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}
@@ -74,11 +73,11 @@ def _own_settings(workload: Mapping[str, Any]) -> set[str]:
     return found
 
 
-def _containers(spec: Document) -> list[Document]:
+def _containers(spec: MutableDocument) -> list[MutableDocument]:
     return [*(spec.get("initContainers") or ()), *spec["containers"]]
 
 
-def _add_pvc_volumes(spec: Document, pvc_templates: Iterable[Mapping[str, Any]]) -> None:
+def _add_pvc_volumes(spec: MutableDocument, pvc_templates: Iterable[Mapping[str, Any]]) -> None:
     """Adds a volume for each of a StatefulSet's volumeClaimTemplates, which replaces a volume of the same name."""
     by_name = {volume["name"]: volume for volume in spec.get("volumes") or ()}
     for pvc_template in pvc_templates:
@@ -87,7 +86,7 @@ def _add_pvc_volumes(spec: Document, pvc_templates: Iterable[Mapping[str, Any]])
     spec["volumes"] = list(by_name.values())
 
 
-def _mount_token(spec: Document) -> None:
+def _mount_token(spec: MutableDocument) -> None:
     """Mounts the service account token unless the pod opts out. The service account is assumed not to opt out."""
     if spec.get("automountServiceAccountToken") is False:
         return
@@ -98,14 +97,14 @@ def _mount_token(spec: Document) -> None:
             container["volumeMounts"] = [*mounts, {"name": TOKEN_VOLUME, "mountPath": TOKEN_PATH, "readOnly": True}]
 
 
-def _default_requests(spec: Document) -> None:
+def _default_requests(spec: MutableDocument) -> None:
     """Sets missing requests from limits, as the API server does in a pod but not in a template."""
     for container in _containers(spec):
         _set_defaults(container, "requests", (container.get("resources") or {}).get("limits") or {})
     _set_defaults(spec, "requests", amounts.pod_level_requests({"spec": spec}))
 
 
-def _apply_limit_ranges(spec: Document, policies: Iterable[Mapping[str, Any]]) -> None:
+def _apply_limit_ranges(spec: MutableDocument, policies: Iterable[Mapping[str, Any]]) -> None:
     """Sets the defaults of the namespace's LimitRanges, as the LimitRanger admission plugin does."""
     items = [item for policy in policies for item in (policy.get("spec") or {}).get("limits") or ()]
     for kind, field in (("limits", "default"), ("requests", "defaultRequest")):
@@ -116,8 +115,13 @@ def _apply_limit_ranges(spec: Document, policies: Iterable[Mapping[str, Any]]) -
             _set_defaults(container, kind, defaults)
 
 
-def _set_defaults(owner: Document, kind: str, defaults: Mapping[str, str]) -> None:
+def _set_defaults(owner: MutableDocument, kind: str, defaults: Mapping[str, str]) -> None:
     """Adds the missing "requests" or "limits" to the `resources` of a container or of a pod's spec."""
     if defaults:
         present = owner.get("resources") or {}
         owner["resources"] = {**present, kind: {**defaults, **(present.get(kind) or {})}}
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

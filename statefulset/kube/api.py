@@ -19,12 +19,12 @@ from typing import Any, Final, Literal
 from kubernetes.watch import Watch
 
 from node.model import kube_paths, paging
+from node.model._documents import MutableDocument
 from statefulset.kube import _status, pages
 from statefulset.kube.api_client import TIMEOUTS_SECONDS, Client, translated
 from statefulset.kube.endpoint import Endpoint
 from statefulset.kube.errors import UnavailableError, error_for_status
 
-Document = dict[str, Any]
 PAGE_SIZE: Final = 500
 """Documents per page of a list, as in kubectl."""
 WATCH_MARGIN_SECONDS: Final = 15.0
@@ -49,16 +49,16 @@ class Api:
     def __init__(self, endpoint: Endpoint) -> None:
         self.client = Client(endpoint)
 
-    def get(self, path: str) -> Document | None:
+    def get(self, path: str) -> MutableDocument | None:
         """Return the object, or None if it does not exist."""
         return _document(*self._read("GET", path), absent=(404,))
 
-    def items(self, path: str, accept: str = JSON, **query: str) -> Iterator[Document]:
+    def items(self, path: str, accept: str = JSON, **query: str) -> Iterator[MutableDocument]:
         """Yield every object of a list, page by page. A list that expires meanwhile (410) raises UnavailableError."""
         fetch = functools.partial(self._page, path, accept)
         return pages.read(fetch, {"limit": str(PAGE_SIZE), **query}, paging.Page.items)
 
-    def rows(self, path: str, **query: str) -> Iterator[Document]:
+    def rows(self, path: str, **query: str) -> Iterator[MutableDocument]:
         """Yield only the columns that `kubectl get` prints for each object of a list, by their names."""
         fetch = functools.partial(self._page, path, _TABLE)
         return pages.read(fetch, {"limit": str(PAGE_SIZE), "includeObject": "None", **query}, paging.Page.rows)
@@ -77,7 +77,7 @@ class Api:
             raise error_for_status(response.status)
         return None if response.status == 404 else body
 
-    def create(self, path: str, body: Mapping[str, Any]) -> Document | None:
+    def create(self, path: str, body: Mapping[str, Any]) -> MutableDocument | None:
         """Create an object and return it, or None if the name is taken. Status 409 can also mean a conflict over
         another object, such as a ResourceQuota that two creations update at once. That raises UnavailableError.
         """
@@ -90,13 +90,13 @@ class Api:
         """Post to a subresource, such as an eviction. Return False if its object is gone, or fails a precondition."""
         return _document(*self._read("POST", path, body=body)) is not None
 
-    def replace(self, path: str, body: Mapping[str, Any]) -> Document | None:
+    def replace(self, path: str, body: Mapping[str, Any]) -> MutableDocument | None:
         """Update an object and return it, or None if it was changed or deleted since it was read (resourceVersion)."""
         return _document(*self._read("PUT", path, body=body))
 
     def patch(
         self, path: str, body: Mapping[str, Any], kind: Literal["merge", "apply"] = "merge", **query: str
-    ) -> Document | None:
+    ) -> MutableDocument | None:
         """Patch an object and return it, or None if it does not exist or has changed. `apply` is server-side apply."""
         return _document(*self._read("PATCH", path, query, body, content=_PATCH[kind]))
 
@@ -108,7 +108,7 @@ class Api:
         is safe to repeat.
         """
         # The API server ignores the query if there is a body (apiserver, DeleteResource).
-        options: Document = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
+        options: MutableDocument = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
         options |= {} if grace is None else {"gracePeriodSeconds": grace}
         options |= {"preconditions": {"uid": uid}} if uid else {}
         return _document(*self._read("DELETE", path, body=options)) is not None
@@ -124,7 +124,7 @@ class Api:
         status, data = self._read("GET", path, query, accept="*/*")
         return data.decode("utf-8", "replace") if status == 200 else ""
 
-    def watch(self, path: str, seconds: int, accept: str = _NAME_ONLY, **query: str) -> Iterator[Document]:
+    def watch(self, path: str, seconds: int, accept: str = _NAME_ONLY, **query: str) -> Iterator[MutableDocument]:
         """Yield watch events, by default with metadata only, for at most `seconds`: first ADDED for every object, and
         then each change. With a `resourceVersion` other than "0", yield only the changes since then. The watch may end
         early. An ERROR event, such as 410, raises UnavailableError.
@@ -174,7 +174,7 @@ class Api:
         return self.client.call_api(method, url, headers, body, None, (TIMEOUTS_SECONDS[0], silence))
 
 
-def _document(status: int, data: bytes, absent: tuple[int, ...] = (404, 409)) -> Document | None:
+def _document(status: int, data: bytes, absent: tuple[int, ...] = (404, 409)) -> MutableDocument | None:
     """Parse a response. Return None for a status in `absent`, and raise for any other error status."""
     if status in absent:
         return None
@@ -182,3 +182,8 @@ def _document(status: int, data: bytes, absent: tuple[int, ...] = (404, 409)) ->
         raise error_for_status(status)
     with translated():
         return dict(json.loads(data))
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

@@ -58,8 +58,9 @@ class Login:
     def __init__(self, header: str = "", certificate: bytes = b"", key: bytes = b"") -> None:
         self.header = header
         self.certificate = certificate
+        """The client certificate, as PEM."""
         self.key = key
-        """The client certificate and its key, as PEM."""
+        """Its private key, as PEM."""
 
 
 class Proxy:

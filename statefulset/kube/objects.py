@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Final, Literal
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from statefulset.installation import NODE_LABELS
-from statefulset.kube.api import Api, Document
+from statefulset.kube.api import Api
 from statefulset.kube.endpoint import ACCOUNT, in_cluster
 
 Kind = Literal["secret", "config_map"]
@@ -50,7 +51,7 @@ class Objects:
         return self._api.create(_RESOURCES[kind].within(self._namespace), body) is not None
 
 
-def write_event(api: Api, event: Document) -> None:
+def write_event(api: Api, event: MutableDocument) -> None:
     """Updates the message, time and object of the Event of this name, or creates it. Raises what Api raises."""
     path = kube_paths.EVENTS.within(event["metadata"]["namespace"])
     changes = {key: event[key] for key in ("message", "lastTimestamp", "involvedObject")}

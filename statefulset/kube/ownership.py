@@ -12,9 +12,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from statefulset.installation import APPLIED, CONTROL
-
-Document = Mapping[str, Any]
 
 MANAGER: Final = "raftsafe"
 """Our field manager, which the API server takes from the User-Agent."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from node.model import _pod, pods, weight
+from node.model._documents import Document
 from node.model._pod import ContainerStatus, Pod
 from node.model._timestamps import milliseconds
 from node.model._workload import workload_of
-from statefulset.kube.pod_status import Document
 
 STABLE_MS: Final = 300_000
 """How long after a crash a Ready pod counts as healthy again."""

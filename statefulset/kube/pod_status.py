@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model._timestamps import milliseconds
 from sidecar.wire._sentences import HINT, LAST_AUDIT_LINES, NODE_ERROR
 
@@ -17,8 +18,6 @@ MAX_PROBLEM_LENGTH: Final = 500
 """A longer description of a container's problem is truncated."""
 _AUDIT: Final = re.compile(r'^\{"|"\}$|^\}$')
 """Matches a JSON line of the audit log, or the end of one, because the kubelet keeps only a log's last 2048 bytes."""
-
-Document = Mapping[str, Any]
 
 
 def ms(moment: str | None) -> int:

@@ -10,9 +10,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from node.model import weight
+from node.model._documents import MutableDocument
 from statefulset.kube import scheduling
-
-Document = dict[str, Any]
 
 _METADATA: Final = ("name", "namespace", "uid", "labels", "creationTimestamp", "deletionTimestamp")
 _CONTAINER_STATUS: Final = ("name", "state", "lastState")
@@ -25,11 +24,11 @@ _MAX_SETTING_CHARS: Final = 256
 _MAX_MESSAGE_CHARS: Final = 4096
 
 
-def pick(document: Mapping[str, Any] | None, keys: Iterable[str]) -> Document:
+def pick(document: Mapping[str, Any] | None, keys: Iterable[str]) -> MutableDocument:
     return {key: document[key] for key in keys if key in document} if document else {}
 
 
-def settings(metadata: Mapping[str, Any], keys: Iterable[str]) -> Document:
+def settings(metadata: Mapping[str, Any], keys: Iterable[str]) -> MutableDocument:
     """Return these annotations, of which only the first words are read. Long ones are cut."""
     return {
         key: text if len(text) <= _MAX_SETTING_CHARS else " ".join(text.split())[:_MAX_SETTING_CHARS]
@@ -37,7 +36,7 @@ def settings(metadata: Mapping[str, Any], keys: Iterable[str]) -> Document:
     }
 
 
-def controller(metadata: Mapping[str, Any]) -> Document:
+def controller(metadata: Mapping[str, Any]) -> MutableDocument:
     """Return the field `ownerReferences` with only the controller, or {} if the object has no owners."""
     controllers = [each for each in metadata.get("ownerReferences") or () if each.get("controller")]
     kept = [
@@ -46,13 +45,13 @@ def controller(metadata: Mapping[str, Any]) -> Document:
     return {"ownerReferences": kept} if "ownerReferences" in metadata else {}
 
 
-def of_event(event: Mapping[str, Any]) -> Document:
+def of_event(event: Mapping[str, Any]) -> MutableDocument:
     """Keep what an Event says about which object, and when. The API server does not limit every Event's message."""
     kept = pick(event, ("involvedObject", "reason", "message", "lastTimestamp", "eventTime"))
     return kept | ({"message": kept["message"][:_MAX_MESSAGE_CHARS]} if kept.get("message") else {})
 
 
-def for_status(pod: Mapping[str, Any]) -> Document:
+def for_status(pod: Mapping[str, Any]) -> MutableDocument:
     """Keep what says whether a pod runs and why not: its node, its init containers' images, and most of its status."""
     spec = pod.get("spec") or {}
     status = pod.get("status") or {}
@@ -65,7 +64,7 @@ def for_status(pod: Mapping[str, Any]) -> Document:
     return _least_for_status(kept) if weight.is_heavy(kept) else kept
 
 
-def _least_for_status(pod: Document) -> Document:
+def _least_for_status(pod: MutableDocument) -> MutableDocument:
     """Keep Kubernetes' own conditions, and the first containers, among which the webhook puts the sidecar."""
     spec = pod["spec"]
     status = pod["status"]
@@ -83,12 +82,12 @@ def _first_of(value: Any) -> Any:
     return value[:_MAX_SETTING_CHARS] if isinstance(value, str) else value
 
 
-def _with_few_labels(metadata: Document) -> Document:
+def _with_few_labels(metadata: MutableDocument) -> MutableDocument:
     labels = metadata.get("labels") or {}
     return metadata | {"labels": pick(labels, list(labels)[:_FEW])} if weight.is_heavy(labels) else metadata
 
 
-def for_scheduling(pod: Mapping[str, Any]) -> Document:
+def for_scheduling(pod: Mapping[str, Any]) -> MutableDocument:
     """Keep what decides whether another pod can be scheduled near this one (scheduling.py, topology.py)."""
     spec = pod.get("spec") or {}
     kept = {
@@ -102,7 +101,7 @@ def for_scheduling(pod: Mapping[str, Any]) -> Document:
     return kept | {"metadata": _with_few_labels(kept["metadata"]), "spec": _least_for_scheduling(kept["spec"])}
 
 
-def _least_for_scheduling(spec: Document) -> Document:
+def _least_for_scheduling(spec: MutableDocument) -> MutableDocument:
     """Replace the containers by the sum of their requests, and keep the affinity only if it is light."""
     amounts = {name: str(amount) for name, amount in scheduling.requests(spec).items() if amount and name != "pods"}
     native_first = sorted(amounts, key=lambda name: "/" in name)
@@ -110,5 +109,10 @@ def _least_for_scheduling(spec: Document) -> Document:
     return kept if weight.is_heavy(spec.get("affinity")) else kept | pick(spec, ("affinity",))
 
 
-def _pick_in_lists(document: Mapping[str, Any], lists: Iterable[str], keys: tuple[str, ...]) -> Document:
+def _pick_in_lists(document: Mapping[str, Any], lists: Iterable[str], keys: tuple[str, ...]) -> MutableDocument:
     return {name: [pick(item, keys) for item in items or ()] for name, items in pick(document, lists).items()}
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

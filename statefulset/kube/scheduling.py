@@ -15,14 +15,14 @@ import dataclasses
 import json
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
-from typing import Any, Final
+from typing import Final
 
 from node.model import _quantity
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.labels import holds
 from node.model.labels import selects as selects  # noqa: PLC0414  # it is released under this name too
 from statefulset.kube import pod_status
 
-Document = Mapping[str, Any]
 Amounts = Mapping[str, Decimal]
 
 OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"

@@ -15,8 +15,9 @@ import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from node.model._documents import Document
 from statefulset.kube import pod_status, scheduling
-from statefulset.kube.scheduling import Document, Machine
+from statefulset.kube.scheduling import Machine
 
 ALL_NAMESPACES: Final = ""
 

@@ -14,10 +14,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 from node.model import answers_consumers
 from node.model import pods as specs
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model._pod import AnyPod, decode
 from node.model.answers import HIDDEN, Sidecar, Standing
 from node.model.cut_off import CAUSES, NO_CONNECTION
@@ -28,7 +29,6 @@ from statefulset.rollouts.cut_off import stays_connected
 
 Name = tuple[str, str]
 """Namespace and name of a pod."""
-Document = Mapping[str, Any]
 Receipt = Sidecar | Standing
 """What a store node reports about a pod: in general (Sidecar), or for one secret (Standing)."""
 _UNKNOWN: Final = "unknown"

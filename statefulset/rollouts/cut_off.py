@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from node.model import cut_off, kube_paths
 from node.model import pods as specs
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model._pod import AnyPod, decode
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError
 
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
-
-Document = Mapping[str, Any]
 
 
 def stays_connected(pod: AnyPod) -> bool:

@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from node.model._documents import Document
 from node.model.answers import Sidecar
 from sidecar.wire._sentences import NotifyWords
 from statefulset.kube import pod_status
-from statefulset.kube.pod_status import Document
 
 ENTRYPOINT_MS: Final = 30_000
 """How long a Ready pod has to start its process. Without a readiness probe, it is Ready while an entrypoint runs."""

@@ -11,9 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from node.model import rolling_update
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, Gap
@@ -27,8 +28,6 @@ from statefulset.injector.restart import wants_restart
 from statefulset.kube.budget import why_left_out
 from statefulset.rollouts import evidence, whole_restarts
 from statefulset.rollouts.evidence import Witness
-
-Document = Mapping[str, Any]
 
 
 class PodDetails(NamedTuple):

@@ -17,7 +17,8 @@ from statefulset.client.errors import usage
 from statefulset.installation import NAMESPACE, REPLACE_AFTER
 
 if TYPE_CHECKING:
-    from statefulset.manifests import Document, Options
+    from node.model._documents import MutableDocument
+    from statefulset.manifests import Options
 
 MANIFEST_HEADER: Final = (
     "# raftsafe with {replicas} nodes. Applying this again resets that number, even after `kubectl scale`, and the "
@@ -298,7 +299,7 @@ def _write_chart(folder: str, options: Options, release_namespace: str) -> None:
     output.say(f"next: helm install raftsafe {shell.quoted(folder)} --namespace {release_namespace} --create-namespace")
 
 
-def _purpose(document: Document) -> str:
+def _purpose(document: MutableDocument) -> str:
     """Return what an object is for, or "" if that is not known."""
     if document["kind"] != "ValidatingAdmissionPolicy":
         return PURPOSE.get(document["kind"], "")
@@ -306,7 +307,7 @@ def _purpose(document: Document) -> str:
     return next((purpose for prefix, purpose in POLICY_PURPOSE.items() if name.startswith(prefix)), "")
 
 
-def format_review(documents: list[Document]) -> str:
+def format_review(documents: list[MutableDocument]) -> str:
     """Format the output of --review: a table of the objects, and a table of the permissions of each role."""
     rows = [
         (

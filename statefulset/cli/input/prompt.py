@@ -26,9 +26,9 @@ PASTE_GAP_SECONDS: Final = 0.05
 SIGNAL_POLL_SECONDS: Final = 0.5
 """How often pending signals are handled while nobody types."""
 _OTHER_SOURCES_HINT: Final = "nothing was sent; give the value with --file PATH, or on standard input"
+# The indexes of the local flags and the control characters in the result of termios.tcgetattr.
 _LFLAG = 3
 _CC = 6
-"""The indexes of the local flags and the control characters in the result of termios.tcgetattr."""
 
 
 class LineEditor:

@@ -219,8 +219,8 @@ class _DocumentBuilder:
         import yaml
 
         self._yaml = yaml
+        """The PyYAML module, which is imported only when it is needed."""
         self._text = text
-        """The PyYAML module, which is imported only when it is needed, and the text to parse."""
         self._events: Iterator[Any] = structure.yaml_events(text, MAX_NODES)
         self._may_have_comments = "#" in text
         self._lines_by_cause: dict[str, list[str]] = {}

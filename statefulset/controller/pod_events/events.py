@@ -15,6 +15,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Final
 
 from node.model import kube_paths, queries, routes
+from node.model._documents import MutableDocument
 from node.model.answers import Secret, Sidecar, Verdict
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule, trouble
@@ -29,7 +30,7 @@ from statefulset.controller.safesecrets.secrets import SAFE_SECRETS_PATH
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Metadata, Trouble
 from statefulset.injector.patch import INJECTED
-from statefulset.kube.api import NAMES_ONLY, Api, Document, utc_now
+from statefulset.kube.api import NAMES_ONLY, Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.rollouts import notify_checks
 
@@ -75,7 +76,7 @@ class PodEvents:
         """Record Events on pods that asked for the sidecar but were created without it."""
         self._write_due(self._not_injected, trouble.not_injected(self._pods(), self._namespace))
 
-    def _pods(self, **query: str) -> Iterator[Document]:
+    def _pods(self, **query: str) -> Iterator[MutableDocument]:
         """Yield the metadata of the matching pods in the served namespaces."""
         for item in self._api.items(PODS, accept=NAMES_ONLY, **query):
             if item["metadata"]["namespace"] in self._served:

@@ -6,10 +6,11 @@ import socket
 from collections.abc import Sequence
 
 from node.model import kube_paths
+from node.model._documents import MutableDocument
 from node.model._pod import decode
 from statefulset.installation import NODE_SELECTOR, delivery_address
 from statefulset.kube import pod_status, pod_summary
-from statefulset.kube.api import Api, Document
+from statefulset.kube.api import Api
 
 
 def find_cause(api: Api, namespace: str) -> str:
@@ -25,7 +26,7 @@ def find_cause(api: Api, namespace: str) -> str:
     return ""
 
 
-def _why_no_member_serves(members: Sequence[Document]) -> str:
+def _why_no_member_serves(members: Sequence[MutableDocument]) -> str:
     """Describe the state of the members without their messages, which other namespaces may not read."""
     if not members:
         return "it has no pods, because it is scaled to 0 or they cannot be created"

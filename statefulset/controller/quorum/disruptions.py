@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from node.model._documents import Document
 from statefulset.client.errors import ClientError
 from statefulset.controller.quorum import quorum_proof, stuck_pods
 from statefulset.controller.quorum.quorum_proof import Evidence
@@ -34,8 +35,8 @@ LAG_MS: Final = 60_000
 class _State(NamedTuple):
     """The StatefulSet and its pods at one moment."""
 
-    owner: stuck_pods.Document
-    pods: dict[str, stuck_pods.Document]
+    owner: Document
+    pods: dict[str, Document]
     """By name."""
     now_ms: int
 
@@ -66,7 +67,7 @@ class _State(NamedTuple):
             return False
         return any(map(self._has_changed, self.pods.values()))
 
-    def _has_changed(self, pod: stuck_pods.Document) -> bool:
+    def _has_changed(self, pod: Document) -> bool:
         """Return whether the pod was created, or its readiness changed, within LAG_MS."""
         changed = pod_status.condition(pod, "Ready").get("lastTransitionTime")
         return self.now_ms - pod_status.ms(changed or pod["metadata"].get("creationTimestamp")) < LAG_MS

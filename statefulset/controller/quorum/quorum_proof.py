@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from node.model._documents import Document
 from node.model.answers_cluster import Status
-from statefulset.controller.quorum.stuck_pods import Document
 from statefulset.kube import pod_status
 
 

@@ -11,12 +11,11 @@ https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#forced-ro
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from statefulset.kube import pod_status
-
-Document = Mapping[str, Any]
 
 REVISION: Final = "controller-revision-hash"
 STUCK_TIMEOUT_SECONDS: Final = 10.0

@@ -17,12 +17,13 @@ from typing import Final
 
 from node.errors import describe_unexpected
 from node.model import kube_paths, routes
+from node.model._documents import MutableDocument
 from node.model.answers_cluster import Status
 from statefulset.client.errors import ClientError
 from statefulset.controller.store import Store
 from statefulset.installation import NODE_SELECTOR
 from statefulset.kube import pod_status
-from statefulset.kube.api import Api, Document, utc_now
+from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
 log = logging.getLogger("safe-control")
@@ -91,7 +92,7 @@ def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> No
         log.warning("cannot mark an unreachable member not ready: %s; are the manifests as new as this image?", error)
 
 
-def _not_ready(pod: Document) -> Document:
+def _not_ready(pod: MutableDocument) -> MutableDocument:
     """Return the patch that sets the pod's Ready condition to False.
 
     Like the node controller, it gives no reason, whereas a kubelet always gives one. `pod_status.abandoned` relies on

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 
+from node.model._documents import Document
 from statefulset.controller import event_schedule
-from statefulset.controller.quorum.stuck_pods import Document
 from statefulset.controller.quorum.update_hold import pending_deletion
 from statefulset.controller.trouble import Trouble
 from statefulset.kube.api import Api, utc_now

@@ -10,8 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from node.model import rolling_update
+from node.model._documents import Document
 from statefulset.controller.quorum.quorum_proof import pod_problem
-from statefulset.controller.quorum.stuck_pods import REVISION, Document, is_running
+from statefulset.controller.quorum.stuck_pods import REVISION, is_running
 from statefulset.installation import STATEFULSET, pod_names
 from statefulset.kube import pod_status
 

@@ -15,12 +15,13 @@ from collections.abc import Callable, Container, Iterator
 from typing import TYPE_CHECKING, Final
 
 from node.model import kube_paths, requests, routes
+from node.model._documents import Document
 from statefulset import installation
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import bundle
 from statefulset.controller.replacement import read, volumes, zones
 from statefulset.controller.replacement.decide import Commit, Decision, DeleteClaim, DeletePod
-from statefulset.controller.replacement.facts import Document, Facts, Survey, Write, uid
+from statefulset.controller.replacement.facts import Facts, Survey, Write, uid
 from statefulset.controller.replacement.placement import claim_template
 from statefulset.controller.replacement.record import Record
 from statefulset.controller.store import Store

@@ -15,9 +15,10 @@ import datetime
 from collections.abc import Mapping
 from typing import Final
 
+from node.model._documents import Document
 from sidecar.wire import _sentences
 from statefulset.controller.replacement import rules, zones
-from statefulset.controller.replacement.facts import Absence, Document, Facts, Member, absence, terminating, uid
+from statefulset.controller.replacement.facts import Absence, Facts, Member, absence, terminating, uid
 from statefulset.controller.replacement.record import Outage, Record, Replacement
 from statefulset.installation import KEEP_CLEAR, KEEP_ZONE_CLEAR
 from statefulset.kube import pod_status, scheduling

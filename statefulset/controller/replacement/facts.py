@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
+from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.answers_cluster import Status
 from statefulset.controller.replacement.record import Record
 from statefulset.kube import scheduling
 from statefulset.kube.scheduling import Machine
 from statefulset.kube.topology import PodLister
-
-Document = Mapping[str, Any]
 
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 """The PVC annotation that names the Kubernetes node on which its volume is to be provisioned."""

@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from typing import Final
 
-from statefulset.controller.replacement.facts import Document, Facts, Member, Survey, affinity
+from node.model._documents import Document
+from statefulset.controller.replacement.facts import Facts, Member, Survey, affinity
 from statefulset.installation import STEERING_LABELS
 from statefulset.kube import scheduling, topology
 from statefulset.kube.scheduling import Machine, quantity

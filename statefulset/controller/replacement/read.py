@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from node.model import kube_paths
+from node.model._documents import Document
 from statefulset import installation
-from statefulset.controller.replacement.facts import Document, Member, Survey
+from statefulset.controller.replacement.facts import Member, Survey
 from statefulset.controller.replacement.placement import claim_template
 from statefulset.kube import pod_summary
 from statefulset.kube.scheduling import Machine

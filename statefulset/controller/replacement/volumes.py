@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from statefulset.controller.replacement.facts import Document, Member, affinity, terminating
+from node.model._documents import Document
+from statefulset.controller.replacement.facts import Member, affinity, terminating
 from statefulset.kube import pod_status
 
 

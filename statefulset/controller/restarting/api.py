@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from node.model import kube_paths, restart_rights
+from node.model._documents import MutableDocument
 from sidecar.wire import reasons
 from statefulset.controller import event_schedule
 from statefulset.controller._refusals import Pace
@@ -22,7 +23,7 @@ from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import REPLICA_SET, WORKLOADS, owner
 from statefulset.kube import pod_status
-from statefulset.kube.api import NAMES_ONLY, Api, Document, utc_now
+from statefulset.kube.api import NAMES_ONLY, Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.objects import write_event
 
@@ -87,7 +88,7 @@ class Namespace:
         kind, name = workload
         return kube_paths.Resource("apps/v1", WORKLOADS[kind]).one(self.name, name)
 
-    def read(self, workload: Workload) -> Document | None:
+    def read(self, workload: Workload) -> MutableDocument | None:
         return self._api.get(self.path(workload))
 
     def set_restarted_at(self, workload: Workload, document: Mapping[str, Any], moment: str | None) -> bool:

@@ -16,6 +16,7 @@ from typing import Final
 
 from node.model import cut_off, kube_paths, queries, rolling_update, routes
 from node.model import pods as specs
+from node.model._documents import MutableDocument
 from node.model._pod import decode
 from node.model.answers import Sidecar
 from node.model.workloads import not_replaced
@@ -32,7 +33,7 @@ from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import wants_restart
 from statefulset.kube import pod_status
-from statefulset.kube.api import NAMES_ONLY, Api, Document, utc_now
+from statefulset.kube.api import NAMES_ONLY, Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.objects import write_event
 from statefulset.rollouts.cut_off import Causes, RunningPod
@@ -194,7 +195,7 @@ class CutOffRestarts:
         self,
         namespace: Namespace,
         workload: Workload,
-        document: Document,
+        document: MutableDocument,
         pod: Metadata,
         siblings: Sequence[Sidecar],
         causes: Causes,
@@ -227,7 +228,9 @@ class CutOffRestarts:
                 return f"they would wait for {name}"
         return ""
 
-    def _restart(self, namespace: Namespace, workload: Workload, document: Document, pods: Sequence[Metadata]) -> None:
+    def _restart(
+        self, namespace: Namespace, workload: Workload, document: MutableDocument, pods: Sequence[Metadata]
+    ) -> None:
         moment = self._now()
         if namespace.set_restarted_at(workload, document, moment):
             self._moments[namespace.path(workload)] = moment

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from node.errors import LEVEL_TOO_LOW
 from node.model import kube_paths, requests, routes
+from node.model._documents import MutableDocument
 from node.model.answers import Secret, Version
 from node.model.levels import Level
 from sidecar.wire import _sentences
@@ -39,7 +40,7 @@ from statefulset.controller.safesecrets.reconcile import (
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
 from statefulset.installation import NAMESPACE
-from statefulset.kube.api import Api, Document, utc_now
+from statefulset.kube.api import Api, utc_now
 from statefulset.kube.errors import ForbiddenError
 from statefulset.kube.objects import write_event
 from statefulset.kube.pod_summary import pick
@@ -115,7 +116,7 @@ class SecretReconciler:
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
 
-    def _announce(self, resource: Document, body: requests.Declared, stored: Secret | None) -> bool:
+    def _announce(self, resource: MutableDocument, body: requests.Declared, stored: Secret | None) -> bool:
         """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
         the resource still exists.
         """
@@ -126,7 +127,7 @@ class SecretReconciler:
             self._store.predict(body)
         return self._write_status(resource, status)
 
-    def _may_have_written(self, resource: Document) -> bool:
+    def _may_have_written(self, resource: MutableDocument) -> bool:
         """Return False if the resource is deleted during its first write, and the store does not have its spec."""
         if not reconcile.is_being_deleted(resource) or _ownership.version_before(resource) is None:
             return True
@@ -139,7 +140,7 @@ class SecretReconciler:
                 raise
             return False
 
-    def _carry_out(self, resource: Document, action: Action, stored: Secret | None) -> None:
+    def _carry_out(self, resource: MutableDocument, action: Action, stored: Secret | None) -> None:
         """Carry out one action. After an apply, also record the status and an Event for each warning."""
         name = reconcile.name_of(resource)
         finalizers = list(resource["metadata"].get("finalizers") or ())
@@ -178,16 +179,16 @@ class SecretReconciler:
                 raise
             log.info("%s is not undeleted: %s", name, error.message)
 
-    def _warn_of_write(self, resource: Document, messages: Mapping[str, str]) -> None:
+    def _warn_of_write(self, resource: MutableDocument, messages: Mapping[str, str]) -> None:
         for reason in sorted(messages.keys() - _write_events.expected(resource)):
             self._warn(resource["metadata"], reason, messages[reason])
 
-    def _set_finalizers(self, resource: Document, finalizers: list[str]) -> None:
+    def _set_finalizers(self, resource: MutableDocument, finalizers: list[str]) -> None:
         """Set the finalizers, unless the resource has changed since it was read."""
         metadata = {"finalizers": finalizers, "resourceVersion": resource["metadata"]["resourceVersion"]}
         self._api.patch(path_of(reconcile.name_of(resource)), {"metadata": metadata})
 
-    def _write_status(self, resource: Document, status: dict[str, Any]) -> bool:
+    def _write_status(self, resource: MutableDocument, status: dict[str, Any]) -> bool:
         """Write the status, and keep it in `resource`. Return False if that is gone: its successor must not get it.
 
         The API server ignores a UID in a patch of the status, so the precondition is the resourceVersion.
@@ -207,7 +208,7 @@ class SecretReconciler:
             metadata = current["metadata"]
         return False
 
-    def _read_secret(self, resource: Document) -> tuple[Secret | None, tuple[Version, ...]]:
+    def _read_secret(self, resource: MutableDocument) -> tuple[Secret | None, tuple[Version, ...]]:
         """Return the secret, with its history if the outcome of a canary depends on that."""
         name = reconcile.name_of(resource)
         with Tolerating("not_found"):
@@ -221,7 +222,7 @@ class SecretReconciler:
             return secret, self._store.get(routes.HISTORY, name).versions
         return None, ()
 
-    def _report_store_error(self, resource: Document, error: ClientError) -> float:
+    def _report_store_error(self, resource: MutableDocument, error: ClientError) -> float:
         """Report an error from the store, and return the seconds until the next attempt.
 
         If the store is only temporarily unavailable, the status is kept. It is also kept if the store refuses the
@@ -249,7 +250,7 @@ class SecretReconciler:
             self._warn(metadata, "DeletionRefused", text)
         return BLOCKED_RETRY_SECONDS if is_lasting else RESYNC_SECONDS
 
-    def _warn(self, metadata: Document, reason: str, text: str) -> None:
+    def _warn(self, metadata: MutableDocument, reason: str, text: str) -> None:
         """Log a warning and record it as an Event on the resource. Repetitions of a reason update one Event."""
         namespace = metadata["namespace"]
         name = metadata["name"]
@@ -260,7 +261,7 @@ class SecretReconciler:
         except ForbiddenError as error:  # a terminating namespace accepts no Events, but the condition is set
             log.warning("%s/%s: cannot record an Event: %s", namespace, name, error)
 
-    def _report_canary(self, resource: Document, stored: Secret | None, marks: Marks) -> float:
+    def _report_canary(self, resource: MutableDocument, stored: Secret | None, marks: Marks) -> float:
         """Report the progress of the canary, which the store's nodes drive. Return the seconds until the next check."""
         status = reconcile.trial_status(resource, stored, self._now(), marks)
         if stored is not None and not stored.deleted and stored.version > 1:
@@ -278,7 +279,7 @@ class SecretReconciler:
         # An undone canary is final, unless the applier has yet to confirm a version.
         return RESYNC_SECONDS if is_undone and not (stored and stored.applying) else POLL_SECONDS
 
-    def _with_gaps(self, resource: Document, status: dict[str, Any]) -> dict[str, Any]:
+    def _with_gaps(self, resource: MutableDocument, status: dict[str, Any]) -> dict[str, Any]:
         """Add to the Ready condition how a wrong value could pass. The store is asked once for each step."""
         ready, *others = status["conditions"]
         if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
@@ -289,7 +290,7 @@ class SecretReconciler:
         message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
         return status | {"conditions": [ready | {"message": message}, *others]}
 
-    def _report_delivery(self, resource: Document, stored: Secret | None) -> float:
+    def _report_delivery(self, resource: MutableDocument, stored: Secret | None) -> float:
         """Report how many pods have the newest version, and return the seconds until the next check."""
         rollout = self._store.rollout(reconcile.name_of(resource))
         # If a store node did not respond or a sidecar is disconnected, ask Kubernetes which pods exist.
@@ -302,7 +303,7 @@ class SecretReconciler:
             return POLL_SECONDS
         return min(RESYNC_SECONDS, POLL_SECONDS + reconcile.seconds_until_rotation(stored, time.time() * 1000))
 
-    def _report_progress(self, resource: Document, status: dict[str, Any], stored: Secret | None) -> None:
+    def _report_progress(self, resource: MutableDocument, status: dict[str, Any], stored: Secret | None) -> None:
         """Write `status` with the state of the rotation and the applier, and an Event if the applier is late."""
         status = reconcile.with_rotation(resource, status, stored)
         status = applier_condition.updated(resource, status, stored, self._now())

@@ -6,9 +6,10 @@ import re
 from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
+from node.model._documents import Document
 from statefulset import output
 from statefulset.doctor import commands, outages
-from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, Level, few, installation_check, recent_events
 from statefulset.installation import CONTROL, service_host
 from statefulset.kube import pod_status

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from node.model._documents import Document
 from sidecar.wire import _sentences
 from statefulset.doctor import outages
 from statefulset.doctor.checks.installation import services
-from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, node_statuses
 from statefulset.kube import pod_status
 

@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from node.model._documents import Document
 from statefulset.controller.quorum.update_hold import pending_deletion
 from statefulset.doctor import commands
-from statefulset.doctor.facts import Document, Facts, Installed, Unknown
+from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, installation_check
 from statefulset.installation import CONTROL, NODE_SELECTOR, STATEFULSET
 from statefulset.kube import pod_status

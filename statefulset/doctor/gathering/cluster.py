@@ -6,9 +6,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from node.model import kube_paths
+from node.model._documents import Document
 from node.model._pod import decode
 from statefulset.advice import unrequested
-from statefulset.doctor.facts import Document, Unknown
+from statefulset.doctor.facts import Unknown
 from statefulset.injector.patch import INJECTED
 from statefulset.installation import delivery_address
 from statefulset.kube import pod_status

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths
+from node.model._documents import Document
 from node.model.answers import Sidecar
 from statefulset.client.together import BackgroundCall, run_concurrently
 from statefulset.controller.replacement import read, zones
@@ -21,7 +22,7 @@ from statefulset.controller.replacement.placement import claim_template
 from statefulset.controller.replacement.record import Record
 from statefulset.doctor import outages
 from statefulset.doctor.checks import machines
-from statefulset.doctor.facts import Document, Installed, Unknown
+from statefulset.doctor.facts import Installed, Unknown
 from statefulset.doctor.finding import MAX_NAMED
 from statefulset.installation import REPLACEMENT, STATEFULSET
 from statefulset.kube import pod_status, scheduling

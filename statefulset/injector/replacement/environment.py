@@ -20,6 +20,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.model._documents import MutableDocument
 from sidecar.settings.replacement import STARTED, VARIABLES, Variables, VariableSource
 from statefulset.injector import commands, pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied, check_growth
@@ -42,10 +43,8 @@ _PLACEHOLDER: Final = re.compile(
 _LIVENESS_LAUNCHER: Final = (*PROBE_LAUNCHER[:-1], f"{LAUNCHER_DIRECTORY}/.")
 """The `/.` marks a liveness probe for the launcher. The launcher of an older sidecar image would fail on an option."""
 
-Document = dict[str, Any]
 
-
-def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[Document, Variables]:
+def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[MutableDocument, Variables]:
     """Return the container without its references, and their sources, which are empty if it has none.
 
     `replaced` maps each Secret to the full name of the store's secret. Call commands.check() first. Raises PodDenied.
@@ -79,9 +78,11 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
     return rewritten, tuple(sources.all)
 
 
-def _rewrite_env_from(entries: Sequence[Document], replaced: Mapping[str, str], sources: Sources) -> list[Document]:
+def _rewrite_env_from(
+    entries: Sequence[MutableDocument], replaced: Mapping[str, str], sources: Sources
+) -> list[MutableDocument]:
     """Return the rewritten entries, followed by their markers, and add the replaced ones to `sources`."""
-    kept: list[Document] = []
+    kept: list[MutableDocument] = []
     markers = []
     labels = stand_ins.labels([entry for entry in entries if not is_replaced(entry, replaced)])
     for position, entry in enumerate(entries):
@@ -99,10 +100,10 @@ def _rewrite_env_from(entries: Sequence[Document], replaced: Mapping[str, str], 
 
 
 def _rewrite_env(
-    entries: Sequence[Document], replaced: Mapping[str, str], sources: Sources, shadows: Shadows
-) -> list[Document]:
+    entries: Sequence[MutableDocument], replaced: Mapping[str, str], sources: Sources, shadows: Shadows
+) -> list[MutableDocument]:
     """Return the rewritten entries, followed by their markers, and add to `sources` what the launcher must know."""
-    kept: list[Document] = []
+    kept: list[MutableDocument] = []
     markers = []
     labels = stand_ins.labels(entries)
     for position, entry in enumerate(entries, FIRST_ENV_POSITION):
@@ -129,11 +130,11 @@ def _rewrite_env(
     return kept + markers
 
 
-def _secret_reference(entry: Document) -> Document:
+def _secret_reference(entry: MutableDocument) -> MutableDocument:
     return entry.get("secretRef") or (entry.get("valueFrom") or {}).get("secretKeyRef") or {}
 
 
-def is_replaced(entry: Document, replaced: Mapping[str, str]) -> bool:
+def is_replaced(entry: MutableDocument, replaced: Mapping[str, str]) -> bool:
     return _secret_reference(entry).get("name") in replaced
 
 
@@ -144,7 +145,7 @@ def _with_placeholders(text: str, sources: Sources, position: int) -> str:
     return pods.substitute(text, placeholder)
 
 
-def _keep_probe_texts(original: Container, rewritten: Document) -> None:
+def _keep_probe_texts(original: Container, rewritten: MutableDocument) -> None:
     """Expand the references in the rewritten container's probes that the kubelet would now expand differently.
 
     For a probe, it uses only the literal `value` of each entry of `env`, so a Secret's variable is empty.
@@ -223,7 +224,7 @@ def check_no_placeholder(container: Container) -> None:
         )
 
 
-def _mounts(container: str) -> list[Document]:
+def _mounts(container: str) -> list[MutableDocument]:
     """Return the launcher's mounts. The kubelet creates the second directory, which every user can write to."""
     variables, started = (
         {"name": REPLACED_VOLUME, "mountPath": f"{LAUNCHER_DIRECTORY}/{part}", "subPath": f"{part}/{container}"}
@@ -232,7 +233,7 @@ def _mounts(container: str) -> list[Document]:
     return [{**variables, "readOnly": True}, started]
 
 
-def _set_list(container: Document, key: str, entries: Sequence[Any]) -> None:
+def _set_list(container: MutableDocument, key: str, entries: Sequence[Any]) -> None:
     """Set a list, or omit it if it is empty, as the API server does."""
     container.pop(key, None)
     if entries:
@@ -244,7 +245,9 @@ def has_stand_ins(container: Container, known: Mapping[str, VariableSource]) -> 
     return any(stand_ins.tag_of(entry) in known for key in ("envFrom", "env") for entry in container.get(key) or ())
 
 
-def restore(container: Container, sources: Variables, known: Mapping[str, VariableSource] | None = None) -> Document:
+def restore(
+    container: Container, sources: Variables, known: Mapping[str, VariableSource] | None = None
+) -> MutableDocument:
     """Undo rewrite(), and keep what other webhooks have added since. The command and probes stay equivalent.
 
     `known` has the sources of all containers by their tags, because a webhook may have copied their stand-ins.
@@ -262,7 +265,7 @@ def restore(container: Container, sources: Variables, known: Mapping[str, Variab
     return restored
 
 
-def _restore_variables(restored: Document, sources: Variables, known: Mapping[str, VariableSource]) -> None:
+def _restore_variables(restored: MutableDocument, sources: Variables, known: Mapping[str, VariableSource]) -> None:
     """Remove the markers and placeholders from `envFrom` and `env`, and insert the references again."""
     for key, field, first_position in (("envFrom", "prefix", 0), ("env", "name", FIRST_ENV_POSITION)):
         entries = [entry for entry in restored.get(key) or () if not _MARKED.match(entry.get(field) or "")]
@@ -278,3 +281,8 @@ def _without(words: Sequence[str], launcher: Sequence[str]) -> list[str]:
         return list(words)
     start = words.index(launcher[0])
     return [*words[:start], *words[start + len(launcher) :]]
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

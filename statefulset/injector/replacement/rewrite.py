@@ -9,8 +9,9 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from node.model._documents import MutableDocument
 from sidecar.settings import replacement
 from sidecar.settings.replacement import Replacement, Variables, Volume
 from statefulset.injector import commands, pods
@@ -32,8 +33,6 @@ _OLD_IMAGE: Final = re.compile(r"/sidecar:v?0\.[1-4]\.[0-9]+(@|$)")
 """Images of the releases that cannot replace Secrets."""
 _CREDENTIAL_FIELDS: Final = ("secretRef", "nodePublishSecretRef", "secretName")
 """The fields in which other kinds of volume name the Secret that the kubelet mounts them with."""
-
-Document = dict[str, Any]
 
 
 class Rewritten(NamedTuple):
@@ -91,7 +90,7 @@ def _sidecar_settings(plan: Replacement, earlier: Replacement | None, options: O
     return settings
 
 
-def operations(pod: Pod, rewritten: Pod) -> list[Document]:
+def operations(pod: Pod, rewritten: Pod) -> list[MutableDocument]:
     """Return the JSON patch that turns the pod into the rewritten one."""
     return [
         {"op": "add", "path": f"/spec/{key}", "value": rewritten["spec"][key]}
@@ -124,7 +123,7 @@ def _for_added_containers(draft: Pod, earlier: Replacement, replaced: Mapping[st
 
 
 def _rewrite_containers(
-    draft: Document, replaced: Mapping[str, str], found: Mapping[str, Volume], options: Options
+    draft: MutableDocument, replaced: Mapping[str, str], found: Mapping[str, Volume], options: Options
 ) -> dict[str, Variables]:
     """Rewrite the draft's containers, and return the sources of those that get variables. Raises PodDenied."""
     after_sidecar = {container["name"] for container in pods.targets(draft, ())}
@@ -146,7 +145,7 @@ def _rewrite_containers(
     return sources_by_container
 
 
-def _replace_volumes(draft: Document, found: Mapping[str, Volume], options: Options) -> None:
+def _replace_volumes(draft: MutableDocument, found: Mapping[str, Volume], options: Options) -> None:
     """Empty the draft's replaced volumes, and add the one in which the sidecar writes their files."""
     kept = [
         volumes.stand_in(each["name"]) if each["name"] in found else each for each in draft["spec"].get("volumes") or ()
@@ -171,7 +170,7 @@ def _kept_reference_warnings(pod: Pod, replaced: Mapping[str, str]) -> Iterator[
             )
 
 
-def _sidecar_variables(pod: Pod) -> Iterator[Document]:
+def _sidecar_variables(pod: Pod) -> Iterator[MutableDocument]:
     for container in pods.containers(pod):
         if pods.is_injected(container):
             yield from container.get("env") or ()
@@ -188,14 +187,14 @@ def _earlier_replacement(pod: Pod) -> Replacement | None:
     return None
 
 
-def _update_sidecar(draft: Document, settings: Mapping[str, str]) -> None:
+def _update_sidecar(draft: MutableDocument, settings: Mapping[str, str]) -> None:
     """Change the settings of a sidecar that an earlier review has added."""
     for variable in _sidecar_variables(draft):
         if variable["name"] in settings:
             variable["value"] = pods.escape(settings[variable["name"]])
 
 
-def _restore(draft: Document, earlier: Replacement, options: Options) -> list[str]:
+def _restore(draft: MutableDocument, earlier: Replacement, options: Options) -> list[str]:
     """Give the draft the references that an earlier review has replaced, and return warnings. Raises PodDenied."""
     known = stand_ins.by_tag(source for sources in earlier.containers.values() for source in sources)
     warnings = []
@@ -221,3 +220,8 @@ def _restore(draft: Document, earlier: Replacement, options: Options) -> list[st
 
 def _has_own_command(added: pods.Container, options: Options) -> bool:
     return bool(added.get("command")) or added["name"] in options.entrypoint
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

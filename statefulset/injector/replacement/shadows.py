@@ -16,15 +16,14 @@ in them that has the form of a placeholder is then expanded.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Final
 
+from node.model._documents import MutableDocument
 from statefulset.injector import pods
 
 _PREFIX: Final = "RAFTSAFE_KEEP_0_"
 _LIST: Final = f"{_PREFIX}SHADOWS"
 """Has the name of each shadow without the prefix, followed by `=`, which no name contains."""
-
-Document = dict[str, Any]
 
 
 class Shadows:
@@ -33,7 +32,9 @@ class Shadows:
     def __init__(self) -> None:
         self._listed: dict[str, None] = {}
 
-    def of_variable(self, entry: Document, position: int, is_secret: Callable[[str], bool]) -> list[Document]:
+    def of_variable(
+        self, entry: MutableDocument, position: int, is_secret: Callable[[str], bool]
+    ) -> list[MutableDocument]:
         """Return the shadow that must precede an entry that is not replaced, if it needs one."""
         name = f"ENV_{entry['name']}"
         value = entry.get("value") or ""
@@ -43,7 +44,7 @@ class Shadows:
         self._listed[name] = None
         return [{**entry, "name": _PREFIX + name, **({"value": text} if value else {})}]
 
-    def finish(self, words: Sequence[str], position: int, is_secret: Callable[[str], bool]) -> list[Document]:
+    def finish(self, words: Sequence[str], position: int, is_secret: Callable[[str], bool]) -> list[MutableDocument]:
         """Return the last entries of `env`: the shadows of the command and its arguments, and the list.
 
         Words are counted from the end, because the launcher for raftsafe.io/env may be put before them.
@@ -62,3 +63,8 @@ class Shadows:
             return f"[raftsafe:{position}:{pods.escape(name)}={reference};raftsafe>" if is_secret(name) else reference
 
         return pods.substitute(text, shadow)
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

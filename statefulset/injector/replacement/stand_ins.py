@@ -15,13 +15,12 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from node.model._documents import MutableDocument
 from sidecar.settings.replacement import VariableSource
 
 _CONFIG_MAP: Final = {"name": "raftsafe-ca", "optional": True}
-
-Document = dict[str, Any]
 
 
 class _Anchor(NamedTuple):
@@ -49,7 +48,7 @@ def _tag(source: VariableSource) -> str:
     return f"RAFTSAFE_KEEP_PLACE_{hashlib.sha256(reference.encode()).hexdigest()[:12]}_"
 
 
-def tag_of(entry: Document) -> str:
+def tag_of(entry: MutableDocument) -> str:
     """Return the part of an entry in which a stand-in has its tag."""
     return entry.get("prefix") or ((entry.get("valueFrom") or {}).get("configMapKeyRef") or {}).get("key") or ""
 
@@ -58,13 +57,13 @@ def by_tag(sources: Iterable[VariableSource]) -> dict[str, VariableSource]:
     return {_tag(source): source for source in sources if source.secret}
 
 
-def stand_in(source: VariableSource) -> Document:
+def stand_in(source: VariableSource) -> MutableDocument:
     if source.key:
         return {"name": source.name, "valueFrom": {"configMapKeyRef": {**_CONFIG_MAP, "key": _tag(source)}}}
     return {"prefix": _tag(source), "configMapRef": dict(_CONFIG_MAP)}
 
 
-def labels(entries: Sequence[Document]) -> list[str]:
+def labels(entries: Sequence[MutableDocument]) -> list[str]:
     """Identify each entry by its name, and by how many earlier ones have that name."""
     found: list[str] = []
     seen: dict[str, int] = {}
@@ -83,8 +82,11 @@ def anchor(kept_labels: Sequence[str], preceding: int) -> str:
 
 
 def restore(
-    entries: Sequence[Document], own: Sequence[VariableSource], known: Mapping[str, VariableSource], first_position: int
-) -> list[Document]:
+    entries: Sequence[MutableDocument],
+    own: Sequence[VariableSource],
+    known: Mapping[str, VariableSource],
+    first_position: int,
+) -> list[MutableDocument]:
     """Return a list with its references again. `own` were replaced in this list, and `known` anywhere in the pod."""
     present = {known[tag_of(entry)] for entry in entries if tag_of(entry) in known}
     whole_secrets = {json.dumps(_reference(source), sort_keys=True) for source in present if not source.key}
@@ -97,16 +99,18 @@ def restore(
     return [_resolve(entry, known[tag_of(entry)]) if tag_of(entry) in known else entry for entry in entries]
 
 
-def _resolve(entry: Document, source: VariableSource) -> Document:
+def _resolve(entry: MutableDocument, source: VariableSource) -> MutableDocument:
     return _reference(source._replace(name=entry["name"]) if source.key else source)
 
 
-def _insert_at_anchors(kept: Sequence[Document], lost: Sequence[VariableSource], first_position: int) -> list[Document]:
+def _insert_at_anchors(
+    kept: Sequence[MutableDocument], lost: Sequence[VariableSource], first_position: int
+) -> list[MutableDocument]:
     """Return the list with each source's entry beside its anchor. Other webhooks may have shifted the positions."""
-    anchored: dict[_Anchor, list[Document]] = {}
+    anchored: dict[_Anchor, list[MutableDocument]] = {}
     for source in lost:
         anchored.setdefault(_Anchor.of(source), []).append(_reference(source))
-    entries: list[Document] = []
+    entries: list[MutableDocument] = []
     for label, entry in zip(labels(kept), kept, strict=True):
         entries += (*anchored.get(_Anchor("before", label), ()), entry, *anchored.get(_Anchor("after", label), ()))
     anchors = {_Anchor(side, label) for label in labels(kept) for side in ("before", "after")}
@@ -117,9 +121,14 @@ def _insert_at_anchors(kept: Sequence[Document], lost: Sequence[VariableSource],
     return entries
 
 
-def _reference(source: VariableSource) -> Document:
+def _reference(source: VariableSource) -> MutableDocument:
     """Return the entry that a source was made from, without the fields that have their default."""
     reference = {"name": source.secret.partition("/")[2], **({"optional": True} if source.optional else {})}
     if source.key:
         return {"name": source.name, "valueFrom": {"secretKeyRef": {**reference, "key": source.key}}}
     return {"secretRef": reference, **({"prefix": source.name} if source.name else {})}
+
+
+# Released names, which raftsafe itself no longer uses.
+
+Document = MutableDocument

@@ -10,6 +10,7 @@ import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from node.model._documents import MutableDocument
 from sidecar.settings.replacement import VOLUMES, Item, Volume, VolumeSource
 from statefulset.injector import pods
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
@@ -21,7 +22,6 @@ FS_GROUP_MODE: Final = 0o440
 """The permissions that the kubelet adds to each file if the pod has an fsGroup."""
 _SUB_PATH_KEYS: Final = ("subPath", "subPathExpr")
 
-Document = dict[str, Any]
 _Mounts = list[tuple[Container, Mapping[str, Any]]]
 
 
@@ -59,7 +59,7 @@ def mounts_by_volume(pod: Pod) -> dict[str, _Mounts]:
     return found
 
 
-def _projections(volume: Mapping[str, Any]) -> list[Document]:
+def _projections(volume: Mapping[str, Any]) -> list[MutableDocument]:
     if body := volume.get("secret"):
         return [{"secret": {**body, "name": body.get("secretName")}}]
     return (volume.get("projected") or {}).get("sources") or []
@@ -148,7 +148,7 @@ def _mount_points(mounts: _Mounts, paths: Mapping[int, Prefixes], options: Optio
         yield from (posixpath.relpath(*pair) for pair in nestings if pair[0] != pair[1] and pods.is_within(*pair))
 
 
-def rewrite_mounts(container: Document, volumes: Iterable[str]) -> None:
+def rewrite_mounts(container: MutableDocument, volumes: Iterable[str]) -> None:
     """Point the container's mounts of these volumes to the sidecar's directories."""
     for mount in container.get("volumeMounts") or ():
         if mount["name"] in volumes:
@@ -158,7 +158,7 @@ def rewrite_mounts(container: Document, volumes: Iterable[str]) -> None:
             mount.update(name=REPLACED_VOLUME, readOnly=True)
 
 
-def restore_mounts(container: Document, replaced: Mapping[str, Volume] | None = None) -> None:
+def restore_mounts(container: MutableDocument, replaced: Mapping[str, Volume] | None = None) -> None:
     """Undo rewrite_mounts(). The mounts stay read-only, as the kubelet makes those of Secrets."""
     for mount in container.get("volumeMounts") or ():
         key = "subPathExpr" if mount.get("subPathExpr") else "subPath"
@@ -173,7 +173,7 @@ def restore_mounts(container: Document, replaced: Mapping[str, Volume] | None = 
         container["volumeMounts"] = list(distinct.values())
 
 
-def _restore_merged_mount(mount: Document, volume: Volume) -> None:
+def _restore_merged_mount(mount: MutableDocument, volume: Volume) -> None:
     """Remove our directory from a mount that a strategic merge has found by its path, and given its old name again."""
     directory = f"{VOLUMES}/{mount['name']}"
     for key in _SUB_PATH_KEYS:
@@ -183,12 +183,12 @@ def _restore_merged_mount(mount: Document, volume: Volume) -> None:
             mount.update({key: sub_path} if sub_path else {})
 
 
-def stand_in(name: str) -> Document:
+def stand_in(name: str) -> MutableDocument:
     """Return an empty volume, by which other webhooks find that the pod has a volume of this name."""
     return {"name": name, "projected": {"defaultMode": DEFAULT_MODE, "sources": []}}
 
 
-def restore_all(present: Sequence[Document], replaced: Mapping[str, Volume]) -> list[Document]:
+def restore_all(present: Sequence[MutableDocument], replaced: Mapping[str, Volume]) -> list[MutableDocument]:
     """Return a pod's volumes with the replaced ones, except those for which another webhook has set a new source."""
     by_name = {volume["name"]: volume for volume in present}
     for name, volume in replaced.items():
@@ -199,7 +199,7 @@ def restore_all(present: Sequence[Document], replaced: Mapping[str, Volume]) -> 
     return list(by_name.values())
 
 
-def _restore_merged_source(merged: Document, source: VolumeSource) -> Document:
+def _restore_merged_source(merged: MutableDocument, source: VolumeSource) -> MutableDocument:
     """Return a Secret volume's source with the fields that a strategic merge has added to its stand-in."""
     items = [item._asdict() | ({"mode": None} if item.mode == source.mode else {}) for item in source.items]
     original = {"secretName": source.secret.partition("/")[2], "optional": source.optional, "items": items}
@@ -208,7 +208,7 @@ def _restore_merged_source(merged: Document, source: VolumeSource) -> Document:
     return original | merged | ({} if has_mode else {"defaultMode": source.mode})
 
 
-def restore(name: str, volume: Volume) -> Document:
+def restore(name: str, volume: Volume) -> MutableDocument:
     """Return a volume for which find() gives the same sources."""
     projections = [
         {
@@ -226,3 +226,6 @@ def restore(name: str, volume: Volume) -> Document:
 # Released names, which raftsafe itself no longer uses.
 def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
     yield from mounts_by_volume(pod).get(volume, ())
+
+
+Document = MutableDocument

@@ -9,7 +9,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
 from node.model import kube_paths
-from statefulset.kube.api import Api, Document
+from node.model._documents import MutableDocument
+from statefulset.kube.api import Api
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.pod_summary import pick
 
@@ -28,10 +29,10 @@ class PolicyReader:
     def __init__(self, api: Api) -> None:
         self._api = api
         self._threads = ThreadPoolExecutor(THREADS, "policies")  # dedicated, so slow requests block nothing else
-        self._newest_read = weakref.WeakValueDictionary[str, Future[tuple[Document, ...] | None]]()
+        self._newest_read = weakref.WeakValueDictionary[str, Future[tuple[MutableDocument, ...] | None]]()
         """By namespace."""
 
-    async def __call__(self, namespace: str) -> tuple[Document, ...] | None:
+    async def __call__(self, namespace: str) -> tuple[MutableDocument, ...] | None:
         """Return the namespace's LimitRanges and ResourceQuotas, or None if they cannot be read in time."""
         reading = self._newest_read.get(namespace)
         if reading is None or reading.running() or reading.done():
@@ -42,7 +43,7 @@ class PolicyReader:
             return None
         return done.pop().result()
 
-    def _read(self, namespace: str) -> tuple[Document, ...] | None:
+    def _read(self, namespace: str) -> tuple[MutableDocument, ...] | None:
         # Version 0 is served from the API server's cache, without a request to etcd.
         paths = kube_paths.LIMIT_RANGES.within(namespace), kube_paths.RESOURCE_QUOTAS.within(namespace)
         try:
