@@ -72,6 +72,7 @@ class Editor:
         self._now_ms = commands.time_ms(origin)
 
     def decrypt(self, version: Record | None) -> Fields:
+        """Return the plaintext fields of a version, or no fields for None."""
         if version is None:
             return {}
         return self._decryptor.open_value(self._name, version.generation, version.write_id, version.sealed)

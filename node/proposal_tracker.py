@@ -74,6 +74,7 @@ class ProposalTracker:
 
 
 def _report(packed: bytes, on_applied: OnApplied) -> None:
+    """Pass a packed result to `on_applied` if its command succeeded."""
     result = msgspec.msgpack.decode(packed)
     if result["ok"]:
         on_applied(result)

@@ -53,6 +53,7 @@ def _check(settings: Settings) -> int:
 
 
 def _is_first_set_complete(target: str) -> bool:
+    """Return whether the manifest of the current files, which `..data` links to, marks them as complete."""
     from sidecar.files import manifest
 
     current = manifest.load(f"{target}/..data")

@@ -385,6 +385,7 @@ class Client:
         self._write_status()
 
     def _write_status(self) -> None:
+        """Write the status file if the session's status has changed."""
         status = self._session.status(time.monotonic())
         if status == self._status:
             return

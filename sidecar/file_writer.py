@@ -287,6 +287,7 @@ class FileWriter:
             asyncio.get_running_loop().call_later(SWEEP_DELAY_SECONDS, self._sweep, old)
 
     def _sweep(self, old: str) -> None:
+        """Remove a superseded generation, and log if that fails."""
         if not self.files.sweep(old):
             log(f"{old} cannot be removed: its contents remain readable")
 

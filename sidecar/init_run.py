@@ -1,6 +1,8 @@
 """Decides whether a sidecar in init mode has finished, and why it fails at its deadline. It does no I/O.
 
-In init mode, the sidecar is an init container that writes the files once and exits.
+In init mode, the sidecar is an init container that writes the files once and exits. `inventory.full` means that a node
+has sent the pod's whole set of secrets, and `inventory.pending` that some changes are not written yet. A *partial*
+update has only removals. `writes.dropped` are the rendered files that are absent.
 """
 
 from __future__ import annotations

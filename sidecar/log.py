@@ -37,6 +37,7 @@ def one_line(text: str) -> str:
 
 
 def counted(count: int, noun: str) -> str:
+    """Return the number with the singular or the regular plural of the noun."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 

@@ -125,6 +125,7 @@ class MemoryReleaser:
         """The event loop's time of the last release."""
 
     def schedule(self, loop: asyncio.AbstractEventLoop, jitter: float) -> None:
+        """Schedule a release, unless one is already scheduled."""
         if self._timer is None:
             seconds = max(RELEASE_DELAY_SECONDS, seconds_until_release(loop.time() - self._released_at, jitter))
             self._timer = loop.call_later(seconds, self._release, loop)

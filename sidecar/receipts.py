@@ -1,4 +1,9 @@
-"""Builds what a sidecar reports about its files and its application: receipts for the node, and the status file."""
+"""Builds what a sidecar reports about its files and its application: receipts for the node, and the status file.
+
+A *receipt* tells the store node which versions are in the pod's files (*placed*), and how the application is doing. In
+a report, `told` is the log index of the last change that the application was notified of, and `unwell` says why it is
+unhealthy.
+"""
 
 from __future__ import annotations
 

@@ -313,6 +313,7 @@ class Session:
     # -- the stream ------------------------------------------------------------------------------------------------
 
     def _enter_phase(self, phase: Phase, now: float) -> None:
+        """Enter a phase, and cancel any scheduled dial."""
         self._phase = phase
         self._phase_started_at = now
         self._dial_at = None
@@ -419,6 +420,7 @@ class Session:
         return actions
 
     def _build_hello(self, token: str, have: Mapping[str, int]) -> m.Hello:
+        """Build a HELLO that reports the versions in `have`."""
         # An init container is `followed` if a sidecar container runs after it.
         keeps_running = self._settings.mode == "run" or self._settings.followed
         return m.Hello(

@@ -387,6 +387,7 @@ def _update_policy(spec: MutableDocument, namespace: str) -> None:
 
 
 def _update_selector(selector: MutableDocument, namespace: str) -> None:
+    """Replace the default namespace with `namespace` in a namespace selector."""
     for expression in selector.get("matchExpressions", ()):
         if "values" in expression:
             expression["values"] = [namespace if value == NAMESPACE else value for value in expression["values"]]
@@ -412,6 +413,7 @@ def _edit_user(pod: MutableDocument, options: Options) -> None:
 
 
 def _edit_control(pod: MutableDocument, options: Options) -> None:
+    """Apply the options to the pod spec of safe-control, which runs the webhook and the controller."""
     _edit_user(pod, options)
     if options.kms:
         kms_plugin.add_to_client(pod)

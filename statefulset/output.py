@@ -170,6 +170,7 @@ def note_verbatim(text: str) -> None:
 
 
 def note_json(data: Any) -> None:
+    """Write one line of JSON to standard error."""
     _try_write(sys.stderr, json.dumps(data) + "\n")
 
 

@@ -60,6 +60,7 @@ async def status(api: AdminApi, call: Call[Nothing, Nothing]) -> Status:
 
 
 async def metrics(api: AdminApi, call: Call[Nothing, Nothing]) -> web.Response:
+    """Return this node's metrics in Prometheus' text format."""
     from node.api import metrics  # imported on the first scrape, because the library loads its own servers
 
     text = metrics.Metrics(api.services).text()

@@ -51,6 +51,7 @@ class RequestContext:
     paced_cost: int = 0
     """The part of `rate_cost` that has already been charged to the pacing queue."""
     reserved_bytes: int = 0
+    """The memory that is reserved for the request body."""
     window_slots: tuple[str, int] | None = None
     """The namespace in whose window (node.api.window) the request holds slots, and their number."""
     name: str | None = None

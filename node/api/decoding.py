@@ -140,6 +140,7 @@ def _decode(kind: type[R], value: dict[str, Any], source: str) -> R:
 
 
 def _convert(annotation: Any, value: object, invalid: Any = None) -> Any:
+    """Return `value` converted to the type `annotation`, or `invalid` if it does not validate."""
     try:
         decoded = msgspec.convert(value, annotation)
         _verify(decoded, value)

@@ -201,4 +201,5 @@ class Services:
         return ExpiryIndex(self.store, self.decryptor)
 
     def kms_view(self) -> Kms | UnsetType:
+        """Return the status of the KMS, or UNSET if there is none."""
         return (self.kms.view() if self.kms else None) or UNSET

@@ -155,6 +155,7 @@ class RequestLimits:
             self._windows.leave(*ctx.window_slots)
 
     def requests_of_team(self, team: str) -> int:
+        """Return the number of requests that `team` has in progress."""
         return self._requests_by_team.get(team, 0)
 
     def is_only_request_of_caller(self) -> bool:

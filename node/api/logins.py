@@ -129,6 +129,7 @@ class Logins:
         return [Finding(ContentWarning(code=BROUGHT_BACK, fields=names, message=message), is_defect=False)]
 
     def _open(self, version: Version) -> Fields:
+        """Return the digests of a version's values, or none if it cannot be decrypted."""
         try:
             return _digests(self._decrypt(version))
         except NotAuthentic:

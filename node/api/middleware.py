@@ -213,6 +213,7 @@ class Deadlines:
             self._timer = loop.call_at(end, self._expire)
 
     def leave(self, scope: asyncio.Timeout) -> None:
+        """Cancel the deadline of `scope`, if it still has one."""
         self._expires_at.pop(scope, None)
 
     def _expire(self) -> None:

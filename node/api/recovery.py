@@ -78,6 +78,7 @@ async def _status_after_probing(raft: RaftNode) -> RaftStatus:
 
 
 def _secret_names(command: commands.Command) -> list[str]:
+    """Return the names of the secrets that a command changes."""
     if isinstance(command, commands.Batch):
         return [change.name for change in command.changes]
     store_wide = commands.AddKey | commands.ReplaceKey | commands.Reseal | commands.RaiseLevel | commands.SetQuota

@@ -8,6 +8,8 @@ lose secrets that are in neither the backup nor the store.
 
 restore_comparison.py answers the plan's questions, restore_commands.py builds the commands, and restore_writer.py
 commits and audits them.
+
+In this module, `saved` is a secret in the backup, and `existing` is the secret of that name in the store.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Builds the log commands for the steps of a restore (node/backup/plan.py), with values encrypted for this store."""
+"""Builds the log commands for the steps of a restore (node/backup/plan.py), with values encrypted for this store.
+
+`saved` is a secret in the backup, and `existing` is the secret of that name in the store. A secret is *recreated* if it
+was created again, usually from Git, in a store that replaces a lost one.
+"""
 
 from __future__ import annotations
 

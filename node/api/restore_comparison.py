@@ -1,4 +1,8 @@
-"""Compares the secrets of a backup with those of the store, for the plan of a restore (node/backup/plan.py)."""
+"""Compares the secrets of a backup with those of the store, for the plan of a restore (node/backup/plan.py).
+
+`saved` is a secret in the backup, and `existing` is the secret of that name in the store. A secret is *recreated* if it
+was created again, usually from Git, in a store that replaces a lost one.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Handles the routes that write, delete, roll back or grant one secret. None of them returns a value.
 
 Checks that depend on stored data are made by the store, in log order.
+
+`store.answered(rid)` is the result of an earlier attempt of the same request, or None if the store has seen none.
 """
 
 from __future__ import annotations

@@ -128,6 +128,7 @@ class AdminServer:
             await next_tick(HEARTBEAT_SECONDS)
 
     def _has_connections(self) -> bool:
+        """Return whether any connection is open or in its TLS handshake."""
         server = self._runner.server
         acceptor = self._acceptor
         return bool((server and server.connections) or (acceptor and acceptor.pending_handshakes))

@@ -26,6 +26,8 @@ def slots_for(size: int) -> int:
 
 @dataclasses.dataclass(slots=True)
 class _Window:
+    """The slots of one namespace."""
+
     used: int = 0
     """The number of slots that changes in flight hold."""
     waiting: deque[tuple[int, asyncio.Future[None]]] = dataclasses.field(default_factory=deque)

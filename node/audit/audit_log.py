@@ -76,6 +76,7 @@ def key_id(key: bytes) -> str:
 
 
 def _boot_id() -> str:
+    """Return the kernel's ID for the current boot, or "" if it is not available."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text("ascii").strip()
     except OSError:
@@ -188,6 +189,7 @@ class AuditLog:
         asyncio.get_running_loop().call_later(COUNT_POLL_SECONDS, self._write_due_counts)
 
     def _write_due_counts(self) -> None:
+        """Write the counts that are due, and restart the timer if others remain."""
         self.write_refusal_counts(self._clock.now())
         if self._subjects.unreported or self._anonymous.unreported:
             self._schedule_counts()

@@ -7,6 +7,8 @@ and `Sink.stats` for metrics.
 No owner (whoever caused a line) may take more of the queue than remains free. So a flood fills at most half of it, and
 loses only its own lines.
 
+Each line is linked to the previous one by a hash before it is written. This "chain" lets a reader detect missing lines.
+
 A node stays ready while its output is blocked, because all nodes usually share one collector.
 """
 

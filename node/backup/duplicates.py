@@ -30,6 +30,7 @@ class Duplicates:
             self._applied.append(saved.name)
 
     def view(self) -> SharedSecrets | None:
+        """Return the secrets for the response, or None if there are none."""
         if not (self._scheduled or self._applied):
             return None
         return SharedSecrets(

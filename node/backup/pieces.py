@@ -53,6 +53,7 @@ class Sealer:
         return b"".join(pieces)
 
     def finish(self) -> bytes:
+        """Return the last encrypted piece."""
         return self._cipher.seal(_piece_nonce(self._pieces_done, last=True), bytes(self._buffer))
 
 

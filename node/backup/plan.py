@@ -62,6 +62,7 @@ class RestoreSelection:
         return not (self.names or self.namespaces)
 
     def has(self, name: str) -> bool:
+        """Return whether the restore covers this secret."""
         return self.everything or name in self.names or name.partition("/")[0] in self.namespaces
 
     def check(self, known: set[str]) -> None:
@@ -101,6 +102,7 @@ class RestoreStep(NamedTuple):
         return RestoreStep(self.name, "skipped", code=code, reason=reason)
 
     def grants(self) -> dict[str, tuple[str, ...]]:
+        """Return the grants that this step adds and removes."""
         before = set(() if self.before is None else self.before.grants)
         after = set(() if self.after is None else self.after.grants)
         return {"added": tuple(sorted(after - before)), "removed": tuple(sorted(before - after))}

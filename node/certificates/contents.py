@@ -233,6 +233,7 @@ def _halves(part: Part, block: pem.Block) -> list[Half]:
 
 
 def _parse_certificate(der: bytes) -> Certificate | None:
+    """Decode a DER certificate, or return None if it is unreadable."""
     try:
         with warnings.catch_warnings(action="ignore"):  # warnings concern old roots, and can quote the certificate
             loaded = x509.load_der_x509_certificate(der)

@@ -1,6 +1,6 @@
 """Describes the certificates and keys of one version: where they are, which belong together, and when they are valid.
 
-A *leaf* is a certificate that is presented, not one to trust.
+A *part* is a field, or one string in a JSON document. A *leaf* is a certificate that is presented, not one to trust.
 """
 
 from __future__ import annotations

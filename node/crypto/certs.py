@@ -252,6 +252,7 @@ class Authority:
 
 
 def _general_name(name: str) -> x509.GeneralName:
+    """Return a subject alternative name for an IP address or a DNS name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:

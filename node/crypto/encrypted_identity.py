@@ -38,9 +38,11 @@ class Label(Struct, frozen=True):
     """Identifies the store. It does not change when keys are rotated."""
     revision: int
     root_key: str
+    """The ID of the current root key."""
 
     @classmethod
     def of(cls, rings: Rings) -> Label:
+        """Return the label for a plaintext identity."""
         # The audit key is kept across all rotations, so the ID that is derived from it never changes.
         return cls(derive(rings.audit_key, b"identity label")[:8].hex(), rings.revision, rings[ROOT].current.id)
 

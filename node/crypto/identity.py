@@ -68,6 +68,7 @@ def _write_new_keys(folder: Path, cluster: str) -> None:
 
 
 def _has_entries(folder: Path) -> bool:
+    """Return whether the directory exists and is not empty."""
     try:
         return any(folder.iterdir())
     except FileNotFoundError:

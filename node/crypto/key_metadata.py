@@ -28,6 +28,7 @@ class KeyMetadata:
 
     @property
     def retired(self) -> int:
+        """The number of data keys that were retired."""
         return self._keyring.retired
 
     def inherits(self, store: str) -> bool:

@@ -68,6 +68,7 @@ class Keyring:
 
     @property
     def retired(self) -> int:
+        """The number of retired data keys."""
         return len(self._wrapped) - len(self._keys)
 
     @property
@@ -150,6 +151,7 @@ class Keyring:
         return f"data key\0{self._cluster}\0{generation}".encode()
 
     def has_loaded(self, keys: Mapping[int, bytes]) -> bool:
+        """Return whether this keyring has loaded exactly these stored keys."""
         return self._wrapped == keys
 
     def absorb(self, keys: Mapping[int, bytes]) -> None:

@@ -76,6 +76,7 @@ class Mac:
         self._keyed = HMAC(key, SHA256())
 
     def of(self, *parts: bytes) -> bytes:
+        """Return the MAC of the concatenated parts."""
         mac = self._keyed.copy()
         for part in parts:
             mac.update(part)

@@ -25,6 +25,7 @@ def new_root_key() -> bytes:
 
 
 def wrapped_by(wrapped: bytes) -> str:
+    """Return the ID of the root key that wrapped a key."""
     return wrapped[:_ID_BYTES].hex()
 
 

@@ -104,10 +104,12 @@ class Hub(SubscriberRegistry):
 
     @property
     def busy(self) -> bool:
+        """Whether `work` has something to do."""
         return bool(self._ready or self._changed or self._round)
 
     @property
     def waiting(self) -> int:
+        """How many subscribers wait for a turn."""
         return len(self._ready)
 
     @property

@@ -71,6 +71,7 @@ class GrantIndex:
         return iter(self._grants)
 
     def grants_of(self, name: str) -> tuple[str, ...]:
+        """Return the indexed grants of a secret, or () if it is unknown."""
         return self._grants.get(name, ())
 
     def put(self, name: str, grants: tuple[str, ...]) -> None:

@@ -39,6 +39,7 @@ def _unpack_lines(packed: object) -> set[str] | None:
 
 
 def _parse(lines: Iterable[str]) -> Iterator[ServedPod]:
+    """Yield the pod of each well-formed line."""
     for line in lines:
         if line.count("/") >= 3:
             namespace, account, rest = line.split("/", 2)

@@ -78,6 +78,7 @@ class SubscriberRegistry:
         ]
 
     def receipts_of(self, subscriber_ids: Iterable[int]) -> Iterator[Receipt]:
+        """Yield a receipt for each of these subscribers that is still connected."""
         for subscriber_id in subscriber_ids:
             if (subscriber := self._subscribers.get(subscriber_id)) is not None:
                 yield subscriber.receipt(self._node)

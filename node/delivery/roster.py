@@ -23,6 +23,7 @@ class Roster:
         self.count = 0
         """The number of open connections, in any state."""
         self.subscribed: dict[int, Connection] = {}
+        """The subscribed connections, by the hub's subscriber ID."""
         self.slow_streams = 0
         """How many of those have the long interval between PINGs of a large store."""
         self.greeting: set[Connection] = set()
@@ -106,6 +107,7 @@ class Roster:
         return len(self._pods)
 
     def streams_of_pod(self, connection: Connection) -> int:
+        """Return how many subscribed connections this connection's pod has."""
         return self._pods.get(_pod_key(connection), 0)
 
     def streams_of_namespace(self, connection: Connection) -> int:

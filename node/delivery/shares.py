@@ -160,6 +160,7 @@ class Shares:
             self._shapes[name] = shape
 
     def _add_shared(self, namespace: str, new: Footprint, sharing_grants: Iterable[str]) -> None:
+        """Add a shared secret of this namespace to every index."""
         self._shared[new.name] = new
         if new.before_canary is not None:
             self._growing.setdefault(namespace, {})[new.name] = None

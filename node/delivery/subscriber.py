@@ -45,6 +45,7 @@ class Subscription:
     mode: str = "run"
     """"run" for a sidecar, and "init" for an init container."""
     protocol: int = VERSIONS[-1]
+    """The negotiated protocol version."""
     pinned: frozenset[str] = frozenset()
     """The secrets that its application reads only at startup."""
     named: frozenset[str] = frozenset()

@@ -3,7 +3,9 @@
 With overlap, each generated field has two "companions": its `.previous` and `.next` fields. The caller decrypts the
 `stored` values, generates `fresh` ones for every pattern, and encrypts the result.
 
-Overlap lets pods accept the old and the new value while a rotation reaches them. Times (`t`) are milliseconds since the
+Overlap lets pods accept the old and the new value while a rotation reaches them. A rotation from A to B changes
+(previous, current, next) from (A, A, A) to (A, A, B) in the step NEXT, to (A, B, B) in the step PREVIOUS, and then to
+(B, B, B). The step CLEANUP follows a rollback that has brought back two values. Times (`t`) are milliseconds since the
 epoch.
 """
 

@@ -82,6 +82,7 @@ class IdentityKeeper:
         """
 
     def next_interval(self) -> float:
+        """Return the seconds to wait before the next call of `reconcile`."""
         return self._clock.uniform(*RECONCILE_INTERVAL_SECONDS)
 
     @property

@@ -104,6 +104,7 @@ def plaintext_part(data: Data) -> Data:
 
 
 def rings_in(files: Mapping[str, bytes]) -> Rings | None:
+    """Return the plaintext identity in these files, or None if it is missing or invalid."""
     try:
         return rings.read(files)
     except (Fatal, KeyError):
@@ -111,6 +112,7 @@ def rings_in(files: Mapping[str, bytes]) -> Rings | None:
 
 
 def encrypted_in(data: Data) -> EncryptedIdentity | None:
+    """Return the encrypted identity in a Secret's data, or None if it is missing or invalid."""
     try:
         return encrypted_identity.read(base64.b64decode(data[encrypted_identity.FILE]))
     except (Fatal, KeyError, binascii.Error):

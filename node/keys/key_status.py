@@ -7,7 +7,7 @@ Members announce their progress to each other:
 - `files`: the revision whose root key wraps the keys of all its log and snapshot files.
 - `erased`: a log index up to which no replaced data key is left on its volume.
 
-Version 0.2.0 announces only `keys`.
+Version 0.2.0 announces only `keys`. A *leftover* is a member that may still have a retired key in a file.
 """
 
 from __future__ import annotations

@@ -151,6 +151,7 @@ class KmsMonitor:
         return any(has_reached(announced.get("keys"), revision) for announced in self._raft.announcements().values())
 
     def has_untested_probe(self) -> bool:
+        """Return whether a member is waiting for this node to test its probe."""
         return any(probe.digest not in self.report.verdicts for probe in self._member_probes())
 
     def _member_probes(self) -> list[Probe]:
@@ -193,6 +194,7 @@ class KmsMonitor:
 
 
 def _decode_report(announced: object) -> PluginReport | None:
+    """Decode a member's announced report. Return None if it is missing or malformed."""
     try:
         return msgspec.msgpack.decode(announced, type=PluginReport) if isinstance(announced, bytes) else None
     except msgspec.DecodeError:

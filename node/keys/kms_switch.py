@@ -123,6 +123,7 @@ class KmsSwitch:
             raise _refusal("; ".join(objection.reason for objection in objections if not objection.pending), hint)
 
     def _disconnected_members(self) -> list[Objection]:
+        """Return an objection for each member that is not connected."""
         status = self._raft.status()
         absent = self._raft.announcements().keys() - {status.name, *status.connected}
         return [Objection(f"{name} is not connected") for name in sorted(absent)]

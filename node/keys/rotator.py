@@ -389,6 +389,7 @@ class KeyRotator:
 
 
 def _raise_if_refused(result: Result) -> None:
+    """Raise Rejected if the store refused the command."""
     if not result.ok:
         raise Rejected(result.message, code=result.code, hint=result.hint)
 

@@ -220,6 +220,7 @@ class Acceptor:
             connection.close()
 
     def _close_silent(self, connection: socket.socket) -> None:
+        """Close a connection that has sent nothing, and count it as failed."""
         assert self._loop is not None
         self._loop.remove_reader(connection)
         connection.close()

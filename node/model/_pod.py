@@ -192,9 +192,11 @@ class Status(Part, frozen=True):
     container_statuses: tuple[ContainerStatus, ...] = ()
 
     def condition(self, kind: str) -> Condition:
+        """Return the condition of this type, or an empty one."""
         return next((each for each in self.conditions if each.type == kind), Condition())
 
     def of(self, containers: Iterable[Container]) -> list[ContainerStatus]:
+        """Return the statuses of these containers."""
         names = {container.name for container in containers}
         return [each for each in (*self.init_container_statuses, *self.container_statuses) if each.name in names]
 

@@ -29,4 +29,5 @@ def validate(blank_fields: Iterable[str], fields: Mapping[str, bytes | None]) ->
 
 
 def refusal(name: str, field: str) -> Rejected:
+    """Build the error for a blank field that would replace a value."""
     return Rejected(f"the field {field} of {name} is blank or null, and would replace a stored value", hint=HINT)

@@ -67,6 +67,7 @@ class Page:
         self.metadata = self._encoded.metadata or {}
 
     def items(self) -> Iterator[dict[str, Any]]:
+        """Yield the objects of a list."""
         return (_decode(item, dict) for item in self._encoded.items or ())
 
     def rows(self) -> Iterator[dict[str, Any]]:

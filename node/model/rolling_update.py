@@ -79,6 +79,7 @@ def is_rolled_out(kind: str, workload: Document) -> bool:
 
 
 def available(kind: str, workload: Document) -> int:
+    """Return how many pods of the workload are available."""
     return int((workload.get("status") or {}).get("numberAvailable" if kind == "DaemonSet" else "availableReplicas", 0))
 
 

@@ -13,6 +13,7 @@ RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
 
 
 def restarted_at(pod: Mapping[str, Any]) -> str | None:
+    """Return the restart annotation of a pod or a pod template, or None if it has none."""
     return ((pod.get("metadata") or {}).get("annotations") or {}).get(RESTARTED_AT)
 
 

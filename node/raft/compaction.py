@@ -2,6 +2,8 @@
 
 The driver writes the files: it collects each request with `take_request`, and reports the result.
 
+A peer's `match` is the last index that it has acknowledged.
+
 A snapshot is due after SAFE_SNAPSHOT_BYTES of log, or after half the last snapshot's size if that is larger. upkeep.py
 also requests one when the room on the volume is less than the log's size.
 """

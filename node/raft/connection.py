@@ -216,6 +216,7 @@ class Connection(asyncio.Protocol):
             stream.close()
 
     def close_gracefully(self) -> None:
+        """Send the queued frames, and then close the connection."""
         self.flush()
         if self._stream is not None:
             self._stream.close()

@@ -55,6 +55,7 @@ class Election:
         self._state.election_deadline = clock.now() + wait
 
     def delay_until(self, earliest: float) -> None:
+        """Start no election before the time `earliest`."""
         self._state.election_deadline = max(self._state.election_deadline, earliest)
 
     def take_request_to_lead(self) -> bool:
@@ -133,6 +134,7 @@ class Election:
         self._send_to_voters({"type": "request_vote", "term": state.term, **self._log_end(), "transfer": transfer})
 
     def _send_to_voters(self, message: Message) -> None:
+        """Send a message to all other voters."""
         for member in self._membership.config.voters:
             if member != self._state.member:
                 self._state.outbox.send(member, message)

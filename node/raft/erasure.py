@@ -6,6 +6,9 @@ crash during a round loses nothing. The next start runs another round, because a
 erasure at its index.
 
 A round also frees space on the volume: it leaves one snapshot and an empty log.
+
+`machine.erased` is the log index of the last command that erased data. An LSN is the sequence number of a disk
+operation.
 """
 
 from __future__ import annotations

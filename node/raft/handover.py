@@ -1,7 +1,7 @@
 """Transfer the leadership to another member (Ongaro's thesis, 3.10).
 
 The leader stops accepting proposals, waits until the target has the entire log, and then tells it to start an election
-with a "timeout_now" message.
+with a "timeout_now" message. A peer's `match` is the last index that it has acknowledged.
 """
 
 from __future__ import annotations

@@ -82,6 +82,7 @@ class Config:
     def with_(
         self, voters: set[str] | None = None, learners: set[str] | None = None, size: int | None = None
     ) -> Config:
+        """Return a copy with the given fields replaced."""
         return Config(
             tuple(sorted(self.voters if voters is None else voters)),
             tuple(sorted(self.learners if learners is None else learners)),
@@ -142,6 +143,7 @@ class Membership:
         self.peers = self.config.members - {own}
         """The voters and learners other than this member."""
         self.is_voter = own in self.config.voters
+        """Whether this member is a voter in the configuration that is in effect."""
 
     @property
     def blank(self) -> bool:

@@ -32,6 +32,7 @@ log = logging.getLogger("raft")
 
 
 def _config_index_of(greeting: Message) -> int:
+    """Return the log index of a peer's newest configuration, or 0 if its greeting has none."""
     known = greeting.get("config")
     return known if isinstance(known, int) else 0
 

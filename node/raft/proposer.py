@@ -262,6 +262,7 @@ class Proposer:
         return Retry(f"the cluster {_sentences.NO_ANSWER}", hint="try again", subcode=UNKNOWN_OUTCOME)
 
     def _no_quorum_error(self) -> Retry:
+        """Build the error for a request that cannot reach a majority of the voters."""
         voters = self.core.membership.config.voters
         reachable = self._voters_in_reach()
         return Retry(

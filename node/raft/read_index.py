@@ -3,6 +3,9 @@
 A read must see every write that was acknowledged before it began, even if a new leader has taken over unnoticed. The
 leader records its commit index, and confirms its leadership with a round of heartbeats that a majority answers. The
 reader then waits until that index is applied. No lease or clock is involved. A token identifies a reader.
+
+Each round of messages from the leader has a sequence number, `seq`, which the responses repeat. `noop_index` is the
+index of the leader's first entry in its term.
 """
 
 from __future__ import annotations

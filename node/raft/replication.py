@@ -82,6 +82,8 @@ class Progress:
 
 
 class Replication:
+    """The leader's side of log replication."""
+
     def __init__(self, state: RaftState, membership: Membership) -> None:
         self._state = state
         self._membership = membership

@@ -229,6 +229,7 @@ class VolumeReserve:
         return bool(paths)
 
     def _release(self, size: int) -> None:
+        """Shrink the reserve file by `size` bytes."""
         os.truncate(self._reserve, max(0, _size(self._reserve) - size))
 
     def _free_bytes(self) -> int:

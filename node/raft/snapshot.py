@@ -128,6 +128,7 @@ class _Reader:
         return data
 
     def _read_record(self) -> tuple[str, Any]:
+        """Read and decrypt the next record, and return its kind and body."""
         length = _RECORD.unpack(self._read_exactly(_RECORD.size))[0]
         if length > MAX_RECORD_BYTES:
             raise self._damage_error("a record exceeds the maximum length")
@@ -165,6 +166,7 @@ def check(read: scrub.Read, name: str, keys: FileKeys) -> scrub.Check:
     offset = reported_offset = 0
 
     def take(size: int) -> bytes:
+        """Read the next `size` bytes of the file."""
         nonlocal offset
         offset += size
         return read(name, offset - size, size)

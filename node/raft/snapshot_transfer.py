@@ -89,6 +89,8 @@ class SnapshotSender:
 
 
 class SnapshotReceiver:
+    """Receives a snapshot from the leader on a follower."""
+
     def __init__(self, state: RaftState) -> None:
         self._state = state
         self.installing: SnapshotMeta | None = None

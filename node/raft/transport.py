@@ -139,6 +139,7 @@ class PeerTransport:
         return tuple(sorted(name for name in self._unresolved if self._connection_to(name) is None))
 
     def _connection_to(self, name: str) -> Connection | None:
+        """Return a connection to any member with this pod name, or None."""
         return next((connection for member, connection in self._connections.items() if name_of(member) == name), None)
 
     async def _dial_until_connected(self, name: str) -> None:

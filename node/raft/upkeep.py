@@ -351,10 +351,12 @@ class Upkeep:
             self._update_status(repairs=self._status.repairs + 1)
 
     def _record_damage(self, problem: str) -> None:
+        """Show `problem` in the status as the most recent damage."""
         self._update_status(damage=problem, damage_ms=self._clock.wall_ms())
 
     # -- status --------------------------------------------------------------------------------------------------
     def record_loss(self) -> None:
+        """Count a loss of files."""
         self._update_status(losses=self._status.losses + 1, lost_ms=self._clock.wall_ms())
 
     def _update_status(self, **changes: Any) -> None:

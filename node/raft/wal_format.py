@@ -62,6 +62,7 @@ class Segment:
     records_end: int
     """The offset at which the intact records end."""
     last_record_start: int
+    """The offset of the last intact record."""
     tail: bytes
     """The authentication tag of that record."""
 
@@ -254,6 +255,7 @@ class EndState:
     term: int = 0
     vote: str | None = None
     index: int = 0
+    """The index of the last entry."""
     last_term: int = 0
     commit: int = 0
     """The last commit hint."""

@@ -111,6 +111,7 @@ def read(files: Files, keys: FileKeys) -> StoredLog:
 
 
 def _read_mark(files: Files) -> end_mark.LogEnd | None:
+    """Return the end mark, or None if it is damaged or cannot be read."""
     try:
         return end_mark.parse(files.read(end_mark.NAME))
     except OSError:

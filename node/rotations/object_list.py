@@ -99,6 +99,7 @@ class ObjectList(Generic[Item]):
 
     @property
     def items(self) -> list[Item]:
+        """The items in the order of a list."""
         return [item for _, item in sorted(self._items.items(), key=lambda pair: pair[0]) if item is not None]
 
     @property

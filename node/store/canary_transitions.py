@@ -1,7 +1,14 @@
 """Decides how a canary begins, advances and is undone; see transitions.py and canary.py.
 
-Applications that read the secret only at startup are admitted one pod at a time (`Canary.first_pods`), and then by
-service account (`Canary.accounts`).
+The new version is "on trial". Pods outside the canary keep the "settled" version, `Canary.before`.
+
+Pods are admitted to a canary in three waves: one pod, a quarter, and all. `Record.trying` is the running canary, or
+None, and `Record.former()` is the secret as the other pods have it. Applications that read the secret only at startup
+are admitted one pod at a time (`Canary.first_pods`), and then by service account (`Canary.accounts`).
+
+A put's `purpose` is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue"
+if the version on trial is put again after the settled version got the same edit. `level` is the store's storage level.
+Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because nodes of older releases apply the same log.
 """
 
 from __future__ import annotations

@@ -41,6 +41,7 @@ class Changes:
         self._max_removed = max_removed
 
     def changed(self, name: str, index: int) -> None:
+        """Note that the record of `name` was added or changed."""
         self._removed.pop(name, None)
         self._changed[name] = index
 

@@ -2,6 +2,9 @@
 
 A stored Struct is a list of columns: its fields in order, with `attributes` replaced by one column for each attribute.
 A column that is marked `since(LEVEL)` is written only by a store that has reached that level.
+
+NAMES lists all attributes of a secret, and RECIPE those about rotation. NONE stands for a secret without attributes,
+and for the change that clears all of them. WINDOW_KEPT is the change that clears only the rotation settings.
 """
 
 from __future__ import annotations

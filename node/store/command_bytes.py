@@ -1,8 +1,12 @@
 """Encodes commands for the log, and decodes them.
 
-A command is a msgpack map: "op", then its columns (columns.py) by name. Defaults are left out, so equal commands are
-equal bytes. The changes of a batch are such maps without the id, time and actor that they share with it. From level
+A command is a msgpack map: "op", then its columns by name. Defaults are left out, so equal commands are equal bytes.
+The changes of a batch are such maps without the id, time and actor that they share with it. From level
 RESTORED_TIMES, a restored put can have a time of its own.
+
+A column is a field of the command, or one of its attributes (columns.py). Each has the storage level, or version of the
+stored format, that introduced it. NONE is the value of `attributes` that clears all of them, and KEPT is the one that
+changes none. An attribute that is UNSET stays unchanged, and is stored as KEEP.
 """
 
 from __future__ import annotations

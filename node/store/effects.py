@@ -3,7 +3,12 @@
 The report compares the records before and after the command. From level CHANGE_RULES it is part of the replicated
 answer, so a change to it needs a new level. node/model/answers_changes.py documents its keys.
 
-A change in progress is a canary, a rotation, or the wait for an applier.
+A change in progress is a canary, a rotation, or the wait for an applier. In a `SecretState`, `trial` is the version
+that a canary is trying, and `settled` is the one that the other pods keep. A `Fate` says what became of a change in
+progress (rules.py).
+
+A put's purpose is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue" if
+the version on trial is put again after the settled version got the same edit.
 """
 
 from __future__ import annotations

@@ -21,6 +21,7 @@ class Outcome(Struct, frozen=True, gc=False):
     result: bytes
     """The msgpack result for the caller."""
     records: tuple[Record, ...] = ()
+    """The records to add or replace."""
     purged: str | None = None
     """The name of the secret to remove."""
     key: tuple[int, bytes] | None = None

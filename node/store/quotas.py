@@ -52,6 +52,7 @@ def scope_of(quotas: Quotas, namespace: str, resource: Resource) -> str | None:
 
 
 def limit_of(quotas: Quotas, namespace: str, resource: Resource) -> int | None:
+    """Return the limit that applies to `namespace`, or None if it is unlimited."""
     scope = scope_of(quotas, namespace, resource)
     limit = None if scope is None else quotas[scope, resource]
     # A scope can also set a limit that is not a number, which means unlimited.

@@ -13,7 +13,7 @@ A rollback or an undo can bring back a row with two values. Its step is CLEANUP,
 Each row accepts the values that its neighbors sign with. node/generated/ builds the versions, and node/rotations/
 decides when.
 
-A secret's period is the interval between scheduled rotations.
+A secret's period is the interval between scheduled rotations. `t` is the time of a command, in milliseconds.
 
 The schedule waits one period after a value first gets one, after a patch sets the value, and if a rotation became due
 while the secret was deleted or on trial. A rollback brings back the older version's rotation settings if its fields
@@ -149,6 +149,7 @@ class Recipe(Stored, frozen=True, array_like=True):
 
     @staticmethod
     def of(attributes: Attributes, overlapping: bool) -> Recipe:
+        """Extract the rotation settings from `attributes`."""
         if not attributes.generate:
             return NO_RECIPE
         every = attributes.rotate_every
@@ -157,6 +158,7 @@ class Recipe(Stored, frozen=True, array_like=True):
         return Recipe(attributes.generate, every or None, overlap or None, canary or None, overlapping)
 
     def over(self, attributes: Attributes) -> Attributes:
+        """Return `attributes` with these rotation settings."""
         return replace(
             attributes,
             generate=self.generate,

@@ -187,6 +187,7 @@ class SecretState(NamedTuple):
 
     @property
     def versions(self) -> list[Record]:
+        """The settled version and the version on trial, if they exist."""
         return [version for version in (self.settled, self.trial) if version is not None]
 
     @property
@@ -196,6 +197,7 @@ class SecretState(NamedTuple):
         return canary is not None and canary.is_paused
 
     def fate(self, action: Action) -> Fate:
+        """Look up what `action` does in this state."""
         fate: Fate = getattr(TABLE[action], self.phase.value)
         return WHILE_PAUSED.get(action, fate) if self.is_paused else fate
 

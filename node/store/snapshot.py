@@ -94,6 +94,7 @@ class _Answer(Stored, frozen=True, array_like=True):
 
 
 def _columns_at(kind: type[Stored], level: int) -> tuple[Column, ...]:
+    """Return the columns of `kind` that a store at `level` writes."""
     return tuple(column for column in columns(kind) if column.level <= level)
 
 
@@ -236,6 +237,7 @@ class Stream:
         return self._take_records()
 
     def _take_records(self) -> list[Record]:
+        """Remove the records that have been read from the loader's state, and return them."""
         state = self._loader.state
         taken = list(state.records.values())
         state.records = {}

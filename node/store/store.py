@@ -209,6 +209,7 @@ class Store:
 
     @property
     def level(self) -> int:
+        """The storage level; see node/store/levels.py."""
         return self._state.level
 
     @property
@@ -312,6 +313,7 @@ class Store:
 
     @property
     def changes_waiting(self) -> bool:
+        """Whether `drain_changes` has more changes to return."""
         return len(self._changes) > 0
 
     def list(self, namespace: str | None = None, prefix: str = "", after: str = "", limit: int = 100) -> Page:

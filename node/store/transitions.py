@@ -3,10 +3,13 @@
 Every decision that depends on stored data is here, or in the other modules named *_transitions.py. These functions do
 not change the state; store.py applies their outcome. A refusal is raised as Rejected, and its text is replicated.
 
-"Notes" are optional keys of a result that report side effects.
+"Notes" are optional keys of a result that report side effects. Conditions on the storage level keep the old rules for
+as long as nodes of an older release may apply the same log.
 
-A secret's grants are "open" if it was created without naming any, and none were set or revoked since; a restore may
-then add some.
+`Record.trying` is the running canary, or None. A "mark" records how a version ended: SUPERSEDED and UNDONE versions
+have not passed their canary, and an UNTRIED one has skipped it. A "weight" is the number of bytes that count against
+the store's limit. A secret's grants are "open" if it was created without naming any, and none were set or revoked
+since; a restore may then add some. A `Draft` holds changed records on top of a state that stays untouched.
 """
 
 from __future__ import annotations

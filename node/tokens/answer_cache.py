@@ -114,6 +114,7 @@ class AnswerCache(Generic[Key, Answer]):
             return expired
 
     def _start_fetch(self, key: Key) -> asyncio.Task[Answer]:
+        """Return the task that fetches this key, and start one if none is running."""
         task = self._fetches.get(key)
         if task is None:
             task = self._fetches[key] = asyncio.get_running_loop().create_task(self._fetch(key))

@@ -81,6 +81,7 @@ class KeySet:
         self._unknown_id_fetch_at: float | None = None
         """When an unknown key ID last caused a fetch."""
         self._failing = False
+        """Whether the last fetch failed."""
         self._stopped = False
         self._fetch_task: asyncio.Task[None] | None = None
         """The fetch in progress, which all callers share."""

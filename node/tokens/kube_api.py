@@ -193,6 +193,7 @@ class KubeApi:
             return response.status, response.headers, _decompress(body, max_bytes) if is_compressed else bytes(body)
 
     def _get_session(self) -> aiohttp.ClientSession:
+        """Return the HTTP session, and create it if there is none."""
         if self._session is None:
             context = api_context(self._ca_file)
             self._session = aiohttp.ClientSession(
@@ -223,6 +224,7 @@ def api_context(ca_file: str | Path | None) -> ssl.SSLContext:
 
 
 def raise_if_throttled(status: int, headers: Mapping[str, str]) -> None:
+    """Raise Throttled for a temporary error that has a Retry-After header."""
     if "Retry-After" in headers and (status == 429 or status >= 500):
         raise Throttled(*_describe_error_status(status, headers))
 

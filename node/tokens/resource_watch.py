@@ -123,6 +123,7 @@ class ResourceWatch:
         return Presence.ABSENT if existed_at <= self._changed_at else Presence.UNKNOWN
 
     def reset(self) -> None:
+        """Forget all objects."""
         self.on_not_live(self._live)
         self._live = set()
         self._terminating = {}

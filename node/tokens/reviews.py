@@ -138,10 +138,12 @@ def build_access_review(user: User, right: Right) -> dict[str, Any]:
 
 
 def build_restart_review(account_namespace: str, account: str, namespace: str) -> dict[str, Any]:
+    """Build the SubjectAccessReview for a service account that is to restart the workloads of `namespace`."""
     return _build_account_review(account_namespace, account, restart_rights.to_restart(namespace))
 
 
 def build_eviction_review(account_namespace: str, account: str, namespace: str) -> dict[str, Any]:
+    """Build the SubjectAccessReview for a service account that is to evict pods of `namespace`."""
     return _build_account_review(account_namespace, account, restart_rights.to_evict(namespace))
 
 

@@ -46,6 +46,7 @@ class WatchedTokens(Generic[_State]):
         return state
 
     def bound_to(self, uids: Set[str]) -> list[str]:
+        """Return the tokens of these pods and service accounts."""
         return [token for uid in self._by_uid.keys() & uids for token in self._by_uid[uid]]
 
     def with_signer_of(self, token: str) -> list[str]:

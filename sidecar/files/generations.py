@@ -52,6 +52,7 @@ class RenderedFile:
     data: bytes | None = field(default=None, repr=False)
     """The new content, or None to keep the current file."""
     mode: int | None = None
+    """The file mode, or None for the pod's default."""
     omitted: tuple[str, ...] = ()
     """The foreign secrets (see room.py) that the content could not include."""
 
@@ -96,6 +97,7 @@ class Generations:
         self._superseded: list[str] = []
         """Earlier generations that have not been removed yet, oldest first."""
         self.manifest = Manifest()
+        """The manifest of the current generation."""
         self.changed = False
         """Whether the last write changed anything that an application reads."""
         self.notification_pending = False
@@ -210,6 +212,7 @@ class Generations:
         return rewritten | (rendered.keys() ^ self.manifest.rendered.keys())
 
     def has_content(self, path: str, data: bytes) -> bool:
+        """Return whether a file of the current generation holds exactly these bytes."""
         with contextlib.suppress(OSError), open(f"{self._path(self._current)}/{path}", "rb") as file:
             return file.read() == data
         return False
@@ -497,5 +500,6 @@ class Generations:
                 os.unlink(path)
 
     def _is_file(self, path: str) -> bool:
+        """Return whether the current generation has a regular file at this path."""
         full_path = f"{self._path(self._current)}/{path}"
         return os.path.isfile(full_path) and not os.path.islink(full_path)

@@ -111,6 +111,7 @@ class Mirror:
         return previous if copy else ""
 
     def touch(self, copy: str) -> None:
+        """Give all files of a copy the current time."""
         for path in self._paths(copy):
             os.utime(f"{self.path}/{copy}/{path}")
 
@@ -127,6 +128,7 @@ class Mirror:
                     self.remove(name)
 
     def _current(self) -> str:
+        """Return the name of the current copy, or "" if there is none."""
         return os.readlink(f"{self.path}/{DATA}") if os.path.isdir(f"{self.path}/{DATA}") else ""
 
     def _has(self, path: str, file: File) -> bool:

@@ -32,6 +32,7 @@ FileErrors = Mapping[str, str]
 
 
 def describe(errors: FileErrors) -> str:
+    """Join the messages into one line."""
     return "; ".join(errors.values())
 
 

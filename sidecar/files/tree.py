@@ -90,6 +90,7 @@ def link_or_copy(old: str, new: str, group: int | None) -> None:
 
 
 def discard(path: str) -> None:
+    """Delete a file if it exists."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)
 

@@ -107,6 +107,7 @@ class Staleness:
         self._lost_at = self._fresh_at = now
 
     def record_connection(self, now: float) -> None:
+        """Record that a node has accepted the stream."""
         self._lost_at = None
         self._connected_at = now
         self._logged = False
@@ -184,6 +185,7 @@ class CandidateSearch:
         self.home: Route | None = None
         """The original node, which the sidecar left because it was stale."""
         self._stale = False
+        """Whether the current node is stale."""
         self._tries = 0
         """The failed tries since the node became stale, which determine the pause."""
 

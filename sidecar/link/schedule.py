@@ -89,6 +89,7 @@ class DialSchedule:
         """The addresses of other nodes that a stopping node has sent."""
         self._is_small_store = False
         self.current: Route | None = None
+        """The route of the latest connection."""
         self.refusals = 0
         """Consecutive refusals since a node last accepted the sidecar."""
 
@@ -135,6 +136,7 @@ class DialSchedule:
         return maximum * (0.5 + 0.5 * jitter)
 
     def reset_back_off(self) -> None:
+        """Reset the backoff after a stable stream."""
         self._failures = 0
 
     def record_welcome(self, heartbeat_seconds: float = SLOW_HEARTBEAT_SECONDS) -> None:

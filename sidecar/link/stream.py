@@ -73,6 +73,7 @@ def _create_context(pem: bytes) -> ssl.SSLContext:
 
 
 def describe_error(error: BaseException) -> str:
+    """Describe why a dial or a stream failed, for the log."""
     if isinstance(error, TimeoutError):
         return _sentences.TIMED_OUT
     if isinstance(error, ssl.SSLCertVerificationError):

@@ -30,6 +30,7 @@ class ServiceAccountToken:
     """Unix time in seconds, or None if the token has no expiry time."""
 
     def seconds_left(self, unix_time: float) -> float | None:
+        """Return the seconds until the token expires, or None if that is unknown."""
         return None if self.expires_at is None else self.expires_at - unix_time
 
 

@@ -130,6 +130,7 @@ class Notifier:
             self._timer = asyncio.get_running_loop().call_later(max(0.0, due - time.monotonic()), self._start_attempt)
 
     def _start_attempt(self) -> None:
+        """Start the notification or the health check that is due."""
         self._timer = None
         rule = self.follow_up.begin()
         self._attempt = asyncio.get_running_loop().create_task(_attempt(rule, self.follow_up.retried_error))
@@ -138,6 +139,7 @@ class Notifier:
         )
 
     def _on_notification_done(self, task: asyncio.Task[Outcome]) -> None:
+        """Record the result of a notification, and log its error if that is new."""
         if task.cancelled():
             return
         error = _outcome_of(task).error
@@ -149,6 +151,7 @@ class Notifier:
             self._on_all_notified()
 
     def _on_health_check_done(self, task: asyncio.Task[Outcome]) -> None:
+        """Record the result of a health check, and log if the application's health has changed."""
         if task.cancelled():
             return
         before = self.follow_up.health_error

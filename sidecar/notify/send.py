@@ -8,8 +8,9 @@ containers are visible if the pod has `shareProcessNamespace: true`
 Each HTTP request runs as `python -m sidecar.notify.send`, because importing http.client would permanently cost the
 sidecar 1.6 MiB. That process reads msgpack [method, url, seconds], and writes its Outcome as a msgpack array.
 
-`proc` is the mount point of procfs. A rule's process name matches a process's name, executable or script. A pid file
-must be in a volume of the pod. A request has no body.
+In a signal rule, `what` is the signal's name and `target` is a process name or a pid file. In an HTTP rule, they are
+the method and the URL. `proc` is the mount point of procfs. A name matches a process's name, executable or script.
+A pid file must be in a volume of the pod. A request has no body.
 """
 
 from __future__ import annotations
@@ -284,6 +285,7 @@ def _read_start(path: str) -> str:
 
 
 def _is_only_process(proc: str) -> bool:
+    """Return whether the sidecar is the only visible process."""
     return not any(entry.isdigit() and int(entry) != os.getpid() for entry in os.listdir(proc))
 
 

@@ -47,6 +47,7 @@ from sidecar.render.values import (
 from sidecar.wire import names
 
 MAX_CPU_SECONDS: Final = 4
+"""The CPU limit for all templates together."""
 MAX_MEMORY_BYTES: Final = 128 << 20
 """The address space limit, to which six times the input size is added. Python with Jinja2 maps about 50 MiB."""
 _WORDS: Final = (

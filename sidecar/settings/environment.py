@@ -210,6 +210,7 @@ def _read_flag(env: Mapping[str, str], key: str) -> bool:
 
 
 def _check_pod_name(text: str) -> str:
+    """Check that the pod's name is valid in a HELLO message."""
     from sidecar.wire import messages  # imported here, because `check` runs every second while a pod starts
 
     if len(text) > messages.MAX_WORD or not text.isascii() or not text.isprintable():

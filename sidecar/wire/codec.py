@@ -83,6 +83,7 @@ def decode(kind: type, body: Body) -> list[Any]:
 
 # -- checks ------------------------------------------------------------------------------------------------------
 def number(low: int = 0, high: int = MAX_NUMBER) -> Check:
+    """Build a check for an integer from `low` to `high`."""
 
     def check(key: str, value: Any) -> int:
         if type(value) is not int or not low <= value <= high:  # isinstance would accept a bool
@@ -93,6 +94,7 @@ def number(low: int = 0, high: int = MAX_NUMBER) -> Check:
 
 
 def text(low: int, high: int) -> Check:
+    """Build a check for a string of `low` to `high` characters."""
 
     def check(key: str, value: Any) -> str:
         if type(value) is not str or not low <= len(value) <= high:
@@ -135,6 +137,7 @@ def flag(key: str, value: Any) -> bool:
 
 
 def secret_name(key: str, value: Any) -> str:
+    """Check that the value is a valid `namespace/name`."""
     if type(value) is not str or not names.is_secret(value):
         raise ProtocolError(f"{key} is not namespace/name")
     return value

@@ -111,6 +111,7 @@ class FrameReader:
 
     @property
     def buffered(self) -> int:
+        """The bytes of the unfinished frame that have been received."""
         return len(self._buffer)
 
     def feed(self, data: bytes | bytearray | memoryview) -> list[tuple[int, dict[str, Any]]]:

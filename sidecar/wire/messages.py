@@ -260,6 +260,7 @@ class Secret(Declared):
 
     @property
     def size(self) -> int:
+        """The total bytes of all values."""
         return sum(map(len, self.fields.values()))
 
 

@@ -1,4 +1,7 @@
-"""Define the secrets that a chaos run writes, and which pod reads each. Local and cluster runs share them. Pure."""
+"""Define the secrets that a chaos run writes, and which pod reads each. Local and cluster runs share them. Pure.
+
+A chaos run kills store nodes while writers keep updating secrets, and checks what the pods' files contain.
+"""
 
 from __future__ import annotations
 

@@ -38,6 +38,7 @@ class Phase:
     writes: int = 0
     """The number of writes that were acknowledged in this phase."""
     slowest: float = 0.0
+    """The duration of the slowest write."""
 
 
 def end_phases(phases: Sequence[Phase], end: float) -> None:

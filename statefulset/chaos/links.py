@@ -118,6 +118,7 @@ class LinkedCluster(DevCluster):
         self.links.silence([*outgoing, *incoming])
 
     def mend(self) -> None:
+        """End all partitions."""
         self.links.silence(())
 
 

@@ -92,6 +92,7 @@ def has_gap(lines: Sequence[Mapping[str, Any]]) -> bool:
 
 
 def json_lines(text: str) -> list[dict[str, Any]]:
+    """Return the lines that are JSON objects, and skip all others."""
     objects = []
     for line in text.splitlines():
         try:

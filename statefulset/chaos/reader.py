@@ -32,6 +32,7 @@ MAX_REPORTED: Final = 50
 
 
 def read(path: str, folder: int | None = None) -> bytes | None:
+    """Return a file's contents, or None if it does not exist."""
     try:
         descriptor = os.open(path, os.O_RDONLY, dir_fd=folder)
     except FileNotFoundError:

@@ -71,6 +71,7 @@ def check(settings: RunSettings, target: StoreTarget) -> None:
 
 
 def labelled(document: Document) -> bool:
+    """Return whether an object has the labels of a raftsafe store."""
     return NODE_LABELS.items() <= (document["metadata"].get("labels") or {}).items()
 
 

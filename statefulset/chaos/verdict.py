@@ -33,6 +33,7 @@ class RunRecord:
     began: float
     ended: float = 0.0
     planned: int = 0
+    """The number of planned kills."""
     quorum: bool = True
     """No planned kill takes the majority, so no write may fail."""
     event: str = "killed"

@@ -84,6 +84,7 @@ class Writer(threading.Thread):
         self._ended.set()
 
     def stop(self) -> None:
+        """Stop the thread and wait for it."""
         self.end()
         self.join(2 * WRITE_TIMEOUT_SECONDS)
 

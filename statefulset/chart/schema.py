@@ -16,6 +16,7 @@ Schema = dict[str, Any]
 
 
 def _object(properties: Schema) -> Schema:
+    """Return the schema of an object that may have only these properties."""
     return {"type": ["object", "null"], "properties": properties, "additionalProperties": False}
 
 

@@ -57,11 +57,13 @@ def note_stale(stale: bool, what: str = "answer") -> None:
 
 
 def note_failures(failures: Iterable[Failure]) -> None:
+    """Report each server that did not respond, with the reason."""
     for failure in failures:
         output.note(f"{failure.server} did not respond: {failure.message}")
 
 
 def describe_fields(record: Secret | Version) -> str:
+    """List the names and sizes of the fields of a secret or of one version."""
     return ", ".join(f"{field.name} ({output.size(field.size)})" for field in record.fields)
 
 

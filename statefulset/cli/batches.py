@@ -1,6 +1,9 @@
 """Splits declared secrets into batches, checks them with dry runs, and sends them.
 
 A batch is the secrets of one apply request. Each batch is atomic, but several together are not.
+
+A dry run reports the secrets and bytes that a batch would add (`needs`) and those that are still free (`room`), for the
+whole store and for each namespace.
 """
 
 from __future__ import annotations
@@ -108,6 +111,7 @@ class ApplyOutcome:
     index: int = 0
     """The log index of the last batch that was applied."""
     applied: list[AppliedSecret] = dataclasses.field(default_factory=list)
+    """The store's result for each applied secret."""
     unknown: list[str] = dataclasses.field(default_factory=list)
     """The secrets of a batch that was sent and got no response."""
     not_applied: list[str] = dataclasses.field(default_factory=list)

@@ -71,6 +71,7 @@ def _is_checked_by_store(client: Client, secrets: Sequence[Declared]) -> bool:
 
 
 def _blank_values(request: Declared | Put | Patch) -> dict[str, bytes]:
+    """Return the value that the request would write to each of its blank fields."""
     return {field: request.fields[field] or b"" for field in request.blank_fields}
 
 

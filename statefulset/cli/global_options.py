@@ -84,4 +84,5 @@ def store_namespace(own_option: str | None) -> str:
 
 
 def _is_on_command_line(root: click.Context, parameter: str) -> bool:
+    """Return whether the parameter was given on the command line, and not by a variable or a default."""
     return root.get_parameter_source(parameter) is ParameterSource.COMMANDLINE

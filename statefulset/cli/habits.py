@@ -74,6 +74,7 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
 
 
 def names_namespace(args: Sequence[str]) -> bool:
+    """Return whether a command line has -n or --namespace."""
     return any(re.match(r"-n|--namespace", word) for word in args)
 
 

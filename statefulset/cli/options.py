@@ -131,6 +131,7 @@ name_json_and_timeout = combine(printing.name_option, json_and_timeout)
 
 
 def consistency(local: bool) -> Literal["linearizable", "local"]:
+    """Return the read consistency to request, with or without --local."""
     return "local" if local else "linearizable"
 
 

@@ -103,6 +103,7 @@ def _misplaced_global_option(ctx: click.Context, word: str) -> str:
 
 
 def _similar_options(command: click.Command, error: click.NoSuchOption) -> list[str]:
+    """Return the current names of the options that resemble an unknown one."""
     renames = spellings.renames(command)
     similar = error.possibilities or _matching_long_options(command, error.option_name)
     return list(dict.fromkeys(renames.get(name, name) for name in similar))

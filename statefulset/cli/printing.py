@@ -25,6 +25,7 @@ def _store_in_context(key: str) -> Callable[[click.Context, click.Parameter, Any
 
 
 def _from_context(key: str) -> Any:
+    """Return the value that an option stored in click's context, or None."""
     ctx = click.get_current_context(silent=True)
     return None if ctx is None else ctx.meta.get(key)
 
@@ -48,10 +49,12 @@ headers_option = click.option(
 
 
 def output_format() -> str:
+    """Return the value of -o, or "" if it was not given."""
     return str(_from_context(_FORMAT_KEY) or "")
 
 
 def only_names() -> bool:
+    """Return whether `-o name` was given."""
     return output_format() == "name"
 
 

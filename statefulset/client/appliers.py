@@ -1,4 +1,8 @@
-"""Lists the secrets that have an applier, and describes what they wait for."""
+"""Lists the secrets that have an applier, and describes what they wait for.
+
+While a change waits for it, the secret has `applying`, in which `released` is the version that applications get
+meanwhile, or 0 for none.
+"""
 
 from __future__ import annotations
 

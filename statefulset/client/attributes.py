@@ -2,7 +2,8 @@
 
 All spellings are derived from the names in node/model/attributes.py. A name that ends in `_ms` is a point in time.
 
-In a *change* of attributes, UNSET keeps a value and None clears it.
+`RECIPE` has the attributes that are rotation settings. In a *change* of attributes, UNSET keeps a value and None clears
+it. `given()` returns those that are not UNSET.
 """
 
 from __future__ import annotations

@@ -53,6 +53,7 @@ class ClusterOptions:
 
     @property
     def is_dev(self) -> bool:
+        """Whether the context belongs to a local `safe dev`."""
         return self.context.startswith(DEV_CONTEXT)
 
 

@@ -62,6 +62,7 @@ RETRYABLE_STATUSES = frozenset({429, 500, 502, 503, 504})
 INSUFFICIENT_STORAGE = 507
 """The status for full volumes. It is not retried, because every node would answer the same for now."""
 UPLOAD_TIMEOUT_SECONDS = 60.0
+"""The socket timeout during an upload."""
 MAX_TRANSFER_ATTEMPTS = 5
 """How often a streamed transfer is started: enough for one failed node and a rolling update of the others."""
 BACKUP_CONTENT_TYPE = routes.BACKUP_TYPE

@@ -169,6 +169,7 @@ class Links:
         return forward.outcome
 
     def _start_forward(self, tunnel: Tunnel, server: str) -> _Forward:
+        """Start opening a port-forward in a background thread."""
         forward = _Forward()
         threading.Thread(target=self._open, args=(tunnel, server, forward), daemon=True).start()
         return forward

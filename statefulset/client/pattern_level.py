@@ -46,6 +46,7 @@ def check_declared(client: Client, secrets: Iterable[Declared]) -> None:
 
 
 def _stored_patterns(client: Client, name: str) -> Mapping[str, str]:
+    """Return a secret's current patterns, or none if it does not exist."""
     with Tolerating("not_found"):
         return client.get(routes.GET_SECRET, name).data.patterns
     return {}

@@ -43,6 +43,7 @@ def list_quotas(
 
 
 def share(quota: Quota, resource: Resource) -> Share:
+    """Return a quota's usage and limit for one resource."""
     return quota.secrets if resource == "secrets" else quota.bytes
 
 

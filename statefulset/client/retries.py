@@ -104,6 +104,7 @@ class Retries:
         self._next = 0
         """The position in `_servers` of the server to try next."""
         self._round: list[Failure] = []
+        """The failures of the current round."""
         self._last: dict[str, Failure] = {}
         """The failure to report for each server."""
         self._pause = BACKOFF_SECONDS[0]

@@ -30,6 +30,7 @@ class BackgroundCall(Generic[Result]):
             self._error = error
 
     def result(self) -> Result:
+        """Wait for the call, and return its result or raise its exception."""
         self._thread.join()
         if self._error is not None:
             raise self._error

@@ -1,6 +1,9 @@
 """Asks the store which secrets a workload receives, and why.
 
 Only the nodes that serve a workload's pods know whether a secret from another namespace fits in their volumes.
+
+A *verdict* says whether the workload gets one secret. Its `pods` counts the workload's pods on the responding node that
+request the secret, and `left_out` those of them that have no room for it.
 """
 
 from __future__ import annotations

@@ -31,6 +31,8 @@ _ASK_ATTEMPTS: Final = 4
 
 
 class ApiAccess:
+    """One replica's access to the API server."""
+
     def __init__(self) -> None:
         self.trouble = ""
         """TOKEN_REJECTED or SERVER_UNTRUSTED once that has lasted, and otherwise ""."""

@@ -13,6 +13,7 @@ LABELS: Final = {"app.kubernetes.io/name": "raftsafe", "app.kubernetes.io/manage
 
 
 def bundle(certificate: str) -> dict[str, Any]:
+    """Return the ConfigMap that holds this CA certificate."""
     return {"metadata": {"name": BUNDLE, "labels": LABELS}, "data": {KEY: certificate}}
 
 

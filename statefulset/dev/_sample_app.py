@@ -38,6 +38,7 @@ class Application(socketserver.ThreadingTCPServer):
         self._logged_key: bytes | None = None
 
     def read_key(self) -> bytes | None:
+        """Return the key, or None if there is no such file."""
         try:
             return self._key_file.read_bytes()
         except OSError:

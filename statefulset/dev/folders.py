@@ -54,6 +54,7 @@ class Folders:
         return path
 
     def node_data(self, name: str) -> Path:
+        """Return a node's data directory, and create it if necessary."""
         path = self.data / name
         path.mkdir(mode=0o700, exist_ok=True)
         return path

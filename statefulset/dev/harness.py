@@ -296,9 +296,11 @@ class DevCluster:
     # -- asking ------------------------------------------------------------------------------------------------------
 
     def sockets(self) -> tuple[Path, ...]:
+        """Return the Unix sockets of the nodes' admin API."""
         return tuple(programs.admin_socket(self.issuer.ca_file, name) for name in self.names)
 
     def servers(self) -> tuple[str, ...]:
+        """Return the URLs of the nodes' admin API."""
         return tuple(programs.server(node) for node in self.ports.nodes)
 
     def client(self, timeout: float = 10.0, nodes: Sequence[str] = ()) -> Client:

@@ -185,6 +185,7 @@ class Issuer:
 
 
 def _uid(*words: str) -> str:
+    """Derive a stable UID from the given names."""
     return str(uuid.uuid5(uuid.NAMESPACE_URL, "/".join(words)))
 
 
@@ -213,6 +214,7 @@ class _Handler(BaseHTTPRequestHandler):
     """Buffer each response into one segment. A second one would wait 40 ms for the client's delayed ACK."""
 
     def do_GET(self) -> None:
+        """Serve metadata, the list of pods or the key set."""
         if "as=PartialObjectMetadata" in self.headers.get("Accept", ""):
             self._send_answer(*self.server.api.answer_metadata(self.path, self._bearer()))
         elif PODS.fullmatch(self.path) or WORKLOADS.fullmatch(self.path):
@@ -228,6 +230,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(200, self.server.keys, KEYS_TYPE)
 
     def do_POST(self) -> None:
+        """Serve a TokenReview or a SubjectAccessReview."""
         size = self.headers.get("Content-Length", "")
         if self.path not in (TOKENS, ACCESS) or not size.isdigit() or int(size) > MAX_REVIEW_BYTES:
             self.close_connection = True

@@ -286,6 +286,7 @@ class Supervisor:
         self._report(f"{name} {process.how_it_ended()}; restarting it in {delay:g} s")
 
     def _restart_now(self, now: float, name: str) -> None:
+        """Restart a process, or schedule another attempt if that fails."""
         del self._restart_at[name]
         try:
             self._launch(self._processes[name])

@@ -70,6 +70,7 @@ def invocation(called: str) -> str:
 
 
 def clean(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment without SAFE_* variables."""
     return {key: text for key, text in env.items() if not key.startswith("SAFE_")}
 
 

@@ -1,4 +1,7 @@
-"""Show the state of a development cluster, as a live display or as one line for each change. It shows no values."""
+"""Show the state of a development cluster, as a live display or as one line for each change. It shows no values.
+
+A sidecar's report is what its node knows about it; `placed` has the version of each secret in its files.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +136,7 @@ def node_row(name: str, status: Status | None, process: str) -> tuple[str, ...]:
 
 
 def describe_files(report: Sidecar | None, join: Callable[[Sequence[str]], str] = ", ".join) -> str:
+    """Describe the secret versions in a sidecar's files, as its node reports them."""
     if report is None:
         return "not connected; its files are unchanged"
     placed = join([f"{name}@{version}" for name, version in sorted(report.placed.items())]) or "nothing yet"
@@ -180,6 +184,7 @@ def shorten(text: str, width: int = MAX_NAME_LENGTH) -> str:
 
 
 def join_first_names(names: Sequence[str]) -> str:
+    """Join the first few names, and count the rest."""
     more = [f"{len(names) - MAX_NAMES_PER_CELL} more"] if len(names) > MAX_NAMES_PER_CELL else []
     return ", ".join([*map(shorten, names[:MAX_NAMES_PER_CELL]), *more])
 

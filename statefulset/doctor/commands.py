@@ -36,6 +36,7 @@ def default_manifests() -> Sequence[Any]:
 
 
 def kubectl(facts: Facts, command: str) -> str:
+    """Format a kubectl command for the store's namespace."""
     return f"`kubectl -n {facts.namespace} {command}`"
 
 

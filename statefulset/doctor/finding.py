@@ -65,6 +65,7 @@ def few(words: Sequence[str]) -> str:
 
 
 def node_statuses(facts: Facts) -> list[Status]:
+    """Return the status of each store node that responded."""
     nodes = [] if isinstance(facts.nodes, Unknown) else facts.nodes
     return [node.status for node in nodes if node.status is not None]
 

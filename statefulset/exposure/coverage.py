@@ -152,6 +152,7 @@ class Coverage:
                     self._all_members |= names
 
     def _store_run(self, chain: _Chain) -> None:
+        """Store the chain's current run in the database."""
         chain.last_seq = max(chain.last_seq, chain.high)
         self._db.add("runs", chain.name, chain.low, chain.high, chain.low_at, chain.high_at)
 

@@ -97,4 +97,5 @@ def _peek(pieces: Iterator[bytes]) -> tuple[bytes, Iterator[bytes]]:
 
 
 def _recognize(head: bytes, patterns: dict[str, bytes]) -> str | None:
+    """Return the name of the first pattern that matches the start of a file, or None."""
     return next((name for name, pattern in patterns.items() if re.match(pattern, head)), None)

@@ -1,7 +1,8 @@
 """Decodes an audit line from a log: either its original text, or the JSON members that a collector parsed from it.
 
-A store node writes each line with `event` first and `mac` last. The `mac` links the line to the previous one in a hash
-*chain*, so it can be verified only with the line's exact text.
+A *collector* is a log shipper, such as Fluent Bit. A *member* is one key of a JSON object, with its value. A store node
+writes each line with `event` first and `mac` last. The `mac` links the line to the previous one in a hash *chain*, so
+it can be verified only with the line's exact text.
 """
 
 from __future__ import annotations
@@ -103,6 +104,7 @@ def overwritten_members(entry: LogEntry) -> list[str]:
 
 
 def _convert(record: dict[str, Any]) -> AuditLine | None:
+    """Decode a record as an AuditLine. Return None if that fails."""
     with contextlib.suppress(ValueError, RecursionError):
         return _decode(json.dumps(record, ensure_ascii=False).encode("utf-8", "replace"))
     return None

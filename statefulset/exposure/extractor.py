@@ -5,7 +5,7 @@ be split into pieces. These shapes nest, and are recognized by content, not by p
 original line and members parsed from it, the original is used, because a collector can overwrite members.
 
 An *original* line is the exact text that a store node wrote, which ends with its `mac`. A *piece* is one part of a long
-line that a container runtime has split.
+line that a container runtime has split. A *remnant* is what is left of a damaged audit line.
 
 Some text *quotes a client*: it repeats what a caller sent, such as the reason for a change. A client could put a forged
 audit line there, so such text is never searched.

@@ -1,6 +1,9 @@
 """Prints the ledger's exposures, each with a verdict on whether its values are still in use.
 
 Rows are produced and printed incrementally, so memory does not grow with the answer.
+
+The *ledger* has collected the exposures from the logs. A *kept* version is one that the store still has in the secret's
+history, which lists the newest first.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ Version numbers cannot decide that: a rollback, an undone canary, a restore, a p
 give an old value a new number. If the user may read values, the store compares the versions that it keeps. Otherwise
 the current version is traced back through the audit log, and whatever cannot be traced is `unknown`.
 
-During a canary, the other pods keep the version `before` it. A *lost store* is one that was replaced by a restored or a
-new one, which may reuse its version numbers.
+A *kept* version is one that the store still has in the secret's history, which lists the newest first. During a canary,
+the other pods keep the version `before` it. A *lost store* is one that was replaced by a restored or a new one, which
+may reuse its version numbers.
 """
 
 from __future__ import annotations

@@ -243,6 +243,7 @@ def _printable(text: str) -> str:
 
 
 def _first_user(pod: Mapping[str, Any]) -> int | None:
+    """Return the `runAsUser` of the pod's first container, if it sets one."""
     containers = pod["spec"].get("containers") or [{}]
     user: int | None = (containers[0].get("securityContext") or {}).get("runAsUser")
     return user

@@ -2,6 +2,8 @@
 
 An invalid or unknown annotation denies the pod with a message that names it. Otherwise the pod would start with missing
 or wrong secrets, which is noticed much later.
+
+The `_parse_` functions raise ValueError with a text that completes "annotation NAME must be".
 """
 
 from __future__ import annotations
@@ -351,4 +353,5 @@ def _env_secrets(text: str) -> list[str]:
 
 
 def qualified_name(name: str, namespace: str) -> str:
+    """Return a secret's full name, adding `namespace` if the name has none."""
     return name if "/" in name else f"{namespace}/{name}"

@@ -3,7 +3,7 @@
 A pod that can never start, or whose annotations contradict each other, is denied with the cause. Less serious problems
 are warnings.
 
-patch.py describes the sidecar's modes.
+patch.py describes the sidecar's modes. A pod's *targets* are the containers that get the files.
 """
 
 from __future__ import annotations

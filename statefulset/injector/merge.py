@@ -107,6 +107,7 @@ def _read_combined(annotations: Mapping[str, str], translated: Mapping[str, str]
 
 
 def _override_warnings(annotations: Mapping[str, str], translated: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each Vault annotation that a raftsafe annotation overrides."""
     for origin, name in _ORIGINS.items():
         key = PREFIX + name
         if (
@@ -140,6 +141,7 @@ def _merge_resources(options: Options, vault_resources: str, warnings: list[str]
 
 
 def _limits_cover_requests(options: Options) -> bool:
+    """Return whether each of the sidecar's limits is zero or at least its request."""
     requests = {**DEFAULT_REQUESTS, **options.requests}
     return all(
         parse_quantity(requests.get(resource, "0")) <= parse_quantity(limit)

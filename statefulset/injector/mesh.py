@@ -92,6 +92,7 @@ def dns_user(containers: Sequence[Mapping[str, Any]], sidecar_names: Collection[
 
 
 def _add_ports(listed: str, ports: list[str]) -> str:
+    """Add the missing `ports` to a comma-separated list."""
     present = [word for part in listed.split(",") if (word := part.strip())]
     missing = [port for port in ports if port not in present]
     return ",".join((*present, *missing)) if missing else listed

@@ -71,6 +71,7 @@ class _Source(NamedTuple):
 
     @property
     def sub_path(self) -> str:
+        """The mount's subPath or subPathExpr, or "" if the whole volume is mounted."""
         return str(self.mount.get("subPath") or self.mount.get("subPathExpr") or "")
 
     @property

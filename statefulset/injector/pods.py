@@ -58,6 +58,7 @@ Container = Mapping[str, Any]
 
 
 def containers(pod: Pod) -> Iterator[Container]:
+    """Yield the pod's init containers, and then its regular containers."""
     for kind in ("initContainers", "containers"):
         yield from pod["spec"].get(kind) or ()
 
@@ -119,6 +120,7 @@ def targets(pod: Pod, names: Collection[str]) -> list[Container]:
 
 
 def volume(pod: Pod, name: str) -> Mapping[str, Any]:
+    """Return the pod's volume with this name, or {} if there is none."""
     return next((entry for entry in pod["spec"].get("volumes") or () if entry["name"] == name), {})
 
 
@@ -128,6 +130,7 @@ def volumes_by_name(pod: Pod) -> dict[str, Mapping[str, Any]]:
 
 
 def memory_mounts(container: Container) -> list[dict[str, Any]]:
+    """Return the container's mounts of the memory volumes that injection adds."""
     return [mount for mount in container.get("volumeMounts") or () if mount["name"] in (VOLUME, REPLACED_VOLUME)]
 
 
@@ -211,6 +214,7 @@ def resolve_path(path: str) -> str:
 
 
 def is_within(path: str, folder: str) -> bool:
+    """Return whether `path` is `folder` or is below it."""
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 

@@ -137,4 +137,5 @@ def _is_variable(node: nodes.Node, name: str) -> bool:
 
 
 def _string_literal(node: nodes.Node) -> str:
+    """Return the value of a string literal, or "" for any other node."""
     return node.value if isinstance(node, nodes.Const) and isinstance(node.value, str) else ""

@@ -4,7 +4,7 @@ A container's command is prefixed with a program that reads the variables from t
 command. No value is therefore in the pod's spec, which the API server, the kubelet and the runtime store.
 
 A *rule* says which variables a container gets. The annotation may have one for each named container, and one for all
-containers.
+containers. The *targets* are the containers that get the files.
 """
 
 from __future__ import annotations

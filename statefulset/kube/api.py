@@ -38,6 +38,7 @@ _PATCH: Final = {"merge": "application/merge-patch+json", "apply": "application/
 
 
 def utc_now() -> str:
+    """Return the current time in the API server's format."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 

@@ -148,6 +148,7 @@ def translated() -> Iterator[None]:
 
 
 def _unreachable(error: BaseException | None) -> UnavailableError:
+    """Build an UnavailableError from the OSError that caused `error`."""
     while error is not None and not isinstance(error, OSError):
         error = error.__context__
     kind = UntrustedServerError if isinstance(error, ssl.SSLCertVerificationError) else UnavailableError

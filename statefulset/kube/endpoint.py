@@ -57,6 +57,7 @@ class Login:
 
     def __init__(self, header: str = "", certificate: bytes = b"", key: bytes = b"") -> None:
         self.header = header
+        """The value of the Authorization header, or ""."""
         self.certificate = certificate
         """The client certificate, as PEM."""
         self.key = key

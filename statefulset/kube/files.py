@@ -43,12 +43,14 @@ class ConfigMapping:
         self.source = source
 
     def text(self, key: str) -> str:
+        """Return a string, or "" if the field is missing."""
         value = self.values.get(key)
         if value is None or isinstance(value, str):
             return value or ""
         raise unusable(f"{key} is not a string")
 
     def flag(self, key: str) -> bool:
+        """Return a boolean, or False if the field is missing."""
         value = _FLAGS.get(str(self.values.get(key) or "").lower())
         if value is None:
             raise unusable(f"{key} is not a boolean")
@@ -62,6 +64,7 @@ class ConfigMapping:
         return [str(item) for item in items]
 
     def part(self, key: str) -> ConfigMapping:
+        """Return a nested mapping, which is empty if the field is missing."""
         mapping = self.values.get(key) or {}
         if not isinstance(mapping, dict):
             raise unusable(f"{key} is not a mapping")
@@ -117,6 +120,7 @@ class MergedConfig:
 
     def __init__(self) -> None:
         self.current = ""
+        """The current context, or ""."""
         self.clusters: dict[str, ConfigMapping] = {}
         self.users: dict[str, ConfigMapping] = {}
         self.contexts: dict[str, ConfigMapping] = {}

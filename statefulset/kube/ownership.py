@@ -1,7 +1,8 @@
 """Pure functions that tell who manages an object's fields.
 
 A field manager is a client that has written fields of an object. The API server lists each one in
-`metadata.managedFields`, with its fields in `fieldsV1`, where every key has the prefix "f:".
+`metadata.managedFields`, with its fields in `fieldsV1`, where every key has the prefix "f:". APPLIED is the annotation
+in which client-side `kubectl apply` keeps the last manifest.
 
 https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management
 """

@@ -32,6 +32,7 @@ def condition(document: Document, kind: str) -> Document:
 
 
 def machine(pod: Document) -> str:
+    """Return the name of the pod's Kubernetes node, or "" until it is scheduled."""
     return str((pod.get("spec") or {}).get("nodeName") or "")
 
 

@@ -25,6 +25,7 @@ _MAX_MESSAGE_CHARS: Final = 4096
 
 
 def pick(document: Mapping[str, Any] | None, keys: Iterable[str]) -> MutableDocument:
+    """Return those of the keys that the document has, with their values."""
     return {key: document[key] for key in keys if key in document} if document else {}
 
 
@@ -110,6 +111,7 @@ def _least_for_scheduling(spec: MutableDocument) -> MutableDocument:
 
 
 def _pick_in_lists(document: Mapping[str, Any], lists: Iterable[str], keys: tuple[str, ...]) -> MutableDocument:
+    """Return those of the lists that the document has, with only `keys` in each item."""
     return {name: [pick(item, keys) for item in items or ()] for name, items in pick(document, lists).items()}
 
 

@@ -55,6 +55,7 @@ class Machine:
     taints: tuple[Document, ...]
     allocatable: Amounts
     drivers: frozenset[str] = frozenset()
+    """The names of its CSI drivers."""
 
     @classmethod
     def of(cls, node: Document) -> Machine:

@@ -131,6 +131,7 @@ class Topology:
         return {self._domain(pod, term["topologyKey"]) for pod in self._matching_pods(term)} - {None}
 
     def _matching_pods(self, rule: Document) -> list[Document]:
+        """Return the placed pods that one of the new pod's rules selects."""
         # A rule without a selector selects no pod.
         if (selector := rule.get("labelSelector")) is None:
             return []

@@ -59,6 +59,7 @@ def name_applier_image(manual: Path, version: str, reference: str) -> None:
 
 
 def _safe_install(source: Path, *options: str) -> str:
+    """Run `safe install` from these sources, and return its output."""
     command = [sys.executable, "-B", "-m", "statefulset.cli", "install", *options]
     return run(*command, cwd=source, env={"PYTHONPATH": str(source)})
 

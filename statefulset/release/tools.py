@@ -16,6 +16,7 @@ class ReleaseError(Exception):
 
 
 def report(message: str) -> None:
+    """Write a line to standard error."""
     sys.stderr.write(f"{message}\n")
 
 

@@ -58,6 +58,7 @@ class Link(NamedTuple):
 @dataclass(frozen=True)
 class _ChainStart:
     line: int
+    """Its line number in the log."""
     is_in_file: bool
     """The node wrote it to a file, and not to standard output."""
     after: tuple[str, int, str] | None

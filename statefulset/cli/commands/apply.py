@@ -3,8 +3,9 @@
 In a preview, the store's dry run gives the result for each secret. Which fields and grants differ is determined here,
 with the user's permissions: only a user who may read a value can see whether it is the same.
 
-The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result `updated`
-means a new version, and `changed` means that only grants or attributes changed.
+A *batch* is the secrets of one atomic request. A *blank* field has no value in its file, as when a template variable
+was not set. The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result
+`updated` means a new version, and `changed` means that only grants or attributes changed.
 """
 
 from __future__ import annotations
@@ -456,6 +457,7 @@ def _describe_preview(entry: SecretPreview) -> str:
 def _read_optional(
     client: Client, route: routes.Route[Nothing, Any, Data], name: str, tolerated_code: str
 ) -> Data | None:
+    """Send a read request, and return None if it is refused with `tolerated_code`."""
     with Tolerating(tolerated_code):
         return client.get(route, name).data
     return None

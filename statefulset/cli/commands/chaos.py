@@ -300,6 +300,7 @@ def repeat_options(settings: RunSettings) -> list[str]:
 
 
 def print_progress(line: str) -> None:
+    """Print a line with the time of day to standard error."""
     output.note(f"{time.strftime('%H:%M:%S')}  {line}")
 
 

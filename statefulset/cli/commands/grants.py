@@ -109,6 +109,7 @@ class Revocation:
 
 
 def classify_revocation(workloads: Sequence[str], before: Sequence[str], after: Sequence[str]) -> Revocation:
+    """Classify the named workloads by the secret's grants before and after the revocation."""
     still = tuple(
         (workload, grant) for workload in workloads for grant in after if answers.grant_matches(grant, workload)
     )

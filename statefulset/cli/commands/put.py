@@ -296,6 +296,7 @@ def _build_patch(
 
 
 def _describe_patch(values: FieldValues | None, remove: Sequence[str], change: Attributes) -> str:
+    """Summarize a patch: the sizes of the written fields, the removed fields and the changed attributes."""
     parts = []
     if values is not None and values.data:
         parts.append(describe_sizes(values.data))

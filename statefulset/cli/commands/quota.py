@@ -1,7 +1,7 @@
 """`safe quota`: what each namespace holds, and how much it may hold.
 
-A quota limits two *resources*: the number of secrets, and bytes. A limit's `source` says whether it is inherited from
-the default, or from `safe install --quota`.
+A quota limits two *resources*: the number of secrets, and bytes. `share` returns the usage and the limit of one of
+them. A limit's `source` says whether it is inherited from the default, or from `safe install --quota`.
 """
 
 from __future__ import annotations
@@ -133,6 +133,7 @@ def _send_change(change: requests.QuotaChange, as_json: bool, timeout: float) ->
 
 
 def _describe_limits(entry: Quota) -> str:
+    """Describe the limits of a quota, and where an inherited one comes from."""
 
     def describe_limit(resource: Resource) -> str:
         usage = share(entry, resource)

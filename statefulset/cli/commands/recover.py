@@ -2,7 +2,9 @@
 
 A survivor is a node that still has data. The one with the newest log restarts as the only member of the store.
 
-node/api/recovery.py says when a voter is `emptied`.
+In a survivor's report, `lost` means that a majority of the disks is lost, and `emptied` names the voters that came back
+with new disks. `missing` counts committed log entries that it lacks, and `unsure` counts its changes that may not be
+committed. `pods_ahead` counts the pods that have seen changes which it has not applied.
 """
 
 from __future__ import annotations
@@ -201,6 +203,7 @@ def _restart_as_only_member(client: Client, best: Survivor, gone: tuple[str, ...
 
 
 def _has_quorum(client: Client, member: str) -> bool:
+    """Return whether this member responds and has a quorum."""
     try:
         return any(survivor.quorum and survivor.member == member for survivor in _query_nodes(client))
     except ClientError:

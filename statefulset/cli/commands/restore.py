@@ -2,6 +2,9 @@
 
 The backup is uploaded twice: first to verify it, and then to restore it. With --replace, the first upload also gives
 the plan that the user confirms.
+
+A result lists secrets by action. A `regranted` secret gets back only its grants. A `kept` one differs from the backup
+and is left unchanged, and a `skipped` one could not be restored.
 """
 
 from __future__ import annotations

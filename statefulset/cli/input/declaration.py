@@ -153,6 +153,7 @@ def _describe_blank(written: Any, word: tree.Null) -> str:
 
 
 def _is_generated(written: Any) -> bool:
+    """Return whether a field is declared as {generate: PATTERN}."""
     return isinstance(written, dict) and set(written) == {"generate"} and isinstance(written["generate"], str)
 
 

@@ -134,6 +134,7 @@ def _parse_value(written: str, *, commented: bool) -> tuple[str, list[str]] | No
 
 
 def _name_warnings(name: str, *, repeated: bool) -> list[str]:
+    """Return the causes for warnings about a variable's name."""
     causes = ["a name that an earlier line also has; the last value is used"] if repeated else []
     return causes if name.isidentifier() else [*causes, "a name that dotenv libraries accept and a shell does not"]
 

@@ -194,6 +194,7 @@ class FieldValues:
 
 
 def _terminal_prompt(allow_empty: bool) -> Callable[[str], str] | None:
+    """Return a function that prompts for a field's value, or None if standard input is not a terminal."""
     if sys.stdin is None or not sys.stdin.isatty():
         return None
     return functools.partial(_prompt_for_value, allow_empty=allow_empty)

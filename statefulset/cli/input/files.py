@@ -22,6 +22,7 @@ MAX_VALUES_BYTES: Final = names.MAX_SECRET_BYTES
 MAX_FIELDS_FILE_BYTES: Final = 8 << 20
 """The limit for a .env or JSON file. Escapes, UTF-32 and comments make it larger than its values."""
 MAX_KEY_FILE_BYTES: Final = 64 << 10
+"""The limit for a file with one key and comments."""
 SKIPPED_FILES_REASON: Final = (
     "because names that start with a dot, and Windows system files, usually belong to other programs; to include "
     "one, use --from-file FIELD=PATH"

@@ -124,6 +124,7 @@ def _overridden_notes(name: str, secret: Mapping[str, Any]) -> list[str]:
 
 
 def _flatten_lists(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+    """Yield each object, with lists replaced by their items."""
     for document in documents:
         items = document.get("items") or [] if document.get("kind") in LIST_KINDS else [document]
         if not isinstance(items, list):

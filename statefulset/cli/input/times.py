@@ -1,6 +1,8 @@
 """Parses times (a timestamp, a date, a duration such as 30d, or `never`), and the options for a secret's attributes.
 
 A time without a zone is refused: it would depend on where the command runs. A date is a whole day in UTC.
+
+`RECIPE` has the attributes that are rotation settings.
 """
 
 from __future__ import annotations
@@ -114,6 +116,7 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
 
 
 def _attribute_option(name: str, word: str) -> Callable[[Any], Any]:
+    """Return the option --WORD, which sets the attribute `name`."""
     metavar = "TIME" if attributes.is_time(name) else "DURATION" if name in RECIPE else _METAVARS.get(name, "VALUE")
     text = _HELP.get(name, "Set this attribute of the secret; never clears it.")
     return click.option(f"--{word}", name, metavar=metavar, help=text, expose_value=False, callback=_collect_attribute)

@@ -61,6 +61,7 @@ class TreeError(Exception):
     def __init__(self, cause: str, hint: str = "") -> None:
         super().__init__(cause)
         self.hint = hint
+        """The remedy, or ""."""
 
 
 def load(text: str) -> tuple[list[dict[str, Any]], list[str]]:

@@ -80,6 +80,7 @@ def _outdated(owner: Document, pods: Iterable[Document]) -> list[Document]:
 
 
 def _has_run(container: Document) -> bool:
+    """Return whether the container has run before."""
     return bool(container.get("restartCount") or container.get("lastState"))
 
 

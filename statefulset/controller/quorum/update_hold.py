@@ -18,6 +18,8 @@ from statefulset.kube import pod_status
 
 
 class Deletion(NamedTuple):
+    """A running pod that the StatefulSet controller wants to delete."""
+
     pod: str
     is_surplus: bool
     """The pod is scaled away, rather than updated."""

@@ -160,6 +160,7 @@ def _current_replacement(facts: Facts) -> Replacement | None:
 
 
 def _outage_start(outages: dict[str, Outage], member: Member) -> float:
+    """Return when the member's outage began, or 0 if it has none."""
     return outages[member.name].since if member.name in outages else 0.0
 
 

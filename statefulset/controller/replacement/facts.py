@@ -21,6 +21,7 @@ SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 
 
 def uid(document: Document | None) -> str:
+    """Return the object's UID, or "" if it does not exist."""
     return str(document["metadata"]["uid"]) if document else ""
 
 
@@ -55,6 +56,7 @@ class Survey:
 
     machines: Mapping[str, Machine]
     classes: Sequence[Document]
+    """The StorageClasses."""
     spare: Callable[[], Sequence[Document]]
     """Returns the PersistentVolumes that are Available."""
     capacities: Callable[[], Sequence[Document]]

@@ -1,6 +1,9 @@
 """Checks the Kubernetes nodes: which are down and what happens next, and whether voters share a node or a zone.
 
-"machines" is the released name of the check. An outage is *confirmed* once Kubernetes has marked the node NotReady.
+`machine` is the name of a Kubernetes node, and "machines" is the released name of the check.
+
+An outage is *confirmed* once Kubernetes has marked the node NotReady. `outages.own_pods` returns the members' pods
+first, and those of safe-control second.
 """
 
 from __future__ import annotations

@@ -147,6 +147,7 @@ def certificates(facts: Facts) -> Iterator[Finding]:
 
 
 def _ca_finding(name: str, days_left: float) -> Finding:
+    """Build the finding for the server CA or the peer CA, which expires soon or has expired."""
     level: Level = "FAIL" if days_left < CA_FAIL_DAYS else "warn"
     days = output.counted(abs(round(days_left)), "day")
     what = f"the store's {name} CA " + (f"expires in {days}" if days_left > 0 else f"expired {days} ago")

@@ -270,5 +270,6 @@ def images(facts: Facts, installed: Installed) -> Iterator[Finding]:
 
 
 def _image(pod: Any) -> str:
+    """Return the image of the first container of a pod or a pod template, or ""."""
     containers = pod.get("spec", {}).get("containers") or [{}]
     return str(containers[0].get("image") or "")

@@ -32,6 +32,7 @@ def readers(facts: Facts, installed: Installed) -> Iterator[Finding]:
 
 # Released names, which raftsafe itself no longer uses.
 def only_in(namespace: str, facts: Facts) -> Facts:
+    """Leave out the readers of other namespaces."""
     if isinstance(facts.installed, Unknown) or isinstance(facts.installed.readers, Unknown):
         return facts
     own = [reader for reader in facts.installed.readers if f"{namespace}/*" in reader.grants]

@@ -175,6 +175,7 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float, nam
 
 
 def _or_unknown(query: Callable[[], Result]) -> Result | Unknown:
+    """Return the result of a query, or an Unknown with the reason why it failed."""
     try:
         return query()
     except ClientError as error:
@@ -241,6 +242,7 @@ def _probe_server(
 
 
 def _certificate_time_ms(moment: Any) -> int:
+    """Convert a time from a certificate to milliseconds since the epoch."""
     return ssl.cert_time_to_seconds(str(moment)) * 1000
 
 
@@ -442,4 +444,5 @@ def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: f
 
 
 def gather_from_environment(cluster: ClusterOptions, timeout: float) -> Facts:
+    """Gather the facts with this process's environment and user ID."""
     return gather(os.environ, os.getuid(), cluster, timeout)

@@ -1,6 +1,8 @@
 """Gathers facts about the Kubernetes nodes that run the store's pods or pods with a disconnected sidecar.
 
 The user may lack permission for any of these requests, so each one can fail separately.
+
+A `machine` is a Kubernetes node. `outages.own_pods` returns the members first, and the pods of safe-control second.
 """
 
 from __future__ import annotations

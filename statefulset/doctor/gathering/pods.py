@@ -190,6 +190,7 @@ def not_injected(api: Api, namespace: str) -> list[str] | Unknown:
 
 
 def list_objects(api: Api, path: str, description: str, **query: str) -> Documents:
+    """List the objects at an API path. If that is forbidden, return an Unknown that names `description`."""
     try:
         return list(api.items(path, **query))
     except ForbiddenError:

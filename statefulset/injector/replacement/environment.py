@@ -131,10 +131,12 @@ def _rewrite_env(
 
 
 def _secret_reference(entry: MutableDocument) -> MutableDocument:
+    """Return the reference to a Secret in an entry of `env` or `envFrom`, or {}."""
     return entry.get("secretRef") or (entry.get("valueFrom") or {}).get("secretKeyRef") or {}
 
 
 def is_replaced(entry: MutableDocument, replaced: Mapping[str, str]) -> bool:
+    """Return whether an entry of `env` or `envFrom` refers to a replaced Secret."""
     return _secret_reference(entry).get("name") in replaced
 
 
@@ -206,6 +208,7 @@ def warnings(container: Container, sources: Variables) -> Iterator[str]:
 
 
 def secret_names(container: Container) -> set[str]:
+    """Return the Secrets from which the container takes variables."""
     entries = (entry for key in ("envFrom", "env") for entry in container.get(key) or ())
     return {name for entry in entries if (name := _secret_reference(entry).get("name"))}
 

@@ -66,6 +66,7 @@ def _projections(volume: Mapping[str, Any]) -> list[MutableDocument]:
 
 
 def secret_names(volume: Mapping[str, Any]) -> list[str]:
+    """Return the Secrets whose keys are files of the volume."""
     return [name for each in _projections(volume) if (name := (each.get("secret") or {}).get("name"))]
 
 
@@ -225,6 +226,7 @@ def restore(name: str, volume: Volume) -> MutableDocument:
 
 # Released names, which raftsafe itself no longer uses.
 def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
+    """Yield each mount of a volume, with its container."""
     yield from mounts_by_volume(pod).get(volume, ())
 
 

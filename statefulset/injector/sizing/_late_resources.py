@@ -82,6 +82,7 @@ def _size(container: Container, resource: str) -> Size:
 
 
 def _without_amounts(container: Container, dropped: list[str]) -> Container:
+    """Return the container without its requests and limits for these resources."""
     kept = dict(container.get("resources") or {})
     for kind in kept.keys() & KINDS:
         kept[kind] = {name: quantity for name, quantity in (kept[kind] or {}).items() if name not in dropped}
