@@ -73,9 +73,9 @@ def _fields_of_secret(document: dict[str, Any]) -> list[tuple[str, bytes]]:
         return []
     fields = {}
     with contextlib.suppress(ValueError, TypeError, AttributeError):
-        fields = {name: base64.b64decode(text, validate=True) for name, text in encoded} | {
-            name: text.encode() for name, text in texts
-        }
+        from_base64 = {name: base64.b64decode(text, validate=True) for name, text in encoded}
+        from_text = {name: text.encode() for name, text in texts}
+        fields = from_base64 | from_text  # in Kubernetes, `stringData` overrides `data`
     if not fields:
         hint = "use `safe get NAME --reveal --json`, or `kubectl get secret NAME -o json`"
         raise usage("the JSON describes a secret, but its values are missing or are not base64", hint)

@@ -37,6 +37,7 @@ _TYPICAL_KEYS: Final = {
     "kubernetes.io/tls": {"tls.crt", "tls.key"},
     "kubernetes.io/dockerconfigjson": {".dockerconfigjson"},
 }
+"""The keys that Kubernetes requires in a Secret of each type."""
 _HINTS: Final = {
     "SafeSecret": "apply a SafeSecret to the cluster: kubectl apply -f FILE",
     "SealedSecret": "its controller has created a Secret from it: kubectl get secret NAME -o yaml | safe apply -f -",
@@ -50,10 +51,15 @@ def is_object(document: Mapping[str, Any]) -> bool:
 
 def manifest(name: str, values: Mapping[str, bytes]) -> dict[str, Any]:
     """Return the Secret with these values. It has a type only if its keys show one, because the store keeps none."""
-    metadata = dict(zip(("namespace", "name"), name.split("/"), strict=True))
-    kind = next(({"type": kind} for kind, keys in _TYPICAL_KEYS.items() if keys <= values.keys()), {})
-    data = {key: base64.b64encode(value).decode() for key, value in values.items()}
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, **kind, "data": data}
+    namespace, short_name = name.split("/")
+    metadata = {"namespace": namespace, "name": short_name}
+    secret: dict[str, Any] = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
+    for secret_type, keys in _TYPICAL_KEYS.items():
+        if keys.issubset(values):
+            secret["type"] = secret_type
+            break
+    secret["data"] = {key: base64.b64encode(value).decode() for key, value in values.items()}
+    return secret
 
 
 def to_declarations(

@@ -1,7 +1,22 @@
 """Plans and carries out `safe move`. The command is in cli/commands/_move.py, and its checks are in doctor/moves.
 
-_plan.py         decides which annotations the release's values need
-_programs.py     runs Helm, and the programs that read images
-_secrets.py      copies values between Kubernetes and the store
-_values_file.py  edits the file of Helm values
+Charts differ in where they take their pods' annotations. A *setting* is such a place in the values, for example
+`worker.podAnnotations`, and a *block* is the annotations that the move writes there.
+
+These act:
+_steps.py         the steps of a move and of a move back, in order; start here
+_secrets.py       copies values between Kubernetes and the store
+_programs.py      runs Helm, and the programs that read images
+_values_file.py   edits the file of Helm values
+
+These decide:
+_plan.py          which blocks the release's values need
+_settings.py      which settings the chart has, and which of them to use
+_entrypoints.py   the annotation that says what the images run
+_side_effects.py  what else the blocks would change in the release
+_helm_command.py  whether the user's Helm command can be used, and how to print it
+
+These describe:
+_request.py       what the user wants to move
+_release.py       a release, as Helm has rendered it
 """

@@ -1,237 +1,155 @@
-"""Decides which annotations `safe move` adds to a release's values, by rendering the chart with markers. Pure.
-
-A *setting* is a place in the values, such as `worker.podAnnotations`, and a *block* is the annotations for one.
-"""
+"""Decides which annotations `safe move` adds to a release's values, and renders the chart to verify them. Pure."""
 
 from __future__ import annotations
 
-import base64
-import contextlib
-import json
-import re
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from statefulset import output
-from statefulset.cli.input import manifest_files
-from statefulset.cli.moves._values_file import Values, leaves, nested
-from statefulset.doctor.moves import leftovers, references
-from statefulset.doctor.moves.objects import Object, dig, dig_list
+from statefulset.cli.moves import _entrypoints, _settings, _side_effects
+from statefulset.cli.moves._release import Release, Render
+from statefulset.cli.moves._request import Request, without_namespace
+from statefulset.cli.moves._settings import Setting
+from statefulset.cli.moves._values_file import nested
 from statefulset.doctor.moves.prediction import REPLACE, Workload
 from statefulset.doctor.moves.startup import ENTRYPOINT
-from statefulset.injector import entrypoint, pods
 from statefulset.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
-from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint
-from statefulset.injector.replacement import environment
 
-_FOR_NEW_PODS: Final = {PREFIX + "secrets": REFERENCED, PREFIX + "notify": "restart"}
-_IN_TEMPLATE: Final = re.compile(rb"\.Values\.([\w.]*[aA]nnotations)\b")
-Setting = tuple[str, ...]
+_SECRETS: Final = PREFIX + "secrets"
+_NOTIFY: Final = PREFIX + "notify"
+_ENV: Final = PREFIX + "env"
+_RENDER: Final = PREFIX + "render"
+
 Block = dict[str, str]
-
-
-class Release:
-    """The output of a dry run with `-o json`. It contains secret values, so only names and paths may be printed."""
-
-    def __init__(self, text: str) -> None:
-        self.objects = manifest_files.parse(text, "Helm's output", "")
-        self.document = json.loads(text)
-        self.workloads = [Workload(each) for each in self.objects if each.template_path is not None]
-        self.kinds = [each.kind for each in self.objects]
-        self.values: Values = self.document.get("config") or {}
-        # A field's path starts with its object's position, because some names are random.
-        self.fields = leaves(
-            [each.body | ({"data": each.rendering.values} if each.rendering else {}) for each in self.objects]
-        )
-
-    def secret(self, name: str) -> Object | None:
-        """Return the Secret of this full name, if the chart writes it."""
-        secrets = (each for each in self.objects if each.kind == "Secret" and not each.is_idle_hook)
-        return next((each for each in secrets if references.written_by(each) == name), None)
-
-
-Render = Callable[[Values], Release | None]
-"""Renders the release with these additions to its values. Returns None if Helm fails."""
+"""The annotations to write to one setting."""
 
 
 @dataclass(frozen=True)
-class Request:
-    names: Collection[str]
-    read_entrypoint: Callable[[str], Entrypoint | None]
-    stated: Mapping[str, Entrypoint]
-    with_applier: Collection[str] = ()
-
-    def names_for(self, workload: Workload) -> set[str]:
-        """Return the Secrets to replace in a workload. A database must start without its applier, so it keeps those."""
-        kept = self.with_applier if leftovers.runs_database_image(workload.source) else ()
-        return workload.referenced.intersection(self.names).difference(kept)
-
-
-@dataclass
 class Plan:
+    """It may be carried out only if it has neither problems nor unknown images."""
+
     result: Release
-    blocks: dict[Setting, Block] = field(default_factory=dict)
-    problems: list[str] = field(default_factory=list)
+    """The release with the blocks, or without them if the chart rejects them."""
+    blocks: Mapping[Setting, Block]
+    problems: Sequence[str]
     unknown_images: set[str] = field(default_factory=set)
     """Those whose entrypoint is needed, and was neither read nor stated."""
 
 
-@dataclass(frozen=True)
-class _Reach:
-    workloads: Sequence[Workload]
-    annotates_only_pods: bool
-
-
 def forward(release: Release, render: Render, request: Request) -> Plan:
-    plan = Plan(release)
-    reach = _probe(release, render, _candidates(release))
-    for setting in _choose(release, reach, request):
-        workloads = reach[setting].workloads
-        own = dig(release.values, *setting) or {}
-        of_pods = {key: text for each in workloads for key, text in each.annotations.items()}
-        present = {key: str(text or "") for key, text in own.items()} if REPLACE in own else of_pods
-        entrypoints = _entrypoints(plan, present.get(ENTRYPOINT, ""), workloads, request)
-        plan.blocks[setting] = _block(present, workloads, request) | ({ENTRYPOINT: entrypoints} if entrypoints else {})
-    for each in _try(plan, render):
-        if request.names_for(each) - each.replaced and not each.source.is_test:
-            plan.problems.append(f"no setting of the chart annotates the pods of {each.source.title}")
-    return plan
+    """Plan the move to the store."""
+    candidates = _settings.candidates(release)
+    reaches = _settings.probe(release, render, candidates)
+
+    blocks = {}
+    problems: list[str] = []
+    unknown_images: set[str] = set()
+    for setting in _settings.choose(release, reaches, request):
+        workloads = reaches[setting].workloads
+        current = _current_annotations(release, setting, workloads)
+        blocks[setting] = _forward_block(current, workloads, request)
+
+        entrypoints = _entrypoints.decide(current.get(ENTRYPOINT, ""), workloads, request)
+        if entrypoints.annotation:
+            blocks[setting][ENTRYPOINT] = entrypoints.annotation
+        problems += entrypoints.problems
+        unknown_images |= entrypoints.unknown_images
+
+    result = _render_with(blocks, release, render)
+    if result is None:
+        problems.append(_describe_rejection(blocks))
+        return Plan(release, blocks, problems, unknown_images)
+
+    problems += _side_effects.describe(release, result, render)
+    for workload in result.workloads:
+        not_replaced = request.names_for(workload) - workload.replaced
+        # Only `helm test` runs a test's pod, so it does not hold up the move.
+        if not_replaced and not workload.source.is_test:
+            problems.append(f"no setting of the chart annotates the pods of {workload.source.title}")
+    return Plan(result, blocks, problems, unknown_images)
 
 
-def _candidates(release: Release) -> list[Setting]:
-    """Return each setting whose name ends in "annotations", unless a mapping would replace another value there."""
-    sources = dig(release.document, "chart", "values") or {}, release.values
-    paths = [path for values in sources for path in leaves(values, with_empty=True)]
-    for file in dig_list(release.document, "chart", "templates"):
-        paths += (
-            tuple(each.decode().split(".")) for each in _IN_TEMPLATE.findall(base64.b64decode(file["data"] or ""))
-        )
-    found = {
-        path[: end + 1] for path in paths for end, key in enumerate(path) if str(key).lower().endswith("annotations")
+def _current_annotations(release: Release, setting: Setting, workloads: Sequence[Workload]) -> dict[str, str]:
+    """Return what a block builds on: the setting's annotations after an earlier move, and otherwise the pods'."""
+    in_setting = _settings.annotations_in(release, setting)
+    if REPLACE in in_setting:
+        return {key: str(value or "") for key, value in in_setting.items()}
+    on_pods: dict[str, str] = {}
+    for workload in workloads:
+        on_pods.update(workload.annotations)
+    return on_pods
+
+
+def _forward_block(current: Mapping[str, str], workloads: Sequence[Workload], request: Request) -> Block:
+    """Return the block without its entrypoint."""
+    names = {without_namespace(name) for workload in workloads for name in request.names_for(workload)}
+    has_sidecar = any(workload.asks for workload in workloads)
+    if has_sidecar:
+        # These pods already use the store, and a new default would change what they get, or how they are notified.
+        return {INJECT: "true", REPLACE: _list_with(current.get(REPLACE, ""), names)}
+    return {
+        INJECT: "true",
+        # A move back leaves its list behind. It is ignored here, or all of its Secrets would move again.
+        REPLACE: ", ".join(sorted(names)),
+        _SECRETS: current.get(_SECRETS, REFERENCED),
+        _NOTIFY: current.get(_NOTIFY, "restart"),
     }
 
-    def takes_mapping(setting: Setting) -> bool:
-        present = (dig(values, *setting[: end + 1]) for values in sources for end in range(len(setting)))
-        return all(isinstance(each, dict) or each in (None, [], "") for each in present)
 
-    return sorted(filter(takes_mapping, found))
-
-
-def _probe(release: Release, render: Render, settings: Sequence[Setting]) -> dict[Setting, _Reach]:
-    """Find the pods that each setting annotates. If the chart fails or renders other objects, try each half."""
-    markers = {setting: f"{PREFIX}probe-{number}" for number, setting in enumerate(settings)}
-    marked = render(nested({setting: {marker: "x"} for setting, marker in markers.items()}))
-    if marked is None or marked.kinds != release.kinds:
-        half = len(settings) // 2
-        return _probe(release, render, settings[:half]) | _probe(release, render, settings[half:]) if half else {}
-    pairs = list(zip(release.workloads, marked.workloads, strict=True))
-    counts = Counter(path[-1] for path in marked.fields)
-    reached = {key: [old for old, new in pairs if marker in new.annotations] for key, marker in markers.items()}
-    return {key: _Reach(workloads, counts[markers[key]] == len(workloads)) for key, workloads in reached.items()}
-
-
-def _choose(release: Release, reach: Mapping[Setting, _Reach], request: Request) -> Iterator[Setting]:
-    """Yield the settings that are in use, and then the best others until they cover all that they can."""
-    left = wanted = set(filter(request.names_for, release.workloads))
-
-    def preference(setting: Setting) -> tuple[int, ...]:
-        workloads = reach[setting].workloads
-        is_unambiguous = all(len(images) == 1 for images in _launched(workloads, request).values())
-        covered = len(left.intersection(workloads))
-        return is_unambiguous, reach[setting].annotates_only_pods, covered, -len(workloads), -len(setting)
-
-    for setting in reach:
-        if dig(release.values, *setting, REPLACE) is not None and wanted.intersection(reach[setting].workloads):
-            left = left.difference(reach[setting].workloads)
-            yield setting
-    while useful := [each for each in reach if left.intersection(reach[each].workloads)]:
-        yield (best := max(useful, key=preference))
-        left = left.difference(reach[best].workloads)
-
-
-def _block(present: Block, workloads: Sequence[Workload], request: Request) -> Block:
-    """Return the annotations without the entrypoint. Pods that already use the store keep their other choices."""
-    is_injected = any(each.asks for each in workloads)
-    listed = present.get(REPLACE, "") if is_injected else ""
-    wanted = {name.partition("/")[2] for each in workloads for name in request.names_for(each)}
-    added = sorted(wanted - {item.rpartition("/")[2] for item in list_items(listed)})
-    block = {INJECT: "true", REPLACE: ", ".join([*list_items(listed), *added]) if added else listed}
-    return block if is_injected else block | {key: present.get(key, text) for key, text in _FOR_NEW_PODS.items()}
-
-
-def _launched(workloads: Sequence[Workload], request: Request) -> dict[str, set[str]]:
-    """Return the images of the containers that need an entrypoint, by the containers' names."""
-    images: dict[str, set[str]] = {}
-    for workload in workloads:
-        replaced = {name.partition("/")[2]: name for name in request.names_for(workload) | workload.replaced}
-        for container in pods.containers(workload.source.template):
-            if not container.get("command") and environment.needs_launcher(container, replaced):
-                images.setdefault(container["name"], set()).add(container.get("image") or "")
-    return images
-
-
-def _entrypoints(plan: Plan, earlier: str, workloads: Sequence[Workload], request: Request) -> str:
-    """Return the annotation. It follows the images only while it has our own form, and not after the user's edit."""
-    known = dict[str, Entrypoint]()
-    changed = dict[str, Entrypoint]()
-    with contextlib.suppress(ValueError):
-        known = entrypoint.parse(earlier)
-    for container, images in _launched(workloads, request).items():
-        old = known.get(container) or known.get(ANY_CONTAINER)
-        edited = old if earlier != _written(known) else None
-        commands = {
-            image: request.stated.get(image) or edited or request.read_entrypoint(image) or old for image in images
-        }
-        plan.unknown_images.update(image for image in images if not commands[image])
-        if len(found := set(filter(None, commands.values()))) > 1:
-            titles = ", ".join(each.source.title for each in workloads)
-            plan.problems.append(f"{titles} share their annotations, but not the entrypoint of container {container}")
-        changed.update((container, command) for command in found if command != old)
-    if changed and known and earlier != _written(known) and changed.keys().isdisjoint(known):
-        return f"{earlier}; {_written(changed)}"
-    return _written(known | changed) if changed else earlier
-
-
-def _written(commands: Mapping[str, Entrypoint]) -> str:
-    texts = {name: " ".join(json.dumps(part or None) for part in commands[name]) for name in sorted(commands)}
-    return "; ".join(f"{name}={text}" if name else text for name, text in texts.items())
+def _list_with(text: str, names: set[str]) -> str:
+    """Return a list of Secrets with these names too."""
+    listed = list_items(text)
+    missing = names - {without_namespace(item) for item in listed}
+    if not missing:
+        return text  # even a change of spacing in a pod template starts a rollout
+    return ", ".join([*listed, *sorted(missing)])
 
 
 def back(release: Release, render: Render, names: Collection[str]) -> Plan:
-    """Plan the move back. No annotation is removed, because Helm keeps reused values, and can render a null."""
-    plan = Plan(release)
-    for setting in _candidates(release):
-        own = dig(release.values, *setting) or {}
-        listed = list_items(str(own.get(REPLACE) or ""))
-        rest = [item for item in listed if qualified_name(item, release.document["namespace"]) not in names]
-        if len(rest) < len(listed):
-            uses_others = own.get(PREFIX + "secrets") != REFERENCED or own.keys() & {PREFIX + "env", PREFIX + "render"}
-            plan.blocks[setting] = {REPLACE: ", ".join(rest)} if rest or uses_others else {INJECT: "false"}
-    staying = [each.source.title for each in _try(plan, render) if not each.replaced.isdisjoint(names)]
-    plan.problems += (f"the annotations of {title} do not come from a values file" for title in staying)
-    return plan
+    """Plan the move back to the Kubernetes Secrets of these full names."""
+    blocks = {}
+    for setting in _settings.candidates(release):
+        current = _settings.annotations_in(release, setting)
+        listed = list_items(str(current.get(REPLACE) or ""))
+        staying = [item for item in listed if qualified_name(item, release.namespace) not in names]
+        if len(staying) < len(listed):
+            blocks[setting] = _back_block(current, staying)
+
+    result = _render_with(blocks, release, render)
+    if result is None:
+        return Plan(release, blocks, [_describe_rejection(blocks)])
+
+    problems = _side_effects.describe(release, result, render)
+    for workload in result.workloads:
+        if workload.replaced.intersection(names):
+            problems.append(f"the annotations of {workload.source.title} do not come from a values file")
+    return Plan(result, blocks, problems)
 
 
-def _try(plan: Plan, render: Render) -> Sequence[Workload]:
-    """Render the plan, and return its workloads. Any other change is a problem, unless each rendering makes it."""
-    before = plan.result
-    after = render(nested(plan.blocks))
-    if after is None or after.kinds != before.kinds:
-        plan.problems.append(f"the chart fails or has other objects with {', '.join(map('.'.join, plan.blocks))}")
-        return ()
-    if changed := _differences(before, after):
-        changed -= _differences(before, render({}) or before)
-    for position in sorted({path[0] for path in changed}):
-        paths = output.few(sorted(".".join(map(str, path[1:])) for path in changed if path[0] == position), 3)
-        plan.problems.append(f"the annotations would also change {paths} in {before.objects[position].title}")
-    plan.result = after
-    return after.workloads
+def _back_block(current: Mapping[str, Any], staying: Sequence[str]) -> Block:
+    """Return the block for pods that go on replacing only the Secrets in `staying`.
+
+    It overrides annotations, and removes none: with --reuse-values, Helm keeps a value that the file omits, and a null
+    can end up in the rendered manifest.
+    """
+    may_use_other_secrets = current.get(_SECRETS) != REFERENCED or _ENV in current or _RENDER in current
+    if staying or may_use_other_secrets:
+        return {REPLACE: ", ".join(staying)}
+    return {INJECT: "false"}
 
 
-def _differences(one: Release, other: Release) -> set[tuple[Any, ...]]:
-    """An annotation may change, as a checksum of the values does, but only ours may appear or get lost."""
-    shared = one.fields.keys() & other.fields.keys()
-    changed = {path for path in shared if one.fields[path] != other.fields[path] and path[-2] != "annotations"}
-    return changed | {path for path in one.fields.keys() ^ other.fields.keys() if not str(path[-1]).startswith(PREFIX)}
+def _render_with(blocks: Mapping[Setting, Block], release: Release, render: Render) -> Release | None:
+    """Return None if the chart rejects the blocks: it fails, or renders other objects than the release has."""
+    result = render(nested(blocks))
+    if result is None or result.kinds != release.kinds:
+        return None
+    return result
+
+
+def _describe_rejection(blocks: Mapping[Setting, Block]) -> str:
+    return f"the chart fails or has other objects with {describe_settings(blocks)}"
+
+
+def describe_settings(blocks: Mapping[Setting, Block]) -> str:
+    """Return a text such as "podAnnotations, worker.podAnnotations"."""
+    return ", ".join(".".join(setting) for setting in blocks)

@@ -2,126 +2,162 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
 import re
 import shutil
 import subprocess
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
-from node.model import shell
 from statefulset import output
-from statefulset.cli.moves._plan import Release
+from statefulset.cli.moves import _helm_command
+from statefulset.cli.moves._release import Release
+from statefulset.cli.moves._side_effects import is_our_annotation
 from statefulset.cli.moves._values_file import Values, ValuesFile, leaves
-from statefulset.client.errors import usage
+from statefulset.client.errors import ClientError, usage
 from statefulset.doctor.moves.objects import dig
 from statefulset.injector import entrypoint
-from statefulset.injector.annotations import PREFIX
+from statefulset.injector.entrypoint import Entrypoint
 
 _DRY_RUN: Final = ("-f", "-", "-o", "json", "--dry-run=server")
-"""In this order, an option at the end of the user's command cannot take --dry-run for its value."""
-_PIPE: Final = re.compile(r"(^|^-f|[=,])(-|/dev/stdin|(/dev|/proc/self)/fd/[0-9]+)($|,)")
-_CREDENTIAL: Final = re.compile(r"(?i)(pass|token|key|(?<!existing)secret|dsn)\w*=|^--(password|kube-token)|://[^/]*@")
+"""In this order, an option at the end of the user's command cannot take --dry-run for its value.
+
+Only with `server` does a chart's `lookup` read the cluster, as it does in the real upgrade.
+"""
 _ERRORS_WITHOUT_VALUES: Final = re.compile(
-    r'"[\w.-]+" has no deployed releases|[Kk]ubernetes cluster unreachable|(path "[^"]*"|repo \S+) not found'
-    r"|open \S+: no such file or directory|another operation \S+ is in progress|missing in charts/ directory"
-    r"|exists and cannot be imported into the current release|unknown flag: --[a-z-]+"
+    r'"[\w.-]+" has no deployed releases'
+    r"|[Kk]ubernetes cluster unreachable"
+    r'|(path "[^"]*"|repo \S+) not found'
+    r"|open \S+: no such file or directory"
+    r"|another operation \S+ is in progress"
+    r"|missing in charts/ directory"
+    r"|exists and cannot be imported into the current release"
+    r"|unknown flag: --[a-z-]+"
 )
+"""The parts of Helm's errors that are safe to print. The error of a template or a schema can quote any value."""
+_TAG_BEFORE_DIGEST: Final = re.compile(r":[\w.-]+(?=@)")
+_IMAGE_TIMEOUT_SECONDS: Final = 60
+_MAX_IMAGE_ERROR_CHARS: Final = 300
+
+
+@dataclass(frozen=True)
+class _DryRun:
+    release: Release | None
+    """None if Helm has failed."""
+    stderr: str = field(repr=False)
 
 
 class Helm:
-    """All methods raise ClientError."""
+    """Renders the release with the user's command and our values file. All methods raise ClientError."""
 
     def __init__(self, words: Sequence[str], file: ValuesFile, context: str, *, names_context: bool) -> None:
-        """`context` is the one that `safe` uses. Another program than Helm, such as `sh -c`, could ignore --dry-run."""
-        if not re.fullmatch(r"(.*/)?helm[-_v0-9.]*", words[0]) or "upgrade" not in words or "--" in words:
-            raise usage("the command after -- must be `helm upgrade`", "see `safe move --help`")
-        if any(map(_PIPE.search, words)):
-            raise usage("the chart is rendered several times, so Helm cannot read a pipe", "use a file in /dev/shm")
-        given = dict(itertools.pairwise(part for word in words for part in word.split("=", 1)))
-        own_context = given.get("--kube-context") or os.environ.get("HELM_KUBECONTEXT") or context
-        if own_context != context or given.keys() & {"--kubeconfig", "--kube-apiserver"}:
-            hint = "set KUBECONFIG for both, and name the context before `move`, with --context"
-            raise usage(f"Helm may use another cluster than the context {context}", hint)
-        self._words = [
-            *words,
-            *(["--kube-context", context] if names_context and "--kube-context" not in given else []),
-        ]
+        """`context` is the one that `safe` uses, and `names_context` says whether the user has chosen it by name."""
+        _helm_command.require_repeatable_upgrade(words)
+        _helm_command.require_context(words, context, os.environ)
         self._file = file
-        self._error = ""
-        for position in reversed(range(len(words) - 1)):  # the file always comes last
-            if words[position] in ("-f", "--values") and os.path.normpath(words[position + 1]) == str(file.path):
-                del self._words[position : position + 2]
+        # In Helm, the last values file wins. So ours is taken out here, and added at the end of each command.
+        self._words = _helm_command.without_values_file(words, file.path)
+        if names_context:
+            self._words = _helm_command.with_context(self._words, context)
 
     def current(self) -> Release:
         """Render the release with the file as it is."""
-        reuses_values = not any(re.match("-f|--values|--set|--reuse-values|--reset-", word) for word in self._words)
-        dropped = (
-            leaves(bare.values).keys() - leaves(self._file.values) if reuses_values and (bare := self._run("")) else ()
-        )
-        if any(not str(path[-1]).startswith(PREFIX) for path in dropped):
+        if self._would_drop_values():
             hint = "add your values files to the command, or --reset-then-reuse-values"
             raise usage(f"with only -f {self._file.path}, Helm would drop the release's other values", hint)
-        if (release := self.render({})) is None:
-            known = _ERRORS_WITHOUT_VALUES.search(self._error)
-            hint = "to see all of its error, run your command with `--dry-run=server > /dev/null`"
-            raise usage(f"Helm has failed: {known[0] if known else 'its error may quote a value'}", hint)
-        return release
+        run = self._dry_run(self._file.text_with({}))
+        if run.release is None:
+            raise _helm_failure(run.stderr)
+        return run.release
 
     def render(self, additions: Values) -> Release | None:
-        return self._run(self._file.text_with(additions))
-
-    def _run(self, values: str) -> Release | None:
-        try:
-            done = subprocess.run([*self._words, *_DRY_RUN], input=values.encode(), capture_output=True, check=False)
-        except OSError as error:
-            raise usage(f"Helm cannot be started: {error.strerror}", "install Helm 3.14 or later") from None
-        self._error = done.stderr.decode(errors="replace")
-        last_line = done.stdout.strip().rpartition(b"\n")[2]  # earlier ones report downloads
-        return Release(last_line.decode()) if done.returncode == 0 and last_line.startswith(b"{") else None
+        """Render the release as if the file had these additions. Return None if Helm fails."""
+        return self._dry_run(self._file.text_with(additions)).release
 
     def next_step(self, release: Release) -> str:
-        """Return what deploys the file. A command that may hold a value is not repeated."""
-        file = shell.quoted(str(self._file.path))
-        settings = [os.fsencode(each) for each in self._words if "=" in each]
-        values = [value for each in release.objects if each.rendering for value in each.rendering.values.values()]
-        if "--take-ownership" in self._words:
-            return f"commit {file}, and make it your deployment's last values file; do not run that Helm command"
-        if any(map(_CREDENTIAL.search, self._words)) or any(
-            each in word for each in values if each for word in settings
-        ):
-            return f"run your Helm command with `-f {file} --wait` at its end"
-        return f"{shell.quoted(*self._words)} -f {file}{'' if '--wait' in self._words else ' --wait'}"
+        """Return how the user deploys the file."""
+        return _helm_command.next_step(self._words, self._file.path, release)
+
+    def _would_drop_values(self) -> bool:
+        """An upgrade without any values reuses the deployed ones. Once it is given our file, it reuses none."""
+        if _helm_command.has_values_option(self._words):
+            return False
+        without_file = self._dry_run("").release
+        if without_file is None:
+            return False
+        dropped = leaves(without_file.values).keys() - leaves(self._file.values).keys()
+        return any(not is_our_annotation(path) for path in dropped)
+
+    def _dry_run(self, values_text: str) -> _DryRun:
+        command = [*self._words, *_DRY_RUN]
+        try:
+            done = subprocess.run(command, input=values_text.encode(), capture_output=True, check=False)
+        except OSError as error:
+            raise usage(f"Helm cannot be started: {error.strerror}", "install Helm 3.14 or later") from None
+        stderr = done.stderr.decode(errors="replace")
+        last_line = done.stdout.strip().rpartition(b"\n")[2]  # earlier ones report downloads
+        if done.returncode != 0 or not last_line.startswith(b"{"):
+            return _DryRun(None, stderr)
+        return _DryRun(Release(last_line.decode()), stderr)
+
+
+def _helm_failure(stderr: str) -> ClientError:
+    safe_part = _ERRORS_WITHOUT_VALUES.search(stderr)
+    cause = safe_part[0] if safe_part else "its error may quote a value"
+    hint = "to see all of its error, run your command with `--dry-run=server > /dev/null`"
+    return usage(f"Helm has failed: {cause}", hint)
 
 
 class Images:
-    """The user's program has their registry logins, mirrors and CAs. Docker knows only a local copy, so it is last."""
+    """Reads entrypoints with the user's own programs, because those have their registry logins, mirrors and CAs."""
 
     def __init__(self) -> None:
-        self.entrypoints: dict[str, entrypoint.Entrypoint] = {}
+        self.entrypoints: dict[str, Entrypoint] = {}
+        """By image, for each that was read."""
         self.failures: dict[str, list[str]] = {}
+        """By image, for each that was tried: the errors of the programs that failed."""
 
-    def read(self, image: str) -> entrypoint.Entrypoint | None:
-        without_tag = re.sub(r":[\w.-]+(?=@)", "", image)  # skopeo rejects a tag beside a digest
-        commands = (
-            ["crane", "config", "--", image],
-            ["skopeo", "--override-os=linux", "inspect", "--config", f"docker://{without_tag}"],
-            ["docker", "image", "inspect", "--format", '{"config": {{json .Config}}}', "--", image],
-        )
-        if image not in self.failures:
-            self.failures[image] = []
-            for command in (each for each in commands if shutil.which(each[0]) and image not in self.entrypoints):
-                output.note(f"reading the entrypoint of {image} with {command[0]}")
-                self._ask(image, command)
+    def read(self, image: str) -> Entrypoint | None:
+        """Return what an image runs, or None if no program can tell. Each image is tried only once."""
+        was_tried = image in self.failures
+        if was_tried:
+            return self.entrypoints.get(image)
+        self.failures[image] = []
+        for command in _config_commands(image):
+            program = command[0]
+            if not shutil.which(program):
+                continue
+            output.note(f"reading the entrypoint of {image} with {program}")
+            try:
+                self.entrypoints[image] = _read_entrypoint(command)
+                break
+            except (OSError, ValueError, subprocess.SubprocessError) as error:
+                self.failures[image].append(f"{program}: {_why_unread(error)}")
         return self.entrypoints.get(image)
 
-    def _ask(self, image: str, command: list[str]) -> None:
-        try:
-            done = subprocess.run(command, input=b"", capture_output=True, timeout=60, check=True)
-            parts = (json.dumps(dig(json.loads(done.stdout), "config", part)) for part in ("Entrypoint", "Cmd"))
-            self.entrypoints[image] = entrypoint.parse(" ".join(parts))[entrypoint.ANY_CONTAINER]
-        except (OSError, ValueError, subprocess.SubprocessError) as error:
-            said = (getattr(error, "stderr", None) or b"").decode(errors="replace").strip().rpartition("\n")[2]
-            self.failures[image].append(f"{command[0]}: {said[-300:] or 'no Entrypoint or Cmd was returned'}")
+
+def _config_commands(image: str) -> list[list[str]]:
+    """Return the commands that print an image's configuration. Docker knows only a local copy, so it is last."""
+    for_skopeo = _TAG_BEFORE_DIGEST.sub("", image)  # skopeo rejects a tag beside a digest
+    return [
+        ["crane", "config", "--", image],
+        ["skopeo", "--override-os=linux", "inspect", "--config", f"docker://{for_skopeo}"],
+        ["docker", "image", "inspect", "--format", '{"config": {{json .Config}}}', "--", image],
+    ]
+
+
+def _read_entrypoint(command: Sequence[str]) -> Entrypoint:
+    done = subprocess.run(command, input=b"", capture_output=True, timeout=_IMAGE_TIMEOUT_SECONDS, check=True)
+    config = dig(json.loads(done.stdout), "config")
+    image_entrypoint = json.dumps(dig(config, "Entrypoint"))
+    image_cmd = json.dumps(dig(config, "Cmd"))
+    # This is the webhook's parser, so it raises ValueError for an annotation that the webhook would reject.
+    return entrypoint.parse(f"{image_entrypoint} {image_cmd}")[entrypoint.ANY_CONTAINER]
+
+
+def _why_unread(error: Exception) -> str:
+    stderr = getattr(error, "stderr", None) or b""
+    last_line = stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return last_line[-_MAX_IMAGE_ERROR_CHARS:] or "no Entrypoint or Cmd was returned"

@@ -15,7 +15,7 @@ from statefulset import DOCS, output
 from statefulset.cli import answers, batches
 from statefulset.cli.advice import cluster_notes
 from statefulset.cli.input import declaration, kubernetes
-from statefulset.cli.moves._plan import Release
+from statefulset.cli.moves._release import Release
 from statefulset.client.errors import Tolerating, conflict
 from statefulset.client.http import Client
 from statefulset.client.tunnel import as_client_errors
@@ -25,6 +25,8 @@ from statefulset.kube import ownership
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
 
+_HELM_MANAGER: Final = "helm"
+"""Helm 4 uses server-side apply, and its upgrade would conflict with values that another field manager wrote."""
 _POLICY: Final = "helm.sh/resource-policy"
 _RIGHTS: Final = "this needs permission to get, create and patch that Secret, which must not be immutable"
 
@@ -39,7 +41,9 @@ class Copies:
         self._path = kube_paths.SECRETS.one(*name.split("/"))
         with as_client_errors(f"the Secret {name} cannot be read", _RIGHTS):
             self.live = api.get(self._path) or {}
+            """The Kubernetes Secret. Empty if there is none."""
         self.stored: Secret | None = None
+        """The store's secret, without its values."""
         with Tolerating("not_found"):
             self.stored = answers.read_before_change(client, name)
         if self.stored and self.stored.deleted:
@@ -48,28 +52,40 @@ class Copies:
     def _declared(self) -> requests.Declared:
         """Return the Kubernetes Secret as `safe apply` would import it."""
         notes = [f"neither Kubernetes nor the store has {self.name}"]
-        found = declaration.parse_secrets(json.dumps(self.live), lambda *_: b"", notes.append) if self.live else ()
-        if (declared := next(iter(found), None)) is None:
-            raise conflict(notes[-1], "only a Secret with values can move")
-        return declared
+        if self.live:
+            # A Secret refers to no files. If the parser skips it, its last note says why.
+            declared = list(declaration.parse_secrets(json.dumps(self.live), lambda *_: b"", notes.append))
+            if declared:
+                return declared[0]
+        raise conflict(notes[-1], "only a Secret with values can move")
 
     def check_import(self, *, has_moved: bool) -> None:
         """Raise unless the pods will get the values that they have now."""
         if has_moved and self.stored is None:
             hint = "restore a backup; the Secret may be stale"
             raise conflict(f"{self.name} has moved, but the store lacks it", hint)
-        if has_moved or (self.stored and not self.live):
+        if has_moved:
+            return  # pods already get the store's values, so the Secret may differ
+        if self.stored is None:
+            self._declared()  # raises if there is nothing to import
+        elif self.live:
+            self._require_equal_copies(self.stored)
+
+    def _require_equal_copies(self, stored: Secret) -> None:
+        """The store compares them, in a dry run of `safe apply`."""
+        batch = [self._declared()]
+        predictions = batches.predict(self._client, [batch])
+        result = predictions[0].result if predictions else "unknown"
+        if result in ("unchanged", "changed"):  # neither makes a new version, so the values are equal
             return
-        declared = self._declared()
-        if self.stored:
-            result = next((each.result for each in batches.predict(self._client, [[declared]]) or ()), "unknown")
-            if result == "unknown" and self.stored.version == 1:  # as after an earlier run
-                output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
-            elif result not in ("unchanged", "changed"):
-                hint = f"make them equal, as in {DOCS}/helm.md#if-a-release-cannot-move"
-                raise conflict(f"{self.name} is not known to be the same in the store and in Kubernetes", hint)
+        if result == "unknown" and stored.version == 1:  # as after an earlier run
+            output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
+            return
+        hint = f"make them equal, as in {DOCS}/helm.md#if-a-release-cannot-move"
+        raise conflict(f"{self.name} is not known to be the same in the store and in Kubernetes", hint)
 
     def import_and_grant(self, accounts: Collection[str]) -> None:
+        """Create the secret if the store lacks it, and let these service accounts read it."""
         grants = self.stored.grants if self.stored else ()
         added = tuple(sorted(each for each in accounts if not answers.is_granted(grants, each)))
         if self.stored is None:
@@ -81,11 +97,15 @@ class Copies:
             output.say(f"granted {self.name} to {', '.join(added)}")
             cluster_notes.warn_of_reverts(self._client, [self.name])
 
-    def keep(self, release: Release) -> None:
-        """Stop Helm from deleting the Secret, if the release no longer renders it."""
-        marks = ownership.annotations_of(self.live)
-        is_dropped = marks.get(ownership.RELEASE) == release.document["name"] and not release.secret(self.name)
-        if is_dropped and marks.get(_POLICY) != "keep":
+    def keep_if_dropped(self, release: Release) -> None:
+        """Stop Helm from deleting the Secret.
+
+        An upgrade deletes each object that the chart has stopped rendering, unless the live object has this policy.
+        """
+        annotations = ownership.annotations_of(self.live)
+        belongs_to_release = annotations.get(ownership.RELEASE) == release.name
+        is_dropped = belongs_to_release and not release.secret(self.name)
+        if is_dropped and annotations.get(_POLICY) != "keep":
             self._patch({"metadata": {"annotations": {_POLICY: "keep"}}})
             output.say(f"annotated the Secret {self.name} with {_POLICY}=keep, so that Helm does not delete it")
 
@@ -97,53 +117,88 @@ class Copies:
             raise conflict(f"a rotation would change {name}", f"run `safe patch {name} --rotate-every never`")
         if stored.applier:
             raise conflict(f"{name} has an applier", f"remove it, as in {DOCS}/databases.md#give-rotation-up")
-        if (stored.canary and stored.canary.state == "running") or stored.starts_after(int(time.time() * 1000)):
+        is_in_canary = stored.canary and stored.canary.state == "running"
+        now_ms = int(time.time() * 1000)
+        if is_in_canary or stored.starts_after(now_ms):
             raise conflict(f"not all pods get the newest version of {name}", f"see `safe rollout status {name}`")
         return self._client.get(routes.VALUE, name).data.fields
 
     @contextlib.contextmanager
     def writing_back(self, values: Mapping[str, bytes], release: Release) -> Iterator[None]:
-        """Write the values as Helm's field manager, or a later upgrade with Helm 4 would conflict with them.
-
-        If the block fails, the Secret returns to the chart's values, because the next check compares with those.
-        """
-        earlier = {key: base64.b64decode(text or "") for key, text in (self.live.get("data") or {}).items()}
-        rendered = release.secret(self.name)
-        secret = kubernetes.manifest(self.name, earlier | dict(values))
-        secret["type"] = (self.live or (rendered.body if rendered else secret)).get("type") or "Opaque"
-        marked = secret | {"metadata": secret["metadata"] | self._labels_and_annotations(release)}
-        is_stale = not values.items() <= earlier.items()
+        """Write the store's values to the Kubernetes Secret, and undo that if the `with` block raises."""
+        live_values = self._live_values()
+        manifest = self._manifest({**live_values, **values}, release)
+        is_stale = any(live_values.get(key) != value for key, value in values.items())
         if is_stale:
-            self._patch(marked, "helm")
+            self._apply_as_helm(manifest, release)
         try:
             yield
         except BaseException:
-            if is_stale and (before := earlier or (rendered and rendered.rendering and rendered.rendering.values)):
-                self._patch(marked | {"data": kubernetes.manifest(self.name, before)["data"]}, "helm")
+            if is_stale:
+                self._undo_write(manifest, release)
             raise
+
         if is_stale:
-            output.say(f"wrote the store's values to the Secret {self.name}, of type {secret['type']}")
-        if extra := sorted(earlier.keys() - values.keys()):
-            output.note(f"warning: the Secret {self.name} keeps keys that the store lacks: {output.few(extra, 5)}")
-        # Helm 4 removes each key that the chart does not write, unless it has another manager too.
-        if rendered and (
-            own := {key: text for key, text in secret["data"].items() if key not in rendered.body["keys"]}
-        ):
-            self._patch(secret | {"data": own}, ownership.MANAGER)
+            output.say(f"wrote the store's values to the Secret {self.name}, of type {manifest['type']}")
+        extra_keys = sorted(live_values.keys() - values.keys())
+        if extra_keys:
+            output.note(f"warning: the Secret {self.name} keeps keys that the store lacks: {output.few(extra_keys, 5)}")
+        self._protect_unrendered_keys(manifest, release)
+
+    def _live_values(self) -> dict[str, bytes]:
+        data = self.live.get("data") or {}
+        return {key: base64.b64decode(text or "") for key, text in data.items()}
+
+    def _manifest(self, values: Mapping[str, bytes], release: Release) -> dict[str, Any]:
+        """A Secret's type is immutable, so it must be the one that it has, or that the chart will write."""
+        manifest = kubernetes.manifest(self.name, values)
+        rendered = release.secret(self.name)
+        if self.live:
+            secret_type = self.live.get("type")
+        elif rendered:
+            secret_type = rendered.body.get("type")
+        else:
+            secret_type = manifest.get("type")
+        return manifest | {"type": secret_type or "Opaque"}
+
+    def _undo_write(self, manifest: dict[str, Any], release: Release) -> None:
+        """A Secret that we have created gets the chart's values, because the next check compares with those."""
+        values = self._live_values() or release.secret_values(self.name)
+        if values:
+            data = kubernetes.manifest(self.name, values)["data"]
+            self._apply_as_helm(manifest | {"data": data}, release)
+
+    def _protect_unrendered_keys(self, manifest: dict[str, Any], release: Release) -> None:
+        """Helm 4 removes each key that the chart does not write, unless it has another field manager too."""
+        rendered = release.secret(self.name)
+        if rendered is None:
+            return
+        unrendered = {key: text for key, text in manifest["data"].items() if key not in rendered.body["keys"]}
+        if unrendered:
+            self._patch(manifest | {"data": unrendered}, ownership.MANAGER)
+
+    def _apply_as_helm(self, manifest: dict[str, Any], release: Release) -> None:
+        metadata = manifest["metadata"] | self._labels_and_annotations(release)
+        self._patch(manifest | {"metadata": metadata}, _HELM_MANAGER)
 
     def _labels_and_annotations(self, release: Release) -> dict[str, Any]:
-        if release.secret(self.name) and not self.live:  # Helm adopts only a Secret that has these
-            name = release.document["name"]
-            namespace = release.document["namespace"]
-            owner = {ownership.RELEASE: name, ownership.RELEASE_NAMESPACE: namespace}
+        if release.secret(self.name) and not self.live:
+            # The upgrade will find a Secret that it has not created. Helm adopts it only if it has these.
+            owner = {ownership.RELEASE: release.name, ownership.RELEASE_NAMESPACE: release.namespace}
             return {"labels": {"app.kubernetes.io/managed-by": "Helm"}, "annotations": owner}
-        marks = {key: (self.live.get("metadata") or {}).get(key) or {} for key in ("labels", "annotations")}
-        marks["annotations"].pop(APPLIED, None)
-        return marks
+
+        # A server-side apply removes the fields of its manager that it omits, so repeat those of the live Secret.
+        metadata = self.live.get("metadata") or {}
+        annotations = dict(metadata.get("annotations") or {})
+        annotations.pop(APPLIED, None)  # this is kubectl's, and holds the old values
+        return {"labels": metadata.get("labels") or {}, "annotations": annotations}
 
     def _patch(self, body: Mapping[str, Any], manager: str = "") -> None:
         """With a field manager, this is a server-side apply."""
-        query = {"fieldManager": manager, "force": "true"} if manager else {}
         with as_client_errors(f"the Secret {self.name} cannot be written", _RIGHTS):
-            if self._api.patch(self._path, body, "apply" if manager else "merge", **query) is None:
+            if manager:
+                answer = self._api.patch(self._path, body, "apply", fieldManager=manager, force="true")
+            else:
+                answer = self._api.patch(self._path, body, "merge")
+            if answer is None:
                 raise conflict(f"the Secret {self.name} or its namespace is gone", "repeat this command")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import textwrap
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,101 +16,186 @@ from statefulset.cli.input import files
 from statefulset.client.errors import usage
 
 _HEADER: Final = "# Written by `safe move`, which keeps your edits. Give it to every `helm upgrade`, as the last -f.\n"
+
 Values = dict[str, Any]
+LeafPath = tuple[Any, ...]
+"""The keys and list positions that lead to a value."""
+
+
+@dataclass(frozen=True, order=True)
+class _Edit:
+    """Replaces `text[start:end]`. PyYAML drops comments when it writes a document, so we edit the text instead."""
+
+    start: int
+    end: int
+    replacement: str
 
 
 class ValuesFile:
-    """All methods raise ClientError."""
+    """The file as it was when the command began. It need not exist. All methods raise ClientError."""
 
     def __init__(self, path: Path) -> None:
-        if str(path) == "-" or not (path.is_file() if path.exists() else path.parent.is_dir()):
+        if not _is_usable(path):
             raise usage("-f takes a regular file, or a new one in an existing directory", "omit it for raftsafe.yaml")
         self.path = path
-        self._text = files.decode_text(files.read(path, str(path)), str(path)) if path.exists() else _HEADER
+        if path.exists():
+            data = files.read(path, str(path))
+            self._text = files.decode_text(data, str(path))
+        else:
+            self._text = _HEADER
         self.values = _load(self._text)
         if not isinstance(self.values, dict):
             raise usage(f"{path} is not one YAML mapping of ordinary size", "correct it, or name another file with -f")
 
     def text_with(self, additions: Values) -> str:
-        return self._edited(additions) or _block(_merged(self.values, additions), 0)
+        """Return the text for a dry run. If it cannot be edited in place, it loses its comments and layout."""
+        edited = self._edited(additions)
+        if edited:
+            return edited
+        return _block_style(_merged(self.values, additions), column=0)
 
-    def _edited(self, additions: Values) -> str | None:
-        """Return None if an edit would change other values too, as through an alias."""
-        text = self._text
-        if isinstance(root := yaml.compose(text, yaml.SafeLoader), yaml.MappingNode):
-            for start, end, new in sorted(set(_edits(root, additions)), reverse=True):
-                text = text[:start] + new + text[end:]
-        elif additions:
-            text = f"{text.rstrip()}\n{_block(additions, 0)}"
-        return text if _load(text) == _merged(self.values, additions) else None
+    def is_up_to_date(self, additions: Values) -> bool:
+        return self.path.exists() and self._edited(additions) == self._text
 
     def write(self, additions: Values) -> bool:
         """Replace the file atomically, and return whether it has changed."""
+        if self.is_up_to_date(additions):
+            return False
         text = self._edited(additions)
-        path = self.path.resolve()
         if text is None:
             raise usage(f"{self.path} cannot be edited in place", "write its annotations without anchors or aliases")
-        if text == self._text and path.exists():
-            return False
+        path = self.path.resolve()  # a symbolic link stays, and its target is replaced
         partial = path.with_name(f".{path.name}.part")
         try:
-            partial.touch(path.stat().st_mode if path.exists() else 0o666)
+            mode = path.stat().st_mode if path.exists() else 0o666
+            partial.touch(mode)
             partial.write_text(text, "utf-8")
             partial.replace(path)
         except OSError as error:
             raise usage(f"{self.path} cannot be written: {error.strerror}", "correct that, and repeat this") from None
         return True
 
+    def _edited(self, additions: Values) -> str | None:
+        """Return the text with the additions, or None if that would change other values too, as through an alias."""
+        text = self._text
+        root = yaml.compose(text, yaml.SafeLoader)
+        if isinstance(root, yaml.MappingNode):
+            edits = set(_edits(root, additions))  # two aliases of one mapping can yield the same edit
+            for edit in sorted(edits, reverse=True):  # from the end, so that the other positions stay valid
+                text = text[: edit.start] + edit.replacement + text[edit.end :]
+        elif additions:  # the file has no values yet
+            text = f"{text.rstrip()}\n{_block_style(additions, column=0)}"
+        if _load(text) != _merged(self.values, additions):
+            return None
+        return text
 
-def leaves(value: object, *path: Any, with_empty: bool = False) -> dict[tuple[Any, ...], object]:
-    """Return the scalars in nested mappings and lists, by their paths."""
-    if not (value and isinstance(value, dict | list)):
-        return {path: value} if with_empty or value not in (None, {}, []) else {}
-    items = value.items() if isinstance(value, dict) else enumerate(value)
-    return {at: leaf for key, item in items for at, leaf in leaves(item, *path, key, with_empty=with_empty).items()}
+
+def _is_usable(path: Path) -> bool:
+    if str(path) == "-":  # Helm would read standard input
+        return False
+    if path.exists():
+        return path.is_file()
+    return path.parent.is_dir()
+
+
+def leaves(value: object, *path: Any, with_empty: bool = False) -> dict[LeafPath, object]:
+    """Return the scalars in nested mappings and lists, by their paths. `with_empty` includes null, {} and []."""
+    if value in (None, {}, []):
+        return {path: value} if with_empty else {}
+    if isinstance(value, dict):
+        children = value
+    elif isinstance(value, list):
+        children = dict(enumerate(value))
+    else:
+        return {path: value}
+    found = {}
+    for key, child in children.items():
+        found.update(leaves(child, *path, key, with_empty=with_empty))
+    return found
 
 
 def nested(by_path: Mapping[tuple[str, ...], object]) -> Values:
+    """Turn {("a", "b"): 1} into {"a": {"b": 1}}."""
     values: Values = {}
     for path, value in by_path.items():
-        values = _merged(values, {path[0]: nested({path[1:]: value}) if path[1:] else value})
+        branch = value
+        for key in reversed(path):
+            branch = {key: branch}
+        values = _merged(values, branch)
     return values
 
 
 def _merged(old: Any, new: Any) -> Any:
-    are_mappings = isinstance(old, dict) and isinstance(new, dict)
-    return old | {key: _merged(old.get(key), value) for key, value in new.items()} if are_mappings else new
+    """As between Helm's values files, mappings are merged, and anything else is replaced."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return new
+    merged = dict(old)
+    for key, value in new.items():
+        merged[key] = _merged(old.get(key), value)
+    return merged
 
 
 def _load(text: str) -> Any:
+    """Return the YAML document, or None if it is invalid or too large."""
     with contextlib.suppress(yaml.YAMLError, ValueError, structure.TooComplexError):
         list(structure.yaml_events(text, structure.MAX_ENTRIES))  # a few aliases can stand for any number of values
         return yaml.safe_load(text) or {}
     return None
 
 
-def _block(values: Values, column: int) -> str:
-    return textwrap.indent(yaml.safe_dump(values, sort_keys=False, width=float("inf")), " " * column)
+def _block_style(values: Values, column: int) -> str:
+    """Return YAML with one key on each line, indented to this column."""
+    text = yaml.safe_dump(values, sort_keys=False, width=float("inf"))
+    return textwrap.indent(text, " " * column)
 
 
-def _flow(value: object) -> str:
-    return str(yaml.safe_dump(value, default_flow_style=True, default_style='"', width=float("inf"))).strip()
+def _flow_style(value: object) -> str:
+    """Return YAML on one line, such as {"a": "b"}, which is valid at any indentation."""
+    text: str = yaml.safe_dump(value, default_flow_style=True, default_style='"', width=float("inf"))
+    return text.strip()
 
 
-def _edits(mapping: yaml.MappingNode, additions: Values) -> Iterator[tuple[int, int, str]]:
-    """Yield the start, the end and the replacement of each part of the text that must change."""
-    pairs = {key.value: (key, value) for key, value in mapping.value}
-    for name in additions.keys() & pairs.keys():
-        (key, old) = pairs[name]
-        new = additions[name]
-        if isinstance(old, yaml.MappingNode) and isinstance(new, dict):
-            yield from _edits(old, new)
-        elif old.value != new or not old.tag.endswith(":str"):
-            line_break = "\n" if getattr(old, "style", None) in ("|", ">") else ""
-            yield key.end_mark.index, old.end_mark.index, f": {_flow(new)}{line_break}"
-    if added := {name: value for name, value in additions.items() if name not in pairs}:
-        first = mapping.value[0][0].start_mark if pairs else mapping.end_mark
-        in_flow = _flow(added)[1:-1] + (", " if pairs else "")
-        in_block = _block(added, first.column).lstrip() + " " * first.column
-        start = first.index if pairs else first.index - 1
-        yield start, start, in_flow if mapping.flow_style else in_block
+def _edits(mapping: yaml.MappingNode, additions: Values) -> Iterator[_Edit]:
+    """Yield the edits that merge the additions into this mapping."""
+    nodes = {key_node.value: (key_node, value_node) for key_node, value_node in mapping.value}
+    missing = {}
+    for key, value in additions.items():
+        if key not in nodes:
+            missing[key] = value
+            continue
+        key_node, value_node = nodes[key]
+        if isinstance(value_node, yaml.MappingNode) and isinstance(value, dict):
+            yield from _edits(value_node, value)
+        elif not _is_same_string(value_node, value):
+            yield _replacement(key_node, value_node, value)
+    if missing:
+        yield _insertion(mapping, missing)
+
+
+def _is_same_string(node: yaml.Node, value: object) -> bool:
+    """Kubernetes takes only strings as annotations, so an unquoted `true` is not the same as "true"."""
+    return bool(node.value == value and node.tag.endswith(":str"))
+
+
+def _replacement(key_node: yaml.Node, value_node: yaml.Node, value: object) -> _Edit:
+    # A value that starts with | or > includes its last line break, which the next key still needs.
+    is_block_scalar = isinstance(value_node, yaml.ScalarNode) and value_node.style in ("|", ">")
+    line_break = "\n" if is_block_scalar else ""
+    return _Edit(key_node.end_mark.index, value_node.end_mark.index, f": {_flow_style(value)}{line_break}")
+
+
+def _insertion(mapping: yaml.MappingNode, entries: Values) -> _Edit:
+    """Insert the entries before the mapping's first key, in the mapping's own style."""
+    without_braces = _flow_style(entries)[1:-1]
+    if not mapping.value:  # it is written as {}
+        closing_brace = mapping.end_mark.index - 1
+        return _Edit(closing_brace, closing_brace, without_braces)
+
+    first_key, _ = mapping.value[0]
+    start = first_key.start_mark
+    if mapping.flow_style:
+        text = f"{without_braces}, "
+    else:
+        # Our first line takes over the first key's indentation, so that key must be indented again.
+        text = _block_style(entries, start.column).lstrip() + " " * start.column
+    return _Edit(start.index, start.index, text)

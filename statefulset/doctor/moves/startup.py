@@ -27,7 +27,16 @@ ENTRYPOINT: Final = PREFIX + "entrypoint"
 _LAUNCH_FAILURES: Final = {126: "cannot be run", 127: "is not found"}
 """The exit codes of the launcher, and of shells."""
 _INSPECT: Final = "`docker inspect -f '{{json .Config.Entrypoint}} {{json .Config.Cmd}}' IMAGE`"
-_CAUSE_AND_REMEDY: Final = re.compile(r"((?>`[^`]*`|; (?=[\w-]+=)|(?!; ).)*+)(?:; )?(.*)", re.DOTALL)
+_CAUSE_AND_REMEDY: Final = re.compile(
+    r"("  # the cause, which consists of
+    r"(?>`[^`]*`"  # text in backticks,
+    r"|; (?=[\w-]+=)"  # separators in a list,
+    r"|(?!; ).)*+"  # and anything but another separator
+    r")"
+    r"(?:; )?"
+    r"(.*)",  # the remedy
+    re.DOTALL,
+)
 """Splits at the first semicolon that is neither in backticks nor part of a list such as `a=X; b=Y`."""
 _RELEASE_TAG: Final = re.compile(r":v?([0-9]+\.[0-9]+\.[0-9]+)$")
 
@@ -152,7 +161,7 @@ def entrypoints(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding
                 what = f"{subject} exits with code {code}: a command {_LAUNCH_FAILURES[code]} in {image}"
                 yield about(workload.source, "entrypoints", "FAIL", what, remedy, cause=f"{code} in {image}")
             elif workload.options and scene.entrypoints.get(image, ()) == workload.options.entrypoint.get(container):
-                continue
+                continue  # `safe move` has read the image, and the annotation agrees with it
             elif earlier is None:
                 unverified.add(image)
             elif earlier_images.get(container) != image:

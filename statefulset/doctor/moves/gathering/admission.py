@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -167,18 +166,28 @@ def _is_part(declared: object, live: object) -> bool:
 
 
 def _unchangeable(session: Session, sources: Sequence[Object]) -> list[Object]:
-    """Return the Jobs and Pods that exist with other annotations of ours. Hooks are created anew each time."""
+    """Return the Jobs and Pods that exist with other annotations of ours.
+
+    A Job's pod template is immutable, and the webhook can add a sidecar to a Pod only when that is created.
+    """
     found = []
-    for source in (each for each in sources if each.kind in _RUN_ONCE and not each.hooks):
-        with contextlib.suppress(UnavailableError, ForbiddenError):  # their lists have failed too, which is reported
+    for source in sources:
+        if source.kind not in _RUN_ONCE or source.hooks:  # a hook is created anew each time
+            continue
+        try:
             live = session.get(_RUN_ONCE[source.kind].one(source.namespace, source.name))
-            changed = (
-                Workload(source).annotations.items() - Workload(Object(*source.key, live or {})).annotations.items()
-            )
-            is_recreated = "Force=true" in source.annotations.get("argocd.argoproj.io/sync-options", "")
-            if live and not is_recreated and any(key.startswith(PREFIX) for key, _ in changed):
-                found.append(source)
+        except (UnavailableError, ForbiddenError):
+            continue  # listing this kind has failed too, which is reported
+        # With this option, Argo CD deletes the object and creates it again.
+        is_recreated = "Force=true" in source.annotations.get("argocd.argoproj.io/sync-options", "")
+        if live and not is_recreated and _changes_our_annotations(source, Object(*source.key, live)):
+            found.append(source)
     return found
+
+
+def _changes_our_annotations(manifest: Object, live: Object) -> bool:
+    added_or_changed = Workload(manifest).annotations.items() - Workload(live).annotations.items()
+    return any(key.startswith(PREFIX) for key, _ in added_or_changed)
 
 
 def _live_pods(session: Session, namespace: str) -> list[LivePod] | Unknown:
