@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 import threading
+import time
 from typing import Any
 
 import pytest
@@ -20,7 +21,7 @@ from .trio import Trio
 
 
 async def fill_log(leader: RaftNode, count: int, size: int) -> None:
-    """Write in batches. All nodes share one event loop, and blocking it on a busy host would cause an election."""
+    """Write in batches, because all nodes share one event loop."""
     for first in range(0, count, 100):
         await asyncio.gather(*(leader.propose(b"%05d" % n + bytes(size), 10.0) for n in range(first, first + 100)))
 
@@ -155,6 +156,21 @@ async def test_an_older_copy_of_a_volume_is_brought_up_to_date(trio: Trio) -> No
     back = await trio.start(victim)
     await trio.eventually(lambda: back.machine.seen == leader.machine.seen)
     assert leader.core.state.leading and len(back.machine.seen) == 6
+
+
+@pytest.mark.slow
+async def test_stalls_of_the_tests_process_cause_no_election(trio: Trio) -> None:
+    """Most tests of a Trio hold on to its first leader, however busy the host is."""
+    await trio.start_all()
+    leader = await trio.leader()
+    await leader.propose(b"before", 5.0)
+    term = leader.core.state.term
+    for _ in range(5):
+        time.sleep(leader.settings.election_max * 1.1)
+        await asyncio.sleep(0)
+    await leader.propose(b"after", 5.0)
+    assert leader.core.state.leading
+    assert leader.core.state.term == term
 
 
 async def test_blank_node_catches_up_from_a_snapshot(trio: Trio) -> None:

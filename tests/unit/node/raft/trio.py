@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from node.clock import SystemClock
 from node.cluster_clock import ClusterClock
 from node.crypto import certs
 from node.crypto.envelope import FileKeys
@@ -18,6 +17,7 @@ from node.settings import Address, Settings
 
 from .... import waiting
 from ....fakes.reserved_port import reserved_ports
+from .loop_clock import LoopClock
 
 
 class Machine:
@@ -47,6 +47,7 @@ class Trio:
     def __init__(self, folder: Path, count: int = 3, **settings: Any) -> None:
         self.folder = folder
         self.extra = settings
+        self.clock = LoopClock()
         create_identity(folder / "identity", "test")
         self.root = RootKey.load(folder / "identity")
         names = [f"safe-{i}" for i in range(count)]
@@ -72,7 +73,8 @@ class Trio:
             peer_listen=self.peers[name],
             **self.extra,
         )
-        clock = ClusterClock(SystemClock(), alone=lambda: False)
+        self.clock.tick()
+        clock = ClusterClock(self.clock, alone=lambda: False)
         node = RaftNode(settings, Machine(), FileKeys(self.root, "test"), lambda: contexts, clock)
         await node.start()
         self.nodes[name] = node
