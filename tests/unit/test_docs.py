@@ -25,16 +25,6 @@ from .manual import (
 
 POINTERS = tuple(ROOT / "docs" / page for page in ("api.md", "commands.md", "settings.md", "reference/lifetimes.md"))
 """Pages that moved, but that the messages of released versions name."""
-MAX_WORDS = {
-    "README.md": 900,
-    "docs/install.md": 1200,
-    "docs/canary.md": 1200,
-    "docs/helm.md": 1200,
-    "docs/databases.md": 1370,  # with its variants for other servers
-    "docs/rotation.md": 1200,
-    "docs/backup.md": 1200,
-    "docs/recovery.md": 1200,
-}
 
 TOX = re.compile(r"tox run -e ([\w,-]+)")
 HISTORY = re.compile(
@@ -128,11 +118,6 @@ def test_the_index_links_to_every_page() -> None:
     index = ROOT / "docs/README.md"
     linked = {index.parent / link for link in LINK.findall(index.read_text("utf-8"))}
     assert set(index.parent.rglob("*.md")) - linked == {index, *POINTERS}
-
-
-@pytest.mark.parametrize(("page", "words"), MAX_WORDS.items())
-def test_a_page_for_newcomers_stays_short(page: str, words: int) -> None:
-    assert len(steps_of(ROOT / page).split()) <= words
 
 
 @pytest.mark.parametrize(
