@@ -126,6 +126,14 @@ def test_sidecar_image_without_field_selection_is_named_in_the_denial(monkeypatc
     assert injected(pod({"raftsafe.io/env": "db"}, containers=[app()]))
 
 
+@pytest.mark.parametrize("tag", ["0.10.0", "v0.10.0", "0.20.1", "10.2.0"])
+def test_sidecar_version_with_two_digits_is_not_taken_for_an_old_one(monkeypatch, tag):
+    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, image=f"mirror/raftsafe/sidecar:{tag}"))
+    assert injected(pod({"raftsafe.io/env": "db:*"}, containers=[app()]))
+    reader = app(envFrom=[{"secretRef": {"name": "db"}}])
+    assert injected(pod({"raftsafe.io/replace-secrets": "db"}, containers=[reader]))
+
+
 def test_hints_use_the_chosen_names():
     assert "write SECRET:FIELD as NAME" in denial(pod({"raftsafe.io/env": "token=db:url"}, containers=[app()]))
     given = {"raftsafe.io/env": "db:url as url\nmail:*"}
