@@ -126,3 +126,27 @@ def test_named_tuple_with_a_moved_field_is_reported_for_calls_too(compare):
         "shop.m.C.__init__(b): Positional parameter was moved",
         "shop.m.C: Unpacked as (a, b), and now unpacks as (a, c, b)",
     ]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (F, F, []),
+        (F, "", ["shop.m.f: Public object was removed"]),
+        (F, "def f(a, b): pass", ["shop.room.moved.f(b): Parameter was added as required"]),
+        (PAIR, TRIPLE, ["shop.m.Pair: Unpacked as (a, b), and now unpacks as (a, b, c)"]),
+    ],
+)
+def test_moved_module_is_compared_with_its_released_self(tmp_path, old, new, expected):
+    files = {
+        "old/shop/__init__.py": "",
+        "old/shop/m.py": old,
+        "new/shop/__init__.py": "",
+        "new/shop/room/__init__.py": "",
+        "new/shop/room/moved.py": new,
+    }
+    for name, source in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"from typing import NamedTuple\n{source}", "utf-8")
+    assert breaks(tmp_path / "old", tmp_path / "new", ["shop"], {"shop.m": "shop.room.moved"}) == expected
+    assert breaks(tmp_path / "old", tmp_path / "new", ["shop"]) == ["shop.m: Public object was removed"]
