@@ -1,6 +1,9 @@
 """Decides what a write of a secret is warned about. Nothing here performs I/O.
 
 _write_notes.py     decides the warnings that `safe put`, `patch`, `apply` and a SafeSecret share
+_write.py           describes the write that the rules judge, and _note.py the warning that they yield
+_field_notes.py     has the rules about added, emptied and removed fields
+_setting_notes.py   has those about grants, the applier, rotation and the validity window
 _input_notes.py     finds what looks like a mistake in the values
 _workload_notes.py  finds workloads that miss a write, and grants that reach none
 unread_fields.py    names fields that no pod reads; near_misses.py finds the name that was probably meant

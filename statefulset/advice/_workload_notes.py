@@ -3,18 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Final
 
 from node.model._documents import Document
 from node.model._workload import template_path, workload_of
 from sidecar.wire import names
 from statefulset import output
-from statefulset.advice._input_notes import Note
+from statefulset.advice._note import Note
 from statefulset.advice.near_misses import near_miss
 from statefulset.kube import _secret_references, pod_status
 from statefulset.kube._secret_references import dig
 
 _MAX_NAMED: Final = 10
+
+
+@dataclass(frozen=True)
+class _Run:
+    """A pod of a CronJob."""
+
+    created: str
+    """In RFC 3339 and UTC, which sorts as text."""
+    secrets: set[str]
 
 
 def secret_users(objects: Iterable[tuple[str, Document]]) -> dict[str, set[str]]:
@@ -23,46 +33,79 @@ def secret_users(objects: Iterable[tuple[str, Document]]) -> dict[str, set[str]]
     If a CronJob is not among them, the pod of its latest run stands for it, even after that has ended.
     """
     needs: dict[str, set[str]] = {}
-    cron_jobs: set[str] = set()
-    latest_runs: dict[str, tuple[str, set[str]]] = {}
+    listed_cron_jobs: set[str] = set()
+    latest_runs: dict[str, _Run] = {}
     for kind, body in objects:
         metadata = body["metadata"]
-        workload = workload_of(metadata if kind == "Pod" else {"name": metadata["name"]})
-        title = f"{workload.kind if kind == 'Pod' else kind} {metadata['namespace']}/{workload.name}"
-        if kind == "CronJob":
-            cron_jobs.add(title)
+        title = _workload_title(kind, metadata)
         if _may_run(kind, body):
             needs.setdefault(title, set()).update(_needed_secrets(kind, body))
-        if kind == "Pod" and workload.kind == "CronJob":
-            run = metadata.get("creationTimestamp", ""), _needed_secrets(kind, body)
-            latest_runs[title] = max(run, latest_runs.get(title, run), key=lambda each: each[0])
+        if kind == "CronJob":
+            listed_cron_jobs.add(title)
+        elif kind == "Pod" and workload_of(metadata).kind == "CronJob":
+            run = _Run(metadata.get("creationTimestamp", ""), _needed_secrets(kind, body))
+            if title not in latest_runs or run.created >= latest_runs[title].created:
+                latest_runs[title] = run
+
+    for title, run in latest_runs.items():
+        if title not in listed_cron_jobs:
+            needs.setdefault(title, set()).update(run.secrets)
+
     users: dict[str, set[str]] = {}
-    unlisted = [(title, needed) for title, (_, needed) in latest_runs.items() if title not in cron_jobs]
-    for title, needed in (*needs.items(), *unlisted):
-        for name in needed:
+    for title, secrets in needs.items():
+        for name in secrets:
             users.setdefault(name, set()).add(title)
     return users
 
 
+def _workload_title(kind: str, metadata: Document) -> str:
+    """Return a title such as "Deployment shop/web". A pod has that of its workload, so that the two count once."""
+    if kind == "Pod":
+        workload = workload_of(metadata)
+        kind = workload.kind
+    else:
+        workload = workload_of({"name": metadata["name"]})
+    return f"{kind} {metadata['namespace']}/{workload.name}"
+
+
 def _may_run(kind: str, body: Document) -> bool:
-    """A CronJob stands for its Jobs."""
+    """Return whether the object runs now, or can start pods later."""
     if kind == "Pod":
         return not pod_status.ended(body) and not body["metadata"].get("deletionTimestamp")
-    reached = {each["type"] for each in dig(body, "status", "conditions") or () if each["status"] == "True"}
-    is_run = dig(body, "metadata", "ownerReferences", 0, "kind") == "CronJob"
-    return kind != "Job" or (reached.isdisjoint({"Complete", "Failed"}) and not is_run)
+    if kind != "Job":
+        return True
+    if dig(body, "metadata", "ownerReferences", 0, "kind") == "CronJob":
+        return False  # the CronJob stands for its Jobs
+    conditions = dig(body, "status", "conditions") or ()
+    reached = {condition["type"] for condition in conditions if condition["status"] == "True"}
+    return reached.isdisjoint({"Complete", "Failed"})
 
 
 def _needed_secrets(kind: str, body: Document) -> set[str]:
-    """A pod has been through the webhook, so nothing in it will still be replaced."""
-    template = body if kind == "Pod" else dig(body, *template_path(kind))
-    replaced = []
-    annotations, labels = (dig(template, "metadata", key) or {} for key in ("annotations", "labels"))
-    if kind != "Pod" and (labels | annotations).get("raftsafe.io/inject", "false") != "false":
-        replaced = annotations.get("raftsafe.io/replace-secrets", "").replace(",", " ").split()
-    references = _secret_references.in_pod(dig(template, "spec") or {}, ())
-    needed = (each.secret for each in references if each.use != "replaceable" or each.secret not in replaced)
+    """Return the full names of the Kubernetes Secrets that the object refers to, unless the store replaces them."""
+    if kind == "Pod":
+        template = body
+        replaced = []  # a pod has been through the webhook, so nothing in it will still be replaced
+    else:
+        template = dig(body, *template_path(kind))
+        replaced = _replaced_secrets(template)
+
+    needed = []
+    for reference in _secret_references.in_pod(dig(template, "spec") or {}, ()):
+        is_replaced = reference.use == "replaceable" and reference.secret in replaced
+        if not is_replaced:
+            needed.append(reference.secret)
     return set(names.qualified(needed, body["metadata"]["namespace"]))
+
+
+def _replaced_secrets(template: Document) -> list[str]:
+    """Return the Secrets that the webhook will replace in the pods of this template."""
+    annotations = dig(template, "metadata", "annotations") or {}
+    labels = dig(template, "metadata", "labels") or {}
+    if (labels | annotations).get("raftsafe.io/inject", "false") == "false":
+        return []
+    listed: str = annotations.get("raftsafe.io/replace-secrets", "")
+    return listed.replace(",", " ").split()
 
 
 def about_secret_users(name: str, users: Collection[str], *, has_applier: bool) -> Iterator[Note]:
@@ -82,7 +125,8 @@ def about_accounts(
 ) -> Iterator[Note]:
     """Warn of the grants to service accounts that do not exist. `accounts` has the names in each known namespace.
 
-    Unless those `are_all`, a grant gets a warning only if it resembles one of them.
+    `are_all` is False if only the accounts of pods are known. An unused account may then exist, so a grant gets a
+    warning only if it resembles a known one.
     """
     for grant in grants:
         namespace, _, account = grant.partition("/")
@@ -96,10 +140,14 @@ def about_accounts(
 
 
 def _with_one_typo(typed: str, known: Iterable[str]) -> str:
-    """Return a name from which `typed` differs in one letter or by a swap. Short names are never a near miss."""
+    """Return a name from which `typed` differs in one letter or by a swap. `near_miss` misses short names."""
     for name in sorted(known):
-        differences = [pair for pair in zip(name, typed, strict=False) if pair[0] != pair[1]]
-        is_slip = len(differences) == 1 or (len(differences) == 2 and sorted(name) == sorted(typed))
-        if len(name) == len(typed) and is_slip and "".join(differences[0]).isalpha():
+        if len(name) != len(typed):
+            continue
+        differences = [right + wrong for right, wrong in zip(name, typed, strict=True) if right != wrong]
+        is_one_letter = len(differences) == 1
+        is_swap = len(differences) == 2 and sorted(name) == sorted(typed)
+        # Names such as web1 and web2 are meant to differ.
+        if (is_one_letter or is_swap) and differences[0].isalpha():
             return name
     return ""

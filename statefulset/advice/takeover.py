@@ -23,9 +23,13 @@ def describe_invented(stored: Secret | None, change: Attributes, generated: Coll
     if stored is None or stored.deleted or not change.over(stored.over(NONE)).applier:
         return ""
     existing = sorted({field.name for field in stored.fields} - stored.reserved)
-    if not (invented := sorted(set(generated).difference(existing))):
+    invented = sorted(set(generated).difference(existing))
+    if not invented:
         return ""
-    add = shell.quoted("safe", "patch", stored.name, *(word for field in invented for word in ("--field", field)))
+    command = ["safe", "patch", stored.name]
+    for field in invented:
+        command += ["--field", field]
+    add = shell.quoted(*command)
     return (
         f"{stored.name} has no field {' or '.join(invented)}, only {output.few(existing, _MAX_NAMED)}; a missing field "
         "gets a random value, which the applier takes for the current login, so it may end the real one; generate the "
@@ -42,7 +46,11 @@ def describe_lone_applier(before: Secret | None, change: Attributes, grants: Seq
         return ""
     after = change.over(before.over(NONE))
     name = before.name
-    if not after.applier or set(grants) != {after.applier} or set(before.grants) <= {after.applier}:
+    if not after.applier:
+        return ""
+    is_alone = set(grants) == {after.applier}
+    had_others = any(grant != after.applier for grant in before.grants)
+    if not (is_alone and had_others):
         return ""
     effect = "the applier still resets the login to this secret's values, and `safe rotate` ends it"
     if after.rotate_every:

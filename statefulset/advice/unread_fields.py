@@ -30,7 +30,10 @@ def changes_by_size(before: Mapping[str, int], after: Mapping[str, int | None]) 
 def readings_of(consumers: Consumers) -> set[Reading]:
     """Return how the pods read the secret. If some could not be listed, those are assumed to get all fields."""
     pods = (consumer for consumer in consumers.consumers if consumer.pod and not consumer.leaving)
-    return {pod.reading for pod in pods} | ({Reading()} if consumers.error else set())
+    readings = {pod.reading for pod in pods}
+    if consumers.error:
+        readings.add(Reading())
+    return readings
 
 
 def describe_unread(
@@ -41,17 +44,20 @@ def describe_unread(
     Without a canary, a new field is worth a warning only if it is certainly unread, or resembles another.
     """
     named = {field for reading in readings for field in reading.named}
+    # Nothing shows which fields an application reads if its pod gets them all.
     is_assumed = any(reading.gets_all for reading in readings)
     subject = "no pod is known to read" if is_assumed or not readings else "no running pod reads"
     effect = ", so the canary does not try it" if canary else ""
     without_match = []
     for field in changes.unread(readings or [Reading()]):
-        if meant := near_miss(field, {*others, *named} - changes.written):
+        meant = near_miss(field, {*others, *named} - changes.written)
+        if meant:
             yield f"{subject} the field {field} of {secret}{effect}; did you mean {meant}?"
         else:
             without_match.append(field)
     if without_match and readings and (canary or not is_assumed):
-        fields = f"field{'s' if len(without_match) > 1 else ''} {output.few(without_match, MAX_FIELDS_SHOWN)}"
+        noun = "fields" if len(without_match) > 1 else "field"
+        fields = f"{noun} {output.few(without_match, MAX_FIELDS_SHOWN)}"
         why = f"pods read {output.few(sorted(named), MAX_FIELDS_SHOWN)}" if named else "no pod refers to it"
         if is_assumed:
             why = "a pod that gets all fields is assumed not to read a new one"

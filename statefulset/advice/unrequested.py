@@ -27,7 +27,10 @@ def readers(pods: Iterable[AnyPod], store: str) -> set[Reader]:
     """Return the readers among the workloads of these pods. `store` is the store's namespace."""
     found = set()
     for pod in map(decode, pods):
-        if not pod.status.has_ended and (named := specs.named_by_moved_pod(pod, store)) is not None:
+        if pod.status.has_ended:
+            continue
+        named = specs.named_by_moved_pod(pod, store)
+        if named is not None:
             namespace = pod.metadata.namespace
             account = pod.spec.account
             workload = pod.metadata.workload

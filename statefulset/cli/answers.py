@@ -32,9 +32,9 @@ def note_canary_skipped(names: str) -> None:
 
 def note_pruned(names: str) -> None:
     """Report that the store removed older versions of these secrets to stay within a quota."""
-    from statefulset.advice import _write_notes  # slow to import
+    from statefulset.advice import _setting_notes  # slow to import
 
-    output.note(f"note: {_write_notes.describe_pruned(names)}")
+    output.note(f"note: {_setting_notes.describe_pruned(names)}")
 
 
 def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:

@@ -88,19 +88,19 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
 
 # Released names, which raftsafe itself no longer uses.
 def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> str:
-    from statefulset.advice import _write_notes  # slow to import
+    from statefulset.advice import _setting_notes  # slow to import
 
-    return _write_notes.describe_rotation_end(answer, canary=canary)
+    return _setting_notes.describe_rotation_end(answer, canary=canary)
 
 
 def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
-    from statefulset.advice import _write_notes  # slow to import
+    from statefulset.advice import _note, _write_notes  # slow to import
 
     notes = _write_notes.about_contents(answer, is_dry_run=dry_run)
-    output.note_each(each for each in notes if dry_run or each.reason != _write_notes.LOGINS_AT_RISK)
+    output.note_each(each for each in notes if dry_run or each.reason != _note.LOGINS_AT_RISK)
 
 
 def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
-    from statefulset.advice import _write_notes  # slow to import
+    from statefulset.advice import _setting_notes  # slow to import
 
-    output.note_each(_write_notes.about_later_start(answer, change, int(time.time() * 1000), canary=canary))
+    output.note_each(_setting_notes.about_later_start(answer, change, int(time.time() * 1000), canary=canary))

@@ -5,7 +5,6 @@ No lookup fails a command, and one that the user may not make is skipped.
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import time
 from collections import defaultdict
@@ -18,9 +17,9 @@ from node.model import queries
 from node.model.answers import Secret
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.advice import _write_notes
-from statefulset.advice._input_notes import Note
-from statefulset.advice._write_notes import Answer, Write
+from statefulset.advice import _note, _write, _write_notes
+from statefulset.advice._note import Note
+from statefulset.advice._write import Answer, Write
 from statefulset.cli.advice import cluster_notes, removal_notes, rotation_warnings, write_warnings
 from statefulset.client.appliers import MAX_PAGES
 from statefulset.client.errors import ClientError
@@ -56,42 +55,36 @@ class Report:
     def before(self, writes: Sequence[Write]) -> None:
         for write in writes:
             output.note_each(_write_notes.before(write))
-        checked = [write for write in writes if write.request.canary or write.generated or len(writes) <= _FEW_SECRETS]
+        # Each check may list pods, so a large file checks only the secrets that have the most to lose.
+        checked = writes
+        if len(writes) > _FEW_SECRETS:
+            checked = [write for write in writes if write.request.canary or write.generated]
         for write in _in_time(checked, "whether pods read the fields of"):
+            # A patch means to change each field that it names. A size of None says so, even if the size stays.
             sizes = dict.fromkeys(write.sizes) if write.is_patch else write.sizes
             self.check_fields(write.stored, sizes, canary=write.request.canary)
 
     def after(self, results: Sequence[tuple[Write, Answer]]) -> None:
         """Print the notes about these accepted writes."""
         now_ms = round(time.time() * 1000)
-        noted = defaultdict[str, dict[str, None]](dict)
+        limit = _NoteLimit()
         for write, answer in results:
             for note in _write_notes.after(write, answer, now_ms):
-                if note.reason == _write_notes.LOGINS_AT_RISK and not write.is_dry_run:
+                if note.reason == _note.LOGINS_AT_RISK and not write.is_dry_run:
                     continue  # effects.note prints these for every command
-                if note.level == "note":
-                    noted[note.reason][write.name] = None
-                if note.level == "warning" or len(noted[note.reason]) <= _MAX_NOTES:
-                    output.note(str(_naming(note, write)))
+                if limit.admit(note, write.name):
+                    output.note(str(_with_secret_name(note, write)))
             if not write.is_dry_run:
                 removal_notes.note_patch(self._client, answer, write.removed, canary=write.request.canary)
             if write.concerns_applier(answer):
                 rotation_warnings.warn_of_logins(self._client, write.name)
-        for names in noted.values():
-            if more := list(names)[_MAX_NOTES:]:
-                output.note(f"note: similar notes about {output.few(more, _MAX_NOTES)} are left out")
+        limit.report_left_out()
         self._warn_of_cluster(results)
 
     def _warn_of_cluster(self, results: Sequence[tuple[Write, Answer]]) -> None:
         """Print the warnings about SafeSecrets, service accounts and workloads."""
-        changed = [(write, answer) for write, answer in results if _write_notes.has_changed(answer)]
-        if done := [(write, answer) for write, answer in changed if not write.is_dry_run]:
-            cluster_notes.warn_of_reverts(
-                self._client,
-                [write.name for write, _ in done],
-                wrote_fields=any(write.request.fields or not write.is_patch for write, _ in done),
-                without_canary={w.name for w, answer in done if w.changes_values(answer) and not w.request.canary},
-            )
+        changed = [(write, answer) for write, answer in results if _write.has_changed(answer)]
+        self._warn_of_reverts(changed)
         cluster_notes.warn_of_readers(self._client, {write.name: write.grants or () for write, _ in changed})
         cluster_notes.warn_of_accounts(self._client, {write.name: write.added_grants for write, _ in changed})
         missed = [write for write, answer in changed if write.may_be_missed(answer)]
@@ -100,11 +93,49 @@ class Report:
             is_rotation=any(write.sets_rotation for write in missed),
         )
 
+    def _warn_of_reverts(self, changed: Sequence[tuple[Write, Answer]]) -> None:
+        """Say which of these changes a SafeSecret will revert. A dry run leaves nothing to revert."""
+        written = []
+        without_canary = set()
+        for write, answer in changed:
+            if write.is_dry_run:
+                continue
+            written.append(write)
+            if write.changes_values(answer) and not write.request.canary:
+                without_canary.add(write.name)
+        if written:
+            names = [write.name for write in written]
+            wrote_fields = any(write.writes_fields for write in written)
+            cluster_notes.warn_of_reverts(self._client, names, wrote_fields=wrote_fields, without_canary=without_canary)
 
-def _naming(note: Note, write: Write) -> Note:
+
+class _NoteLimit:
+    """Keeps the similar notes about a large file from burying its warnings."""
+
+    def __init__(self) -> None:
+        # The inner dictionaries are sets that keep their order.
+        self._secrets_by_reason: dict[str, dict[str, None]] = defaultdict(dict)
+
+    def admit(self, note: Note, secret: str) -> bool:
+        """Count the note, and return whether to print it."""
+        if note.level == "warning":
+            return True
+        secrets = self._secrets_by_reason[note.reason]
+        secrets[secret] = None
+        return len(secrets) <= _MAX_NOTES
+
+    def report_left_out(self) -> None:
+        for secrets in self._secrets_by_reason.values():
+            left_out = list(secrets)[_MAX_NOTES:]
+            if left_out:
+                output.note(f"note: similar notes about {output.few(left_out, _MAX_NOTES)} are left out")
+
+
+def _with_secret_name(note: Note, write: Write) -> Note:
     """A file declares many secrets, so each of its notes names one."""
-    needs_name = isinstance(write.request, Declared) and write.name not in note.text
-    return replace(note, subject=write.name) if needs_name else note
+    if isinstance(write.request, Declared) and not note.names_secret:
+        return replace(note, subject=write.name)
+    return note
 
 
 def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) -> list[Write]:
@@ -113,10 +144,13 @@ def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) 
     for secret in secrets:
         by_namespace[secret.name.partition("/")[0]].add(secret.name)
     stored: dict[str, Secret | None] = {}
-    # A user who may not list gets the time for those that can lose the most.
-    for secret in _in_time(sorted(secrets, key=lambda each: not (each.patterns or each.canary)), "what changes in"):
+    # A user who may not list reads them one by one, and may run out of time. Those with the most to lose go first.
+    urgent = [secret for secret in secrets if secret.patterns or secret.canary]
+    others = [secret for secret in secrets if not (secret.patterns or secret.canary)]
+    for secret in _in_time(urgent + others, "what changes in"):
         namespace = secret.name.partition("/")[0]
-        if len(names := by_namespace.pop(namespace, set())) > _FEW_SECRETS:
+        names = by_namespace.pop(namespace, set())  # so each namespace is listed at most once
+        if len(names) > _FEW_SECRETS:
             stored |= _list(client, namespace, names)
         if secret.name not in stored:
             stored[secret.name] = write_warnings.read_for_put(client, secret.name, canary=False)
@@ -126,10 +160,15 @@ def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) 
 def _list(client: Client, namespace: str, names: set[str]) -> dict[str, Secret | None]:
     """Return these secrets of one namespace, with None for a new one. Return nothing if they cannot be listed."""
     query = queries.ListQuery(namespace=namespace, limit=queries.MAX_PAGE, consistency="local")
-    with contextlib.suppress(ClientError):
-        listed = (secret for page in itertools.islice(client.pages(query), MAX_PAGES) for secret in page.data.secrets)
-        return dict.fromkeys(names) | {secret.name: secret for secret in listed if secret.name in names}
-    return {}
+    stored: dict[str, Secret | None] = dict.fromkeys(names)
+    try:
+        for page in itertools.islice(client.pages(query), MAX_PAGES):
+            for secret in page.data.secrets:
+                if secret.name in names:
+                    stored[secret.name] = secret
+    except ClientError:
+        return {}
+    return stored
 
 
 def _in_time(items: Sequence[_Item], question: str) -> Iterator[_Item]:

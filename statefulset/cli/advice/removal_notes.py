@@ -9,7 +9,7 @@ from node.model import routes
 from node.model.answers import Version
 from node.model.answers_changes import AppliedSecret, Written
 from statefulset import output
-from statefulset.advice import _write_notes
+from statefulset.advice import _write
 from statefulset.client.errors import ClientError
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def note_patch(client: Client, answer: Written | AppliedSecret, removed: Sequence[str], *, canary: bool) -> None:
     """Report the fields that any write has removed, if pods keep them until its version is released."""
-    if not removed or not _write_notes.awaits_release(answer, canary=canary):
+    if not removed or not _write.awaits_release(answer, canary=canary):
         return
     released = _released_fields(client, answer)
     if kept := [field for field in removed if released is None or field in released]:

@@ -12,7 +12,7 @@ from node.model.answers import Secret
 from node.model.attributes import NONE, WINDOW_KEPT, Attributes
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.advice import _write_notes
+from statefulset.advice import _setting_notes
 from statefulset.cli.advice import write_warnings
 from statefulset.client import login_risks
 from statefulset.client.errors import ClientError
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def warn(name: str, change: Attributes, stored: Secret | None = None) -> None:
     """Warn about conflicts in the settings that result from applying `change` to the stored secret, if there is one."""
     settings = change.over((stored or NONE).over(NONE))
-    output.note_each(_write_notes.about_conflicts(name, settings, stored, round(time.time() * 1000)))
+    output.note_each(_setting_notes.about_conflicts(name, settings, stored, round(time.time() * 1000)))
 
 
 def warn_of_logins(client: Client, name: str, granted: Collection[str] = ()) -> None:

@@ -22,7 +22,7 @@ from node.model.answers_consumers import Consumers
 from node.model.attributes import Attributes
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.advice import _write_notes
+from statefulset.advice import _field_notes, _setting_notes, _write, _write_notes
 from statefulset.advice.near_misses import near_miss
 from statefulset.cli import options
 from statefulset.client.errors import ClientError
@@ -94,11 +94,11 @@ def warn_of_fields(
     """
     if stored is None or stored.deleted:
         return None
-    changes = _write_notes.maybe_unread(stored, dict.fromkeys(sizes) if is_patch else sizes, canary=canary)
+    changes = _field_notes.maybe_unread(stored, dict.fromkeys(sizes) if is_patch else sizes, canary=canary)
     if not (changes.written or canary):
         return None
     consumers = _ask_consumers(client, stored)
-    output.note_each(_write_notes.about_unread_fields(stored, changes, consumers, canary=canary))
+    output.note_each(_field_notes.about_unread_fields(stored, changes, consumers, canary=canary))
     if canary:
         _warn_of_whole_restarts(stored.name, consumers)
     return Listing(stored, consumers, time.monotonic())
@@ -138,13 +138,13 @@ def _in_time(call: Callable[[], _Result], otherwise: _Result) -> _Result:
 
 # Released names, which raftsafe itself no longer uses.
 def warn_of_lost_canary(stored: Secret | None, option: str) -> None:
-    output.note_each(_write_notes.about_lost_canary(stored, option))
+    output.note_each(_setting_notes.about_lost_canary(stored, option))
 
 
 def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, Listing]:
     listings = {}
     for secret in secrets:
-        write = _write_notes.Write(secret.name, secret, read_for_put(client, secret.name, canary=False))
+        write = _write.Write(secret.name, secret, read_for_put(client, secret.name, canary=False))
         output.note_each(_write_notes.before(write))
         if (listing := warn_of_fields(client, write.stored, write.sizes, canary=secret.canary)) and secret.canary:
             listings[secret.name] = listing

@@ -18,7 +18,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import Attributes
 from sidecar.wire import names
 from statefulset import output
-from statefulset.advice._write_notes import Write
+from statefulset.advice._write import Write
 from statefulset.cli import answers, arguments, effects, options, parsing
 from statefulset.cli.advice import write_warnings
 from statefulset.cli.advice._write_report import Report

@@ -17,9 +17,15 @@ from typing import Any, Final
 from node.model import kube_paths
 from node.model.answers_changes import AppliedSecret
 from node.model.answers_consumers import Consumers
-from statefulset.advice import _input_notes, _workload_notes, _write_notes, unrequested
-from statefulset.advice._input_notes import Note
-from statefulset.advice._write_notes import Write
+from statefulset.advice import (
+    _field_notes,
+    _note,
+    _workload_notes,
+    _write_notes,
+    unrequested,
+)
+from statefulset.advice._note import Note
+from statefulset.advice._write import Write
 from statefulset.controller.safesecrets import reconcile
 from statefulset.controller.store import Store
 from statefulset.kube.api import Api
@@ -43,8 +49,8 @@ class _Pods:
 def expected(resource: reconcile.Resource) -> set[str]:
     """Return the reasons that are no news. A revert has its own Event, and editing `grants` is the way to revoke."""
     if reconcile.is_stored(resource):
-        return {_write_notes.REVOKED, _write_notes.FIELDS}
-    return {_write_notes.REVOKED} if (resource.get("status") or {}).get("version") else set()
+        return {_note.GRANT_REVOKED, _note.FIELDS_CHANGED}
+    return {_note.GRANT_REVOKED} if (resource.get("status") or {}).get("version") else set()
 
 
 class WriteEvents:
@@ -58,14 +64,14 @@ class WriteEvents:
         notes = list(_write_notes.before(write))
         stored = write.stored
         canary = write.request.canary
-        if stored and (changes := _write_notes.maybe_unread(stored, write.sizes, canary=canary)).written:
+        if stored and (changes := _field_notes.maybe_unread(stored, write.sizes, canary=canary)).written:
             consumers = self._store.consumers(write.name) if stored.grants else Consumers()
-            notes += _write_notes.about_unread_fields(stored, changes, consumers, canary=canary)
-        return _input_notes.by_reason(notes)
+            notes += _field_notes.about_unread_fields(stored, changes, consumers, canary=canary)
+        return _note.by_reason(notes)
 
     def after(self, write: Write, answer: AppliedSecret, now: str) -> dict[str, str]:
         now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
-        messages = _input_notes.by_reason(_write_notes.after(write, answer, now_ms))
+        messages = _note.by_reason(_write_notes.after(write, answer, now_ms))
         if answer.undone:  # the canary's own Event has this reason, and gives the cause
             messages[reconcile.UNDONE] = f"the canary of version {answer.version} was undone: {answer.undone.why}"
         return messages
@@ -78,7 +84,7 @@ class WriteEvents:
         pods = self._recent_pods(namespace, int(time.monotonic() / _REUSE_SECONDS))
         users = pods.users.get(name, ()) if write.may_be_missed(answer) else ()
         unasked = unrequested.describe(pods.readers, {name: write.grants or ()})
-        return _input_notes.by_reason(
+        return _note.by_reason(
             [
                 *(Note("UnrequestedSecret", f"{line}; {unrequested.REMEDY}") for line in unasked),
                 *_workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False),

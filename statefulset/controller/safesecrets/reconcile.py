@@ -29,7 +29,7 @@ from node.model.answers import Secret, Version
 from node.model.attributes import KEPT, NONE, merge
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.advice import _input_notes, _write_notes
+from statefulset.advice import _input_notes, _note, _setting_notes
 from statefulset.client import appliers, attributes, rotations
 from statefulset.client.canaries import describe_canary, describe_decision
 from statefulset.controller.safesecrets import _ownership
@@ -379,9 +379,9 @@ def warnings(resource: Resource, now: str) -> dict[str, str]:
     """Returns the warnings about a spec that the store has accepted, by the reason of their Event."""
     declared = attributes.from_spec(resource["spec"])
     now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
-    conflicts = _write_notes.about_conflicts(name_of(resource), declared, None, now_ms)
+    conflicts = _setting_notes.about_conflicts(name_of(resource), declared, None, now_ms)
     notes = [*_input_notes.about_patterns(declared.patterns), *conflicts]
-    return _input_notes.by_reason(notes) | _ownership.warnings(resource)
+    return _note.by_reason(notes) | _ownership.warnings(resource)
 
 
 def with_rotation(resource: Resource, status: Mapping[str, Any], stored: Secret | None) -> dict[str, Any]:

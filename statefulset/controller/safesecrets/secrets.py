@@ -18,7 +18,7 @@ from node.model.answers import Secret, Version
 from node.model.levels import Level
 from sidecar.wire import _sentences
 from sidecar.wire.reasons import VOLUME_FULL
-from statefulset.advice._write_notes import Write
+from statefulset.advice._write import Write
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError, Tolerating
 from statefulset.controller import event_schedule
