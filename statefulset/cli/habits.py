@@ -75,7 +75,8 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
 
 def names_namespace(args: Sequence[str]) -> bool:
     """Return whether a command line has -n or --namespace."""
-    return any(re.match(r"-n|--namespace", word) for word in args)
+    """Return whether the arguments select a namespace, also in the forms -nshop and --namespace=shop."""
+    return any(word.startswith(("-n", "--namespace")) for word in args)
 
 
 def _translate_options(

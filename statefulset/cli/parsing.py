@@ -54,21 +54,27 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
     """Say which option is unknown, and what to type instead."""
     option = error.option_name
     is_whole_word = any(word.partition("=")[0] == option for word in args)  # and not the first letter of -VALUE
-    is_named = is_whole_word and _has_option(ctx.find_root(), ctx.find_root().command, option)
-    if is_named:
+    # A word that is an option of some command of `safe` is no secret value.
+    root = ctx.find_root()
+    may_quote = is_whole_word and _has_option(root, root.command, option)
+    if may_quote:
         problem = f"`{ctx.command_path}` has no option {option}"
         reminder = ""
     else:
         position = _describe_position(args, option, "the command" if ctx.parent else "`safe`")
         problem = f"{position} is an unknown option, not shown in case it is a secret"
-    if global_option := _misplaced_global_option(ctx, option):
+
+    global_option = _misplaced_global_option(ctx, option)
+    if global_option:
         return f"{problem}; an option that selects the store goes first: safe {global_option} VALUE COMMAND"
-    if is_named and _has_option(ctx, ctx.command, option):
+    if may_quote and _has_option(ctx, ctx.command, option):  # click has refused it here, so it is a subcommand's
         return f"{problem}; put it after the command"
     if option == "--wait" and ctx.command.name in habits.DELIVERING_COMMANDS:
         return f"{problem}; run `safe rollout status NAME --wait` afterward"
     similar = " or ".join(_similar_options(ctx.command, error))
-    return f"{problem}{similar and f' (did you mean {similar}?)'}{reminder}"
+    if similar:
+        return f"{problem} (did you mean {similar}?){reminder}"
+    return f"{problem}{reminder}"
 
 
 def _has_option(ctx: click.Context, command: click.Command, option: str) -> bool:
@@ -230,7 +236,8 @@ class Group(click.Group):
         if args and habits.ALIASES.get(args[0]) in known and args[0] not in known:
             args = [habits.ALIASES[args[0]], *args[1:]]
         if args and args[0] not in known and not ctx.resilient_parsing:
-            if advice := habits.ADVICE.get(f"{ctx.command_path} {args[0]}"):
+            advice = habits.ADVICE.get(f"{ctx.command_path} {args[0]}")
+            if advice:
                 raise click.UsageError(f"there is no such command; {advice}", ctx)
             import difflib  # only a mistake needs it
 

@@ -36,9 +36,12 @@ class Pace:
         self._reported: dict[Hashable, float] = {}
 
     def is_due(self, action: Hashable) -> bool:
-        return action not in self._reported or self._clock() - self._reported[action] >= INTERVAL_SECONDS
+        if action not in self._reported:
+            return True
+        return self._clock() - self._reported[action] >= INTERVAL_SECONDS
 
     def record(self, action: Hashable) -> None:
+        # An action that is due again needs no entry, so the table stays small.
         self._reported = {earlier: at for earlier, at in self._reported.items() if not self.is_due(earlier)}
         self._reported[action] = self._clock()
 
@@ -58,7 +61,7 @@ class Refusals:
             self._token_refused_since = self._clock()
         if self._clock() - self._token_refused_since >= INTERVAL_SECONDS:
             consequence = "the store refuses the token of safe-control, so SafeSecrets and restarts wait"
-            self._report(TOKEN_REASON, lambda: [statefulset], consequence, error, TOKEN_REASON)
+            self._report(TOKEN_REASON, lambda: [statefulset], consequence, error, reason=TOKEN_REASON)
 
     def forget_token(self) -> None:
         self._token_refused_since = None
@@ -69,13 +72,21 @@ class Refusals:
 
     def on_object(self, path: str, consequence: str, error: ForbiddenError) -> None:
         """Report a refusal on the object at `path`, if that exists."""
-        self._report(path, lambda: filter(None, [self._api.get(path)]), consequence, error)
+
+        def read() -> list[Mapping[str, Any]]:
+            document = self._api.get(path)
+            return [document] if document else []
+
+        self._report(path, read, consequence, error)
 
     def on_pods(self, namespace: str, pods: Iterable[Mapping[str, Any]], consequence: str, error: Exception) -> None:
         """Report a refusal on pods of one namespace, of which only the metadata is needed."""
-        self._report(
-            namespace, lambda: ({**pod, "apiVersion": "v1", "kind": "Pod"} for pod in pods), consequence, error
-        )
+
+        def read() -> Iterable[Mapping[str, Any]]:
+            # An Event needs its object's kind, which the API server leaves out of the items of a list.
+            return ({**pod, "apiVersion": "v1", "kind": "Pod"} for pod in pods)
+
+        self._report(namespace, read, consequence, error)
 
     def _report(
         self,
@@ -92,8 +103,8 @@ class Refusals:
         try:
             for document in read():
                 metadata = document["metadata"]
-                about = metadata["namespace"], metadata["name"], metadata.get("uid") or ""
-                trouble = Trouble(*about, reason, f"{consequence}: {error}")
+                uid = metadata.get("uid") or ""
+                trouble = Trouble(metadata["namespace"], metadata["name"], uid, reason, f"{consequence}: {error}")
                 event = event_schedule.event(trouble, utc_now(), document["apiVersion"], document["kind"])
                 write_event(self._api, event)
         except (ForbiddenError, UnavailableError) as failure:  # as in a namespace that is being deleted

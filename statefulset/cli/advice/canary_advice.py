@@ -108,7 +108,11 @@ def _describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:
     """Say so if all pods fail with the previous value, as after its provider has revoked it."""
     failing = {full_name(pod) for pod in rollout.pods if pod.well is False and not pod.in_canary}
     pods = {name: pod for name, pod in evidence.by_pod(consumers).items() if not (pod.leaving or pod.kind in JOB_KINDS)}
-    if consumers.error or not pods or any(pod.ready is not False and name not in failing for name, pod in pods.items()):
+    if consumers.error or not pods:
+        return []
+    # None means that a pod's readiness is unknown, which is no evidence of an outage.
+    all_fail = all(pod.ready is False or name in failing for name, pod in pods.items())
+    if not all_fail:
         return []
     return [
         f"no pod that uses {rollout.name} is Ready and healthy, so a canary protects nothing, and an undo would bring "
@@ -130,7 +134,8 @@ def _describe_untried(rollout: Rollout, witnesses: Sequence[Witness]) -> list[st
 def _consumers_in(cluster: ClusterView, rollout: Rollout) -> Iterator[Consumer]:
     """Yield what the user can see of the pods that read the secret only at startup."""
     for pod in startup_pods(rollout):
-        if details := cluster.pods.get(full_name(pod)):
+        details = cluster.pods.get(full_name(pod))
+        if details:
             kind, name = details.workload
             metadata = details.pod["metadata"]
             kept, why = not_replaced(name, details.document["spec"] if details.document else {}, [metadata])
@@ -150,11 +155,16 @@ def _consumers_in(cluster: ClusterView, rollout: Rollout) -> Iterator[Consumer]:
 def _find_risks(rollout: Rollout, cluster: ClusterView, restarted: set[str]) -> Iterator[tuple[str, str]]:
     """Yield the subject and the rest of each warning about a restart that stops all pods of a workload."""
     for pod in startup_pods(rollout):
-        if (details := cluster.pods.get(full_name(pod))) and details.document is not None:
-            kind, name = details.workload
-            workload = f"{kind} {pod.namespace}/{name}"
-            if workload in restarted and (why := rolling_update.why_all_pods_stop(kind, details.document)):
-                yield workload, f"will be down until the undo if the value is wrong: {why}"
+        details = cluster.pods.get(full_name(pod))
+        if details is None or details.document is None:
+            continue
+        kind, name = details.workload
+        workload = f"{kind} {pod.namespace}/{name}"
+        if workload not in restarted:
+            continue
+        why = rolling_update.why_all_pods_stop(kind, details.document)
+        if why:
+            yield workload, f"will be down until the undo if the value is wrong: {why}"
 
 
 # Released names, which raftsafe itself no longer uses.

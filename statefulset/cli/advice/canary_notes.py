@@ -9,7 +9,8 @@ import contextlib
 import functools
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, restart_rights
 from node.model.answers import HIDDEN
@@ -45,11 +46,13 @@ MAX_NAMES_SHOWN: Final = 5
 """The number of secrets that one message names."""
 
 
-class _Notes(NamedTuple):
+@dataclass(frozen=True)
+class _Notes:
     """What to say about one canary."""
 
     plan: str
     warnings: Sequence[str]
+    is_paused: bool = False
 
 
 def note_put(client: Client, name: str, *, with_plan: bool = True, consumers: Consumers | None = None) -> None:
@@ -57,12 +60,12 @@ def note_put(client: Client, name: str, *, with_plan: bool = True, consumers: Co
 
     The secret's `consumers` are listed unless the caller has them.
     """
-    plan, warnings = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS, consumers)
-    if with_plan and plan == _PAUSED_PLAN:
-        output.note(f"{plan}; next: safe rollout resume {name} --check COMMAND")
-    elif with_plan and plan:
-        output.note(f"{plan}; follow it: safe rollout status {name} --wait")
-    for warning in warnings:
+    notes = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS, consumers)
+    if with_plan and notes.is_paused:
+        output.note(f"{notes.plan}; next: safe rollout resume {name} --check COMMAND")
+    elif with_plan and notes.plan:
+        output.note(f"{notes.plan}; follow it: safe rollout status {name} --wait")
+    for warning in notes.warnings:
         output.note(warning)
 
 
@@ -70,14 +73,20 @@ def note_applied(client: Client, names: Sequence[str], consumers: Mapping[str, C
     """Report how the canaries of these secrets will proceed. Secrets with the same plan share one line."""
     deadline = time.monotonic() + APPLY_TIMEOUT_SECONDS
     known = consumers or {}
-    notes = {
-        name: _fetch_notes(client, name, min(deadline, time.monotonic() + TIMEOUT_SECONDS), known.get(name))
-        for name in names
-    }
-    for plan in dict.fromkeys(each.plan for each in notes.values() if each.plan):
-        output.note(f"{output.few([name for name in names if notes[name].plan == plan], MAX_NAMES_SHOWN)}: {plan}")
-    for warning in dict.fromkeys(warning for each in notes.values() for warning in each.warnings):
-        concerned = output.few([name for name in names if warning in notes[name].warnings], MAX_NAMES_SHOWN)
+    names_by_plan: dict[str, list[str]] = {}
+    names_by_warning: dict[str, list[str]] = {}
+    for name in names:
+        secret_deadline = min(deadline, time.monotonic() + TIMEOUT_SECONDS)
+        notes = _fetch_notes(client, name, secret_deadline, known.get(name))
+        if notes.plan:
+            names_by_plan.setdefault(notes.plan, []).append(name)
+        for warning in dict.fromkeys(notes.warnings):  # without repetitions
+            names_by_warning.setdefault(warning, []).append(name)
+
+    for plan, secrets in names_by_plan.items():
+        output.note(f"{output.few(secrets, MAX_NAMES_SHOWN)}: {plan}")
+    for warning, secrets in names_by_warning.items():
+        concerned = output.few(secrets, MAX_NAMES_SHOWN)
         output.note(f"{concerned}: {warning}" if len(names) > 1 else warning)
 
 
@@ -88,16 +97,34 @@ def _describe_plan(advice: Advice, rollout: Rollout, with_first_pod: int) -> str
     """
     if rollout.is_paused:
         return _PAUSED_PLAN
-    first = "one running pod gets it" if advice.restarts else "its only pod gets it"
-    waves = {0: "", 1: first, 2: "one pod gets it first, then the other"}.get(advice.wave_pods, answers.CANARY_WAVES)
-    members = sum(map(canaries.is_in_wave, rollout.counted))
+    steps = (_describe_waves(advice, rollout), _describe_restarts(advice, with_first_pod))
+    return "; then ".join(step for step in steps if step)
+
+
+def _describe_waves(advice: Advice, rollout: Rollout) -> str:
+    """Describe how the pods that reload the secret get the value; "" if there are none."""
+    members = sum(1 for pod in rollout.counted if canaries.is_in_wave(pod))
     if rollout.canary is not None and members > 1:  # it has taken over the pods of a canary that was running
-        waves = f"{members} pods get it at once, because the canary is in wave {rollout.canary.wave}"
-    restarts = {0: "", 1: RESTART_PLAN}.get(advice.restarted_workloads, f"{RESTART_PLAN} first, then the rest")
-    if with_first_pod and advice.restarts:
+        return f"{members} pods get it at once, because the canary is in wave {rollout.canary.wave}"
+    if advice.wave_pods == 0:
+        return ""
+    if advice.wave_pods == 1:
+        return "one running pod gets it" if advice.restarts else "its only pod gets it"
+    if advice.wave_pods == 2:
+        return "one pod gets it first, then the other"
+    return answers.CANARY_WAVES
+
+
+def _describe_restarts(advice: Advice, with_first_pod: int) -> str:
+    """Describe how the pods that read the secret only at startup get the value; "" if none is restarted."""
+    if not advice.restarts:
+        return ""
+    if with_first_pod:
         others = ", then one of each other workload" if with_first_pod > 1 else ""
-        restarts = f"{_FIRST_POD_PLAN}{others}, then all are restarted"
-    return "; then ".join(filter(None, (waves, restarts)))
+        return f"{_FIRST_POD_PLAN}{others}, then all are restarted"
+    if advice.restarted_workloads == 1:
+        return RESTART_PLAN
+    return f"{RESTART_PLAN} first, then the rest"
 
 
 def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | None) -> _Notes:
@@ -115,6 +142,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
         why = error.message
     if rollout is None:
         return _Notes("", [f"warning: no workload was checked, so a wrong value may pass: {why}"])
+
+    # The store and the API server are asked at the same time, because they share the deadline.
     consumers = BackgroundCall(lambda: known or evidence.ask_consumers(client, name))
     cluster = ClusterView()
     tunnel = client.connection.tunnel
@@ -125,7 +154,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
         cluster = cluster_request.result_by(deadline, cluster)
     listed = known or consumers.result_by(deadline, Consumers(error=why))
     advice = canary_advice.advise(rollout, cluster, listed)
-    return _Notes(_describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed))), advice.warnings)
+    plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
+    return _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:
@@ -133,9 +163,8 @@ def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> Cl
     startup = canary_advice.startup_pods(rollout)
     pods: dict[str, PodDetails] = {}
     budget = Budget()
-    for namespace, account in sorted(
-        {(pod.namespace, pod.serviceaccount) for pod in startup if pod.namespace != HIDDEN}
-    ):
+    accounts = {(pod.namespace, pod.serviceaccount) for pod in startup if pod.namespace != HIDDEN}
+    for namespace, account in sorted(accounts):
         with contextlib.suppress(ForbiddenError, UnavailableError):
             pods.update(_read_pods(session, namespace, account, budget))
     namespaces = {pod.namespace for pod in startup if pod.tries_at_startup} - {HIDDEN}
@@ -165,14 +194,18 @@ def _read_pods(session: Session, namespace: str, account: str, budget: Budget) -
         kind, name = restart_plan.controller_of(pod["metadata"])
         if kind != REPLICA_SET:
             return kind, name
-        if (replica_set := read("replicasets", name)) is None:
+        replica_set = read("replicasets", name)
+        if replica_set is None:
             return None
         parent = owner(replica_set["metadata"])
         return parent if parent[0] else (kind, name)  # the parent's kind is "" if the ReplicaSet has no controller
 
     selector = kube_paths.by_account(account)
     for pod in session.items(kube_paths.PODS.within(namespace), fieldSelector=selector):
-        if fits(pod) and (workload := workload_of(pod)):
+        if not fits(pod):
+            continue
+        workload = workload_of(pod)
+        if workload:
             kind, name = workload
             document = read(WORKLOADS[kind], name) if kind in WORKLOADS else None
             yield f"{namespace}/{pod['metadata']['name']}", PodDetails(pod, workload, document)
@@ -197,7 +230,9 @@ def _lacks_permission(session: Session, store_namespace: str, namespace: str) ->
     }
     with contextlib.suppress(ForbiddenError, UnavailableError):
         path = kube_paths.access_reviews("LocalSubjectAccessReview").within(namespace)
-        return ((session.create(path, review) or {}).get("status") or {}).get("allowed") is False
+        response = session.create(path, review) or {}
+        status = response.get("status") or {}
+        return status.get("allowed") is False
     with contextlib.suppress(ForbiddenError, UnavailableError):
         selector = kube_paths.fields({"reason": reasons.event(reasons.RESTARTS_OFF)})
         return any(session.items(kube_paths.EVENTS.within(namespace), fieldSelector=selector))

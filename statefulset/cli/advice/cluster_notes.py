@@ -46,7 +46,8 @@ def warn_of_reverts(
         for name, resource in _safe_secrets(tunnel, set(names)):
             from statefulset.controller.safesecrets import drift  # slow to import
 
-            if text := drift.forecast(resource, _read(client, name), wrote_fields):
+            text = drift.forecast(resource, _read(client, name), wrote_fields)
+            if text:
                 yield f"warning: {text}"
             if name in without_canary and (resource.get("spec") or {}).get("canary"):
                 yield (
@@ -54,7 +55,7 @@ def warn_of_reverts(
                     "apply to writes with `safe`, which must ask for a canary themselves"
                 )
 
-    _note(client, find, "a SafeSecret will revert this")
+    _print_lookup(client, find, "a SafeSecret will revert this")
 
 
 def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> None:
@@ -70,13 +71,16 @@ def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> No
             yield f"warning: {line}; {unrequested.REMEDY}"
 
     if any(grants.values()):
-        _note(client, find, "a workload gets a secret that it does not reference")
+        _print_lookup(client, find, "a workload gets a secret that it does not reference")
 
 
 def warn_of_restored_readers(client: Client, name: str) -> None:
     """Like `warn_of_readers`, for a secret whose earlier grants apply again."""
+    if client.connection.tunnel is None:
+        return
     with contextlib.suppress(ClientError):
-        if client.connection.tunnel is not None and (stored := _read(client, name)):
+        stored = _read(client, name)
+        if stored:
             warn_of_readers(client, {name: stored.grants})
 
 
@@ -101,7 +105,7 @@ def warn_of_accounts(client: Client, grants: Mapping[str, Collection[str]]) -> N
             yield from _workload_notes.about_accounts(name, added, accounts)
 
     if namespaces:
-        _note(client, find, "the service accounts exist")
+        _print_lookup(client, find, "the service accounts exist")
 
 
 class SecretUsers:
@@ -110,8 +114,10 @@ class SecretUsers:
     def __init__(self, client: Client, name: str = "") -> None:
         self._client = client
         self._refused: list[str] = []
-        self._started = {}
-        if name and (tunnel := client.connection.tunnel) is not None:
+        self._started: dict[str, BackgroundCall[dict[str, set[str]]]] = {}
+        """The lookup that runs during the write, by namespace."""
+        tunnel = client.connection.tunnel
+        if name and tunnel is not None:
             namespace = name.partition("/")[0]
             self._started[namespace] = BackgroundCall(lambda: self._find_after_token(tunnel, namespace))
 
@@ -120,19 +126,25 @@ class SecretUsers:
         return self._find(tunnel, namespace, is_rotation=False)
 
     def _find(self, tunnel: Tunnel, namespace: str, *, is_rotation: bool) -> dict[str, set[str]]:
-        """Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists."""
+        """Return the workloads that use each Kubernetes Secret of a namespace."""
+        return _workload_notes.secret_users(self._list_objects(tunnel, namespace, is_rotation=is_rotation))
 
-        def objects() -> Iterator[tuple[str, dict[str, Any]]]:
-            for kind in (*_KINDS, "Job") if is_rotation else _KINDS:
-                resource = kube_paths.PODS if kind == "Pod" else kube_paths.workloads(kind)
-                query = {"labelSelector": "!raftsafe.io/injected"} if kind == "Pod" and not is_rotation else {}
-                try:  # with version 0, the API server answers from its cache
-                    for each in tunnel.user.session.items(resource.within(namespace), resourceVersion="0", **query):
-                        yield kind, each
-                except ForbiddenError:
-                    self._refused.append(f"you may not read {resource.plural} in {namespace}")
-
-        return _workload_notes.secret_users(objects())
+    def _list_objects(
+        self, tunnel: Tunnel, namespace: str, *, is_rotation: bool
+    ) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield each workload and pod with its kind, and remember the kinds that the user may not list."""
+        # Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists.
+        kinds = (*_KINDS, "Job") if is_rotation else _KINDS
+        for kind in kinds:
+            resource = kube_paths.PODS if kind == "Pod" else kube_paths.workloads(kind)
+            query = {"resourceVersion": "0"}  # the API server then answers from its cache
+            if kind == "Pod" and not is_rotation:
+                query["labelSelector"] = "!raftsafe.io/injected"
+            try:
+                for body in tunnel.user.session.items(resource.within(namespace), **query):
+                    yield kind, body
+            except ForbiddenError:
+                self._refused.append(f"you may not read {resource.plural} in {namespace}")
 
     def warn(self, secrets: Mapping[str, bool], *, is_rotation: bool) -> None:
         """Name the users of these secrets, each given with whether it has an applier.
@@ -144,18 +156,29 @@ class SecretUsers:
         def find(tunnel: Tunnel) -> Iterator[object]:
             users: dict[str, set[str]] = {}
             for namespace in sorted({name.partition("/")[0] for name in secrets}):
-                started = None if is_rotation else self._started.get(namespace)
-                users |= started.result() if started else self._find(tunnel, namespace, is_rotation=is_rotation)
+                # The early lookup has left out objects that a rotation needs.
+                if namespace in self._started and not is_rotation:
+                    users |= self._started[namespace].result()
+                else:
+                    users |= self._find(tunnel, namespace, is_rotation=is_rotation)
             for name in sorted(secrets):
                 yield from _workload_notes.about_secret_users(name, users.get(name, ()), has_applier=secrets[name])
             if is_rotation and self._refused:
                 yield f"note: it is unknown whether {question}: {output.few(self._refused, 2)}"
 
-        if is_rotation and self._client.connection.tunnel is None and any(secrets.values()):
+        has_applier = any(secrets.values())
+        if is_rotation and has_applier and self._client.connection.tunnel is None:
+            # Other lookups are skipped silently, but this rotation ends a login.
             output.note(f"note: it is unknown whether {question}: the store is not reached through a kubeconfig")
         elif secrets:
-            seconds = _GRACE_SECONDS if self._started else _TIMEOUT_SECONDS
-            _note(self._client, find, question, _ROTATION_SECONDS if is_rotation else seconds)
+            _print_lookup(self._client, find, question, self._seconds_to_wait(is_rotation=is_rotation))
+
+    def _seconds_to_wait(self, *, is_rotation: bool) -> float:
+        if is_rotation:
+            return _ROTATION_SECONDS
+        if self._started:
+            return _GRACE_SECONDS
+        return _TIMEOUT_SECONDS
 
 
 def warn_of_secret_users(client: Client, names: Collection[str], *, has_applier: bool) -> None:
@@ -174,33 +197,38 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
         pods = _injected_pods(tunnel, namespace, fieldSelector=kube_paths.by_account(account))
         names = granted
         has_sidecar = False
-        for sidecars in filter(None, (specs.requests(pod, tunnel.namespace) for pod in pods)):
+        for pod in pods:
+            sidecars = specs.requests(pod, tunnel.namespace)
+            if not sidecars:
+                continue
             names = [name for name in names if not specs.mode_for(sidecars, name)]
             has_sidecar = True
         if has_sidecar and names:
             yield f"note: no pod of {workload} requests {output.few(names, 5)}; see their raftsafe.io/secrets"
 
     if granted:
-        _note(client, find, "its pods request these secrets")
+        _print_lookup(client, find, "its pods request these secrets")
 
 
-def _note(
+def _print_lookup(
     client: Client, find: Callable[[Tunnel], Iterable[object]], question: str, seconds: float = _TIMEOUT_SECONDS
 ) -> None:
     """Print the lines that `find` yields in time. If it does not finish, say that the `question` is open."""
-    if (tunnel := client.connection.tunnel) is None:
+    tunnel = client.connection.tunnel
+    if tunnel is None:
         return
     lines: list[str] = []
 
     def collect() -> str:
+        """Return why the lookup failed, or "". The lines found until then are kept."""
         try:
-            lines.extend(map(str, find(tunnel)))
+            lines.extend(str(line) for line in find(tunnel))
         except (ClientError, UnavailableError) as error:
             return str(error)
         return ""
 
     failure = BackgroundCall(collect).result_by(time.monotonic() + seconds, "the lookup timed out")
-    for line in tuple(lines):
+    for line in tuple(lines):  # a copy, because a lookup that has timed out may still add some
         output.note(line)
     if failure:
         output.note(f"note: it is unknown whether {question}: {failure}")
@@ -213,10 +241,18 @@ def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[s
         path = kube_paths.SAFE_SECRETS.within(namespace)
         wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
         with contextlib.suppress(ForbiddenError):
-            for resource in (
-                session.items(path) if len(wanted) > 1 else [session.get(kube_paths.below(path, wanted[0]))]
-            ):
-                if resource and (name := f"{namespace}/{resource['metadata']['name']}") in names:
+            # One request either way: several are listed, and a single one is read by name.
+            resources: Iterable[dict[str, Any] | None]
+            if len(wanted) > 1:
+                resources = session.items(path)
+            else:
+                only_path = kube_paths.below(path, wanted[0])
+                resources = [session.get(only_path)]
+            for resource in resources:
+                if not resource:
+                    continue
+                name = f"{namespace}/{resource['metadata']['name']}"
+                if name in names:
                     yield name, resource
 
 

@@ -21,7 +21,8 @@ def note_patch(client: Client, answer: Written | AppliedSecret, removed: Sequenc
     if not removed or not _write.awaits_release(answer, canary=canary):
         return
     released = _released_fields(client, answer)
-    if kept := [field for field in removed if released is None or field in released]:
+    kept = [field for field in removed if released is None or field in released]
+    if kept:
         output.note(
             f"note: pods keep {', '.join(kept)} until this version is released to them; "
             f"to withdraw the whole secret at once: safe delete {answer.name}"
@@ -41,7 +42,10 @@ def _released_fields(client: Client, answer: Written | AppliedSecret) -> set[str
     has_canary = secret.canary and secret.canary.state == "running"
     if not waiting or waiting.tried or has_canary or secret.version != answer.version:
         return None
-    return next(({field.name for field in each.fields} for each in versions if each.version == waiting.released), None)
+    for version in versions:
+        if version.version == waiting.released:
+            return {field.name for field in version.fields}
+    return None
 
 
 # Released names, which raftsafe itself no longer uses.

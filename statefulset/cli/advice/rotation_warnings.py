@@ -46,7 +46,9 @@ def warn_of_logins(client: Client, name: str, granted: Collection[str] = ()) -> 
 def _note_future_pods(client: Client, name: str, granted: Collection[str]) -> None:
     """Say what the pods of newly granted service accounts need, if there are none to check yet."""
     with contextlib.suppress(ClientError):
-        if idle := [account for account in client.get(routes.CONSUMERS, name).data.idle_accounts if account in granted]:
+        consumers = client.get(routes.CONSUMERS, name).data
+        idle = [account for account in consumers.idle_accounts if account in granted]
+        if idle:
             output.note(
                 f"note: a rotation of {name} ends the old login, so long-running pods of {', '.join(idle)} must "
                 f"reload it; {login_risks.POD_REMEDY}"

@@ -94,7 +94,9 @@ def warn_of_fields(
     """
     if stored is None or stored.deleted:
         return None
-    changes = _field_notes.maybe_unread(stored, dict.fromkeys(sizes) if is_patch else sizes, canary=canary)
+    if is_patch:
+        sizes = dict.fromkeys(sizes)  # a size of None counts as a change
+    changes = _field_notes.maybe_unread(stored, sizes, canary=canary)
     if not (changes.written or canary):
         return None
     consumers = _ask_consumers(client, stored)
@@ -109,7 +111,8 @@ def warn_of_rotation(client: Client, name: str) -> Consumers | None:
 
     Return its consumers if all were listed.
     """
-    if (stored := read_for_put(client, name, canary=False)) is None or not stored.rotate_canary:
+    stored = read_for_put(client, name, canary=False)
+    if stored is None or not stored.rotate_canary:
         return None
     consumers = _ask_consumers(client, stored)
     _warn_of_whole_restarts(name, consumers)
@@ -119,8 +122,10 @@ def warn_of_rotation(client: Client, name: str) -> Consumers | None:
 def _ask_consumers(client: Client, stored: Secret) -> Consumers:
     from statefulset.rollouts import evidence  # slow to import
 
+    if not stored.grants:  # no pod can have it
+        return Consumers()
     ask = functools.partial(evidence.ask_consumers, client, stored.name)
-    return _in_time(ask, Consumers(error="timed out")) if stored.grants else Consumers()
+    return _in_time(ask, Consumers(error="timed out"))
 
 
 def _warn_of_whole_restarts(name: str, consumers: Consumers) -> None:
@@ -146,6 +151,7 @@ def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, L
     for secret in secrets:
         write = _write.Write(secret.name, secret, read_for_put(client, secret.name, canary=False))
         output.note_each(_write_notes.before(write))
-        if (listing := warn_of_fields(client, write.stored, write.sizes, canary=secret.canary)) and secret.canary:
+        listing = warn_of_fields(client, write.stored, write.sizes, canary=secret.canary)
+        if listing and secret.canary:
             listings[secret.name] = listing
     return listings

@@ -156,8 +156,9 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
             report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
             results = ((secret.name, secret.result, secret) for secret in outcome.applied)
             _note_canaries(client, secrets, results, report.listings)
-    for secret in () if as_json else outcome.applied:
-        effects.note(secret)
+    if not as_json:
+        for secret in outcome.applied:
+            effects.note(secret)
     if outcome.error is not None:
         if len(secret_batches) > 1:
             _show_partial(outcome, as_json)
@@ -247,10 +248,12 @@ def _note_canaries(
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped = []
     started = []
-    for name, result, entry in (item for item in results if item[0] in with_canary):
+    for name, result, entry in results:
+        if name not in with_canary:
+            continue
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
-        if entry is not None and (entry.untried or (result, entry.version) == ("created", 1)):
+        if entry is not None and (entry.untried or (result == "created" and entry.version == 1)):
             skipped.append(name)
         elif result == "updated":
             started.append(name)
@@ -277,8 +280,10 @@ def _show_preview(
     report = Report(client)
     writes = writes_of(client, secrets, is_dry_run=True)
     report.before(writes)
-    report.after(list(zip(writes, predicted or map(_as_answer, entries), strict=True)))
-    _note_canaries(client, secrets, ((entry.name, entry.result, entry.predicted) for entry in entries), report.listings)
+    expected = predicted or [_as_answer(entry) for entry in entries]
+    report.after(list(zip(writes, expected, strict=True)))
+    results = [(entry.name, entry.result, entry.predicted) for entry in entries]
+    _note_canaries(client, secrets, results, report.listings)
     if as_json:
         output.say_json({"dry_run": True, "secrets": [entry.as_json() for entry in entries]})
         return
@@ -320,9 +325,8 @@ class SecretPreview:
 
 def _as_answer(entry: SecretPreview) -> AppliedSecret:
     """Stand in for the store's dry run. Version 0 is unknown."""
-    return AppliedSecret(
-        name=entry.name, version=0, result="unknown" if entry.result == PERHAPS_UPDATED else entry.result
-    )
+    result = "unknown" if entry.result == PERHAPS_UPDATED else entry.result
+    return AppliedSecret(name=entry.name, version=0, result=result)
 
 
 def _build_previews(

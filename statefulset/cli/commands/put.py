@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
-from msgspec.structs import replace
 
 from node.model import requests, routes
 from node.model.answers import Secret
@@ -98,8 +97,11 @@ def _note_canary(client: Client, report: Report, write: Write, answer: Written, 
 
 
 def _was_revived_untried(client: Client, write: Write) -> bool:
-    now = write.stored and write.stored.deleted and write_warnings.read_for_put(client, write.name, canary=False)
-    return bool(now and now.canary is None)
+    """Return whether the write has brought a deleted secret back, and the store has started no canary for it."""
+    if write.stored is None or not write.stored.deleted:
+        return False
+    revived = write_warnings.read_for_put(client, write.name, canary=False)
+    return revived is not None and revived.canary is None
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -153,15 +155,21 @@ def put(
     client = click.get_current_context().with_resource(options.client(timeout))
     stored = _read_if_visible(client, name) if grants else None
     _require_grants_kept(name, stored, grants)
+    # Only a replaced value can be missed by workloads, so a new secret starts no search for them.
     is_new = if_version == 0 or (grants and stored is None)
     report = Report(client, "" if is_new else name)
 
     @functools.cache
     def read_once() -> Secret | None:
-        is_read = stored is not None or (grants and not canary)
-        return stored if is_read else write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
+        """Return the secret for the warnings, with at most one more request."""
+        if stored is not None:
+            return stored
+        if grants and not canary:
+            return None  # the read above found nothing; only a canary reads again, to warn of a mistyped name
+        return write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
 
-    if named := _named_fields(sources):  # warn before the prompt, where the user can still stop
+    named = _named_fields(sources)
+    if named:  # warn before the prompt, where the user can still stop
         report.check_fields(read_once(), named, canary=canary)
     elif canary:
         read_once()  # it warns if the name is new
@@ -226,12 +234,16 @@ def patch(
     takes_values = any(sources.values()) or not (remove or change.given())
     # With rotation settings, the store generates the values of --generate. Otherwise this command does.
     in_store = attributes.rotates(change) and bool(sources["generate"] or sources["generate_default"])
-    report = Report(client, name if takes_values or remove else "")
-    stored = _read_for_patch(client, name, in_store=in_store, is_checked=takes_values or attributes.rotates(change))
+    changes_fields = takes_values or bool(remove)
+    report = Report(client, name if changes_fields else "")
+    # These patches are refused below if they do not fit the stored fields.
+    is_checked = takes_values or attributes.rotates(change)
+    stored = _read_for_patch(client, name, in_store=in_store, is_checked=is_checked)
     values = None
     if takes_values:
         _require_field_name(stored, sources)
-        if named := _named_fields(sources):
+        named = _named_fields(sources)
+        if named:  # warn before the prompt, where the user can still stop
             report.check_fields(stored, named, canary=canary)
         values = FieldValues(Sources(**sources), in_store=in_store)
     if stored is not None and values is not None and in_store:
@@ -240,9 +252,10 @@ def patch(
     elif stored is not None:
         _require_generated_field(name, stored, change)
 
-    body = replace(_build_patch(values, remove, if_version, change, canary=canary), pause=pause)
+    body = _build_patch(values, remove, if_version, change, canary=canary, pause=pause)
     pattern_level.check(client, name, body.patterns)
-    write = Write(name, body, stored, values.given_patterns if values else {}, allows_empty=sources["allow_empty"])
+    generated = values.given_patterns if values else {}
+    write = Write(name, body, stored, generated, allows_empty=sources["allow_empty"])
     report.before([write])
     answer = client.send(routes.PATCH_SECRET, name, body)
     times.note_resolved(name)
@@ -259,7 +272,9 @@ def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bo
     """Return the secret, or None if unknown. Raises ClientError unless only warnings depend on it."""
     if in_store:  # the request replaces all patterns, so the others must be known
         return answers.read_before_change(client, name)
-    return _read_if_visible(client, name) if is_checked else write_warnings.read_for_put(client, name, canary=False)
+    if is_checked:
+        return _read_if_visible(client, name)
+    return write_warnings.read_for_put(client, name, canary=False)
 
 
 def _note_patch_on_trial(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
@@ -271,8 +286,11 @@ def _note_patch_on_trial(client: Client, report: Report, write: Write, answer: W
 
 def _named_fields(sources: dict[str, Any]) -> dict[str, None]:
     """Return the fields of --field, with unknown sizes, if no other option names any."""
-    is_only = [option for option in NAMING_OPTIONS if sources[option]] == ["fields"]
-    return dict.fromkeys(filter(names.is_field, sources["fields"])) if is_only else {}
+    used_options = [option for option in NAMING_OPTIONS if sources[option]]
+    if used_options != ["fields"]:
+        return {}
+    # An invalid name may be a misplaced value, which no warning may quote.
+    return {field: None for field in sources["fields"] if names.is_field(field)}
 
 
 def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:
@@ -283,7 +301,13 @@ def _require_generated_field(name: str, stored: Secret, change: Attributes) -> N
 
 
 def _build_patch(
-    values: FieldValues | None, remove: Sequence[str], if_version: int | None, change: Attributes, *, canary: bool
+    values: FieldValues | None,
+    remove: Sequence[str],
+    if_version: int | None,
+    change: Attributes,
+    *,
+    canary: bool,
+    pause: bool,
 ) -> requests.Patch:
     """Build the request, in which a field with the value None is removed. Raises ClientError for a bad --remove."""
     written = {} if values is None else values.data
@@ -292,7 +316,7 @@ def _build_patch(
     if set(remove) & set(written):
         raise usage("a field is both set and removed", "choose one of the two")
     fields: dict[str, bytes | None] = {**written, **dict.fromkeys(remove)}
-    return requests.Patch(fields=fields, if_version=if_version, canary=canary, **change.given())
+    return requests.Patch(fields=fields, if_version=if_version, canary=canary, pause=pause, **change.given())
 
 
 def _describe_patch(values: FieldValues | None, remove: Sequence[str], change: Attributes) -> str:

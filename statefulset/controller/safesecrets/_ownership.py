@@ -43,14 +43,23 @@ def has_written(resource: Resource) -> bool:
 def version_before(resource: Resource) -> int | None:
     """Return the store's version from before the resource's first write, or None unless that is still unsettled."""
     status = resource.get("status") or {}
+    if VERSION_BEFORE in status:
+        recorded: int | None = status[VERSION_BEFORE]
+        return recorded
     # Releases before 0.9.0 did not record it, but a first generation that is on trial has had no predecessor.
-    return status.get(VERSION_BEFORE, status["version"] - 1 if status.get("triedGeneration") == 1 else None)
+    if status.get("triedGeneration") == 1:
+        return int(status["version"]) - 1
+    return None
+
+
+def _has_tried_to_write(resource: Resource) -> bool:
+    return has_written(resource) or version_before(resource) is not None
 
 
 def leaves_secret(resource: Resource) -> bool:
     """Return whether a deletion leaves the secret, whatever the store has. It then succeeds even without a store."""
-    has_tried_to_write = has_written(resource) or version_before(resource) is not None
-    return is_retained(resource) or _ORPHAN in (resource["metadata"].get("finalizers") or ()) or not has_tried_to_write
+    is_orphaning = _ORPHAN in (resource["metadata"].get("finalizers") or ())
+    return is_retained(resource) or is_orphaning or not _has_tried_to_write(resource)
 
 
 def has_first_write_settled(resource: Resource, stored: Secret, matches_spec: bool) -> bool:
@@ -58,25 +67,32 @@ def has_first_write_settled(resource: Resource, stored: Secret, matches_spec: bo
     crash. `matches_spec` tells it from somebody else's write.
     """
     before = version_before(resource)
-    return before is None or (stored.version > before and stored.canary is None and matches_spec)
+    if before is None:  # the status already shows it
+        return True
+    return stored.version > before and stored.canary is None and matches_spec
 
 
 def first_write_notes(resource: Resource, stored: Secret | None) -> dict[str, int]:
     """Return the status fields to record before a write. There are none unless it is the resource's first."""
-    if has_written(resource) or version_before(resource) is not None:
+    if _has_tried_to_write(resource):
         return {}
     if stored is None:
         return {VERSION_BEFORE: 0}
     notes = {VERSION_BEFORE: stored.version}
-    if stored.deleted and any(field.name in (resource["spec"].get("generate") or ()) for field in stored.fields):
-        is_on_trial = stored.canary is not None and stored.canary.state == "running"
-        notes[REPLACED_VERSION] = stored.canary.before if stored.canary and is_on_trial else stored.version
+    generated = resource["spec"].get("generate") or ()
+    if stored.deleted and any(field.name in generated for field in stored.fields):
+        # The write draws new values. The ones to restore are the last that were not on trial.
+        if stored.canary is not None and stored.canary.state == "running":
+            notes[REPLACED_VERSION] = stored.canary.before
+        else:
+            notes[REPLACED_VERSION] = stored.version
     return notes
 
 
 def without(status: Mapping[str, Any], *fields: str) -> dict[str, Any]:
     """Return `status` as a merge patch that removes these fields."""
-    return {**status, **{field: None for field in fields if field in status}}
+    removals = {field: None for field in fields if field in status}
+    return {**status, **removals}
 
 
 def recreated_as(annotations: Mapping[str, str]) -> str:
@@ -84,11 +100,14 @@ def recreated_as(annotations: Mapping[str, str]) -> str:
 
     base/deletion.yaml has the same rule. The secret of a Helm test is meant to end with it.
     """
-    if any(not event.startswith("test") for event in annotations.get(_HELM_HOOK, "").replace(",", " ").split()):
+    helm_hooks = annotations.get(_HELM_HOOK, "").replace(",", " ").split()
+    if any(not hook.startswith("test") for hook in helm_hooks):
         return "a Helm hook"
-    if annotations.get(_ARGO_HOOK, "Skip") != "Skip":
+    if annotations.get(_ARGO_HOOK, "Skip") != "Skip":  # with Skip, Argo CD does not apply the object at all
         return "an Argo CD hook"
-    return "synced with Force=true" if "Force=true" in annotations.get(_ARGO_OPTIONS, "") else ""
+    if "Force=true" in annotations.get(_ARGO_OPTIONS, ""):
+        return "synced with Force=true"
+    return ""
 
 
 def describe_recreation(cause: str) -> str:
@@ -108,12 +127,15 @@ def warnings(resource: Resource) -> dict[str, str]:
     found = {}
     namespace = metadata["namespace"]
     name = metadata["name"]
-    if replaced := (resource.get("status") or {}).get(REPLACED_VERSION):
+    status = resource.get("status") or {}
+    replaced = status.get(REPLACED_VERSION)
+    if replaced:
         found["Regenerated"] = (
             "the generated values are new, because the secret had been deleted; to restore the old ones: "
             f"safe rollback {shell.names(f'{namespace}/{name}')} --to {replaced}"
         )
-    if not is_retained(resource) and (cause := recreated_as(metadata.get("annotations") or {})):
+    cause = recreated_as(metadata.get("annotations") or {})
+    if cause and not is_retained(resource):
         found["RetainNeeded"] = (
             f"{describe_recreation(cause)}; set `deletionPolicy: Retain` in its manifest, and before the next "
             f"deployment run: {retain_command(namespace, name)}"

@@ -47,13 +47,20 @@ class _Pods:
 
 
 def expected(resource: reconcile.Resource) -> set[str]:
-    """Return the reasons that are no news. A revert has its own Event, and editing `grants` is the way to revoke."""
+    """Return the reasons that are no news for this write, and so get no Event."""
     if reconcile.is_stored(resource):
+        # The spec is unchanged, so the write reverts somebody else's change, which has its own Event.
         return {_note.GRANT_REVOKED, _note.FIELDS_CHANGED}
-    return {_note.GRANT_REVOKED} if (resource.get("status") or {}).get("version") else set()
+    status = resource.get("status") or {}
+    if status.get("version"):
+        # Once a SafeSecret has written its secret, editing `grants` is the way to revoke.
+        return {_note.GRANT_REVOKED}
+    return set()
 
 
 class WriteEvents:
+    """Looks up what the warnings need. Each public method returns the messages of Events by reason."""
+
     def __init__(self, api: Api, store: Store, store_namespace: str) -> None:
         self._api = api
         self._store = store
@@ -61,13 +68,21 @@ class WriteEvents:
         self._recent_pods = functools.lru_cache(maxsize=16)(self._list_pods)
 
     def before(self, write: Write) -> dict[str, str]:
-        notes = list(_write_notes.before(write))
-        stored = write.stored
-        canary = write.request.canary
-        if stored and (changes := _field_notes.maybe_unread(stored, write.sizes, canary=canary)).written:
-            consumers = self._store.consumers(write.name) if stored.grants else Consumers()
-            notes += _field_notes.about_unread_fields(stored, changes, consumers, canary=canary)
+        notes = [*_write_notes.before(write), *self._about_unread_fields(write)]
         return _note.by_reason(notes)
+
+    def _about_unread_fields(self, write: Write) -> Iterator[Note]:
+        stored = write.stored
+        if stored is None:
+            return
+        canary = write.request.canary
+        changes = _field_notes.maybe_unread(stored, write.sizes, canary=canary)
+        if not changes.written:
+            return
+        consumers = Consumers()
+        if stored.grants:  # otherwise no pod can have it
+            consumers = self._store.consumers(write.name)
+        yield from _field_notes.about_unread_fields(stored, changes, consumers, canary=canary)
 
     def after(self, write: Write, answer: AppliedSecret, now: str) -> dict[str, str]:
         now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
@@ -81,18 +96,22 @@ class WriteEvents:
             return {}
         name = write.name
         namespace = write.name.partition("/")[0]
-        pods = self._recent_pods(namespace, int(time.monotonic() / _REUSE_SECONDS))
-        users = pods.users.get(name, ()) if write.may_be_missed(answer) else ()
+        period = int(time.monotonic() / _REUSE_SECONDS)
+        pods = self._recent_pods(namespace, period)
+
         unasked = unrequested.describe(pods.readers, {name: write.grants or ()})
-        return _note.by_reason(
-            [
-                *(Note("UnrequestedSecret", f"{line}; {unrequested.REMEDY}") for line in unasked),
-                *_workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False),
-                *_workload_notes.about_secret_users(name, users, has_applier=bool(write.attributes.applier)),
-            ]
-        )
+        notes = [Note("UnrequestedSecret", f"{line}; {unrequested.REMEDY}") for line in unasked]
+        notes += _workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False)
+        if write.may_be_missed(answer):
+            users = pods.users.get(name, ())
+            notes += _workload_notes.about_secret_users(name, users, has_applier=bool(write.attributes.applier))
+        return _note.by_reason(notes)
 
     def _list_pods(self, namespace: str, _period: int) -> _Pods:
+        """Summarize the pods in one pass, so that they are never all in memory.
+
+        `_period` is only a part of the cache's key, which makes a result expire.
+        """
         found = _Pods()
 
         def pods() -> Iterator[tuple[str, dict[str, Any]]]:

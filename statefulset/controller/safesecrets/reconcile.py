@@ -128,10 +128,16 @@ def decide_finalizer(resource: Resource) -> AddFinalizer | RemoveFinalizer | Non
     The policy Retain has no finalizer, because a tool could apply the next spec to the object that it still holds.
     """
     if is_being_deleted(resource):
-        return RemoveFinalizer() if has_finalizer(resource) and _ownership.leaves_secret(resource) else None
-    if _ownership.is_retained(resource):
-        return RemoveFinalizer() if has_finalizer(resource) else None
-    return None if has_finalizer(resource) else AddFinalizer()
+        # Kubernetes accepts no new finalizer on an object that is being deleted.
+        if has_finalizer(resource) and _ownership.leaves_secret(resource):
+            return RemoveFinalizer()
+        return None
+    needs_finalizer = not _ownership.is_retained(resource)
+    if needs_finalizer and not has_finalizer(resource):
+        return AddFinalizer()
+    if has_finalizer(resource) and not needs_finalizer:
+        return RemoveFinalizer()
+    return None
 
 
 def decide(resource: Resource, stored: Secret | None, marks: Marks = None, matches_spec: bool = True) -> Action | None:
@@ -139,13 +145,16 @@ def decide(resource: Resource, stored: Secret | None, marks: Marks = None, match
 
     `matches_spec` is whether the stored values can be the spec's. Only a deletion during the first write depends on it.
     """
-    if action := decide_finalizer(resource):
+    action = decide_finalizer(resource)
+    if action:
         return action
     if is_being_deleted(resource):
         if not has_finalizer(resource):
             return None
-        if stored is None or stored.deleted or not _ownership.has_first_write_settled(resource, stored, matches_spec):
+        if stored is None or stored.deleted:
             return RemoveFinalizer()
+        if not _ownership.has_first_write_settled(resource, stored, matches_spec):
+            return RemoveFinalizer()  # the secret may be somebody else's
         return Delete()
     # Nothing is written while the resource's version is on trial. `trial_status` follows its canary.
     if on_trial(resource):
@@ -295,8 +304,10 @@ def pending_status(resource: Resource, stored: Secret | None) -> dict[str, Any] 
     )
     before = stored.version - 1 if same_trial else stored.version
     pending = {"generation": resource["metadata"]["generation"], "before": before}
-    # The CRD requires this note, so that an older safe-control cannot write the values without their pause.
-    return status | {PENDING_CANARY: pending | ({"pause": True} if resource["spec"].get("pause") else {})}
+    if resource["spec"].get("pause"):
+        # The CRD requires this note, so that an older safe-control cannot write the values without their pause.
+        pending["pause"] = True
+    return status | {PENDING_CANARY: pending}
 
 
 def applied_status(resource: Resource, version: int, now: str, stored: Secret | None = None) -> dict[str, Any]:
@@ -306,15 +317,15 @@ def applied_status(resource: Resource, version: int, now: str, stored: Secret | 
     """
     recorded = {"version": version, "sealedHash": sealed_hash(resource)}
     previous = resource.get("status") or {}
-    if previous.get("version", version) != version:
+    if previous.get("version", version) != version:  # the advice to roll back holds only until the next version
         resource = {**resource, "status": _ownership.without(previous, REPLACED_VERSION)}
     # The apply created no version, and the existing one is still on trial from an earlier generation of the spec, or
     # from an earlier resource of this name.
-    same_trial = previous.get(TRIED_GENERATION) and previous.get("version") == version
-    same_trial = same_trial or (not _ownership.has_written(resource) and _is_write_on_trial(stored, version))
-    rotated = (
-        "generate" in resource["spec"] and version_before_pending_put(resource) == version
-    )  # a rotation created this version
+    tried_by_earlier_spec = previous.get(TRIED_GENERATION) and previous.get("version") == version
+    tried_by_earlier_resource = not _ownership.has_written(resource) and _is_write_on_trial(stored, version)
+    same_trial = tried_by_earlier_spec or tried_by_earlier_resource
+    # A rotation created this version.
+    rotated = "generate" in resource["spec"] and version_before_pending_put(resource) == version
     if (rotated or not resource["spec"].get("canary")) and not same_trial:
         return _stored_status(resource, version, now) | recorded
     status = _with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
@@ -343,8 +354,10 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
             return _stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
         progress = describe_canary(own_canary, resource["metadata"]["namespace"])
-        progress += f"; {describe_decision(name_of(resource))}" if own_canary.is_paused else ""
-        return _with_ready_condition(resource, None, PAUSED if own_canary.is_paused else TRYING, progress, now)
+        if own_canary.is_paused:
+            decision = describe_decision(name_of(resource))
+            return _with_ready_condition(resource, None, PAUSED, f"{progress}; {decision}", now)
+        return _with_ready_condition(resource, None, TRYING, progress, now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, resource["metadata"]["namespace"])
@@ -359,7 +372,8 @@ def _stored_status(resource: Resource, version: int, now: str, is_untried: bool 
         ", without a canary: no pod tested it first" if is_untried else ""
     )
     message += "".join(f"; warning: {warning}" for warning in warnings(resource, now).values())
-    status = _ownership.without(_with_ready_condition(resource, True, STORED, message, now), VERSION_BEFORE)
+    status = _with_ready_condition(resource, True, STORED, message, now)
+    status = _ownership.without(status, VERSION_BEFORE)  # from now on, the resource manages the secret
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
 
 
@@ -426,6 +440,7 @@ def failed_status(resource: Resource, reason: str, message: str, now: str) -> di
     status = _with_ready_condition(resource, False, reason, message, now)
     if _ownership.has_written(resource) or is_being_deleted(resource):
         return status
+    # The first write was refused, so deleting the resource must leave the secret alone.
     return _ownership.without(status, VERSION_BEFORE, REPLACED_VERSION)
 
 

@@ -90,8 +90,10 @@ class SecretReconciler:
             if resource is None:
                 return None
             try:
-                if change := reconcile.decide_finalizer(resource):
-                    self._carry_out(resource, change, None)
+                # The store is not read yet, so that this works while it is down.
+                finalizer_change = reconcile.decide_finalizer(resource)
+                if finalizer_change:
+                    self._carry_out(resource, finalizer_change, None)
                     continue
                 if reconcile.is_being_deleted(resource) and not reconcile.has_finalizer(resource):
                     return RESYNC_SECONDS
@@ -106,8 +108,11 @@ class SecretReconciler:
                     return self._report_canary(resource, stored, marks)
                 if action is None:
                     return self._report_delivery(resource, stored)
-                if not isinstance(action, Apply) or self._announce(resource, action.body, stored):
-                    self._carry_out(resource, action, stored)
+                if isinstance(action, Apply):
+                    still_exists = self._announce(resource, action.body, stored)
+                    if not still_exists:
+                        continue
+                self._carry_out(resource, action, stored)
             except InvalidSpec as error:
                 self._write_status(resource, reconcile.failed_status(resource, "Invalid", str(error), self._now()))
                 return RESYNC_SECONDS
@@ -122,8 +127,10 @@ class SecretReconciler:
         """
         status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
         status = status | _ownership.first_write_notes(resource, stored)
-        # Another refusal would change the status twice, and each change starts the next reconciliation at once.
-        if status != resource.get("status") and reconcile.current_condition(resource).get("status") == "False":
+        was_refused = reconcile.current_condition(resource).get("status") == "False"
+        if was_refused and status != resource.get("status"):
+            # This dry run raises if the store still refuses the spec. Announcing and withdrawing the write would change
+            # the status twice, and each change starts the next reconciliation at once.
             self._store.predict(body)
         return self._write_status(resource, status)
 
@@ -137,8 +144,8 @@ class SecretReconciler:
             return False
         except ClientError as error:
             if error.exit_code == UNAVAILABLE or error.is_token_refused or error.code == "forbidden":
-                raise
-            return False
+                raise  # this says nothing about the spec
+            return False  # the store refuses the spec
 
     def _carry_out(self, resource: MutableDocument, action: Action, stored: Secret | None) -> None:
         """Carry out one action. After an apply, also record the status and an Event for each warning."""
@@ -199,11 +206,14 @@ class SecretReconciler:
         metadata = resource["metadata"]
         for _ in range(MAX_STEPS):
             patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
-            if written := self._api.patch(kube_paths.below(path, "status"), patch):
+            written = self._api.patch(kube_paths.below(path, "status"), patch)
+            if written:
                 resource["status"] = written["status"]
                 metadata["resourceVersion"] = written["metadata"]["resourceVersion"]
                 return True
-            if (current := self._api.get(path)) is None or current["metadata"]["uid"] != metadata["uid"]:
+            # The resource has changed or is gone. Try again only if it is still the same object.
+            current = self._api.get(path)
+            if current is None or current["metadata"]["uid"] != metadata["uid"]:
                 break
             metadata = current["metadata"]
         return False
@@ -285,7 +295,9 @@ class SecretReconciler:
         if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
             return status
         message = reconcile.ready_condition(resource["status"]).get("message", "")
-        if message.partition(_sentences.WARNING)[0] != ready["message"]:
+        # The status is the only record of the step that was last reported, possibly by another replica or release.
+        reported_step, _, _ = message.partition(_sentences.WARNING)
+        if reported_step != ready["message"]:
             message = _sentences.WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
         message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
         return status | {"conditions": [ready | {"message": message}, *others]}
