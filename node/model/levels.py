@@ -43,3 +43,5 @@ class Level:
     """A canary tries a version in one pod of each workload that reads it at startup, before it restarts them all."""
     PAUSES: Final = 14
     """A canary can be paused at its first pods, until a user resumes it."""
+    AUTHORS: Final = 15
+    """Each version records its author, and a pod can stay unready until it has verified a version on trial."""

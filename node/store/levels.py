@@ -30,6 +30,7 @@ RELEASES: Final[Mapping[int, str]] = {
     Level.EVIDENCE: "0.5.0",
     Level.FIRST_PODS: "0.7.0",
     Level.PAUSES: "0.9.0",
+    Level.AUTHORS: "0.10.0",
 }
 """The first release that reads each level."""
 NEWEST: Final = max(RELEASES)
